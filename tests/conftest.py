@@ -12,6 +12,8 @@ from unittest import mock
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.browser import browser, page  # noqa: F401 - fixtures
+
 with mock.patch.dict(os.environ, QUORATE_FROZEN_VALUES="1"):
     import quorate.metadata.values  # noqa: F401 - reads the variable once
 

@@ -1,0 +1,1 @@
+"""The base of local pages: a guarded server on loopback, templates, shared CSS and JavaScript."""

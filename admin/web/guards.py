@@ -1,0 +1,61 @@
+"""Keeps other sites and other users of the machine away from a local page."""
+
+import hmac
+from collections.abc import Collection
+from typing import Final
+
+import attrs
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.responses import JSONResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from quorate.admin.cli.errors import Refused
+
+TOKEN_HEADER: Final = "x-quorate-token"
+RESPONSE_HEADERS: Final = {
+    "content-security-policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+        "img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    ),
+    "x-content-type-options": "nosniff",
+    "referrer-policy": "no-referrer",
+    "cross-origin-resource-policy": "same-origin",
+    "cache-control": "no-store",
+}
+
+
+@attrs.frozen
+class Guarded:
+    """An ASGI application that passes on only the requests of our own page."""
+
+    app: ASGIApp
+    port: int
+    token: str = attrs.field(repr=False)
+    public_paths: Collection[str]
+    """The page and its files. They hold no data, and a browser cannot add a header when it loads them."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_with_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                MutableHeaders(scope=message).update(RESPONSE_HEADERS)
+            await send(message)
+
+        refusal = None if scope["type"] == "lifespan" else self._refusal(scope)
+        await (self.app if refusal is None else refusal)(scope, receive, send_with_headers)
+
+    def _refusal(self, scope: Scope) -> Response | None:
+        headers = Headers(scope=scope)
+        host = headers.get("host")
+        if host not in (f"127.0.0.1:{self.port}", f"localhost:{self.port}"):
+            remedy = f"open http://127.0.0.1:{self.port}/; with ssh -L, use the same port on both sides"
+            return _refuse(403, "The page is not served under this address.", remedy)
+        if headers.get("origin") not in (None, f"http://{host}"):
+            return _refuse(403, "The request comes from another site.")
+        given = headers.get(TOKEN_HEADER, "").encode()
+        if scope["path"] not in self.public_paths and not hmac.compare_digest(given, self.token.encode()):
+            return _refuse(401, "The token is missing or wrong.", "open the file that the command printed")
+        return None
+
+
+def _refuse(status: int, what: str, remedy: str | None = None) -> Response:
+    return JSONResponse({"error": Refused(what, remedy=remedy).document()}, status)

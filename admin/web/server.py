@@ -1,0 +1,117 @@
+"""Serves a site on loopback and hands its token to the browser."""
+
+import contextlib
+import os
+import pathlib
+import secrets
+import signal
+import socket
+import sys
+import tempfile
+import threading
+import webbrowser
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+import attrs
+import hypercorn
+import hypercorn.trio
+import trio
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.web.pages import render
+from quorate.admin.web.site import Site, application
+
+
+@attrs.frozen
+class Served:
+    """Where a site is served."""
+
+    host: str
+    port: int
+    token: str = attrs.field(repr=False)
+
+    @property
+    def url(self) -> str:
+        return f"http://{self.host}:{self.port}/"
+
+    def entry_url(self, fragment: str = "") -> str:
+        """The address with the token, never to be printed. The page keeps only `fragment`."""
+        return f"{self.url}#token={self.token}&{fragment}"
+
+
+async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str = "") -> None:
+    """Serves the site and opens it. Returns at Ctrl-C, SIGTERM or SIGHUP."""
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+        async with serving(site, port) as served:
+            with entry_files(site, served, fragment) as (page, token):
+                sys.stdout.write(
+                    f"The {site.name} runs at {served.url} until Ctrl-C.\n"
+                    f"  on this machine, open: {page.as_uri()}\n"
+                    f"  if the page asks for its token: cat {token}\n"
+                )
+                sys.stdout.flush()
+                if browser and _has_browser():
+                    # Some browsers return only when their window is closed.
+                    threading.Thread(target=webbrowser.open, args=[page.as_uri()], daemon=True).start()
+                await anext(signals)
+
+
+def _has_browser() -> bool:
+    """Without a display, `webbrowser` would start a text browser in the terminal."""
+    return sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+
+
+@contextlib.contextmanager
+def entry_files(site: Site, served: Served, fragment: str) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
+    """A page that leads to the site, and the token. Every user could read a browser's command line."""
+    with tempfile.TemporaryDirectory(prefix=f"quorate-{site.name}-") as directory:
+        page, token = pathlib.Path(directory, "open.html"), pathlib.Path(directory, "token")
+        redirect = render(site.folder, "open.html", url=served.entry_url(fragment))
+        for path, text in ((page, redirect), (token, served.token + "\n")):
+            path.touch(mode=0o600)
+            path.write_text(text, encoding="utf-8")
+        yield page, token
+
+
+@contextlib.asynccontextmanager
+async def serving(site: Site, port: int = 0) -> AsyncIterator[Served]:
+    """Serves the site during the block.
+
+    Raises:
+        Refused: the port is not available.
+    """
+    with _listen(port) as listener:
+        host, port = listener.getsockname()
+        served = Served(host, port, secrets.token_urlsafe(32))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_serve, application(site, port, served.token), listener)
+            yield served
+            nursery.cancel_scope.cancel()
+
+
+def _listen(port: int) -> socket.socket:
+    try:
+        return socket.create_server((LOOPBACK, port))
+    except OSError as error:
+        raise Refused(
+            "The page's port is not available.",
+            where=f"{LOOPBACK}:{port}",
+            why=os.strerror(error.errno or 0).lower(),
+            remedy="choose another --port, or omit it to get a free one",
+        ) from error
+
+
+async def _serve(app: Any, listener: socket.socket) -> None:
+    """Hypercorn ends when one connection raises, as some malformed headers make it do. It is started again."""
+    while True:
+        config = hypercorn.Config()
+        config.bind = [f"fd://{os.dup(listener.fileno())}"]
+        config.errorlog = None
+        config.include_server_header = False
+        try:
+            await hypercorn.trio.serve(app, config)
+        except* Exception:  # noqa: BLE001
+            sys.stderr.write("warning: a request could not be read; the page's connections were reset\n")
+        await trio.sleep(0.1)
