@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from quorate.lab.sim.disk import SimLog
 from quorate.metadata.ids import (
     ZERO_UUID,
     Endpoint,
@@ -72,7 +73,6 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.disk import SimLog
 
 CLUSTER_ID = "scenario"
 MESSAGE_MS = 1

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from tests.sim.world import Outcome
+from quorate.lab.sim.world import Outcome
 
 FAULTS = (
     "crash",

@@ -5,9 +5,9 @@ Nothing of this is a reason to change the leader: the epoch at the end is the ep
 
 import random
 
-from tests.sim.node import SimNode
-from tests.sim.options import WorldOptions
-from tests.sim.world import World
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
 
 TROUBLES = 1000
 

@@ -6,10 +6,10 @@ ends with the first write acknowledged by another leader.
 
 from collections.abc import Callable
 
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.events import Failure, ShutdownRequested
-from tests.sim.node import SimNode
-from tests.sim.options import WorldOptions
-from tests.sim.world import World
 
 QUIET_NETWORK = WorldOptions(delay_ms=(1, 1), flush_ms=(1, 1), shuffle_ties=True, propose_every_ms=None)
 WRITE_EVERY_MS = 10

@@ -1,8 +1,8 @@
 """Looking for a planted bug, seed after seed: by all laws, or by consequences alone."""
 
+from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
 from tests.sim.planted_bugs import PlantedBug
-from tests.sim.world import World
 
 
 def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False) -> str | None:

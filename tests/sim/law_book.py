@@ -16,9 +16,9 @@ from unittest.mock import patch
 
 import attrs
 
+from quorate.lab.sim import images, laws, members
 from quorate.metadata.errors import check
 from quorate.metadata.raft.core import invariants
-from tests.sim import images, laws, members
 
 MODULES: Final = (invariants, laws, members, images)
 GAP: Final = "…"

@@ -17,6 +17,8 @@ from unittest.mock import patch
 
 import attrs
 
+from quorate.lab.sim import node as sim_node
+from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core import elections, replication
@@ -45,8 +47,6 @@ from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.effects_executor import EffectHandler as Machine
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.memory import MemoryLog
-from tests.sim import node as sim_node
-from tests.sim import options
 
 Plant = Callable[[], Any]
 Worlds = Callable[[int], options.WorldOptions]

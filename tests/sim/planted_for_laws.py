@@ -13,6 +13,10 @@ import attrs
 from quorate.broker import loader as loader_module
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.handlers import partition_change
+from quorate.lab.sim import node as sim_node
+from quorate.lab.sim import options
+from quorate.lab.sim.machine import Machine
+from quorate.lab.sim.node import SimNode
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -38,10 +42,6 @@ from quorate.metadata.raft.effects_executor import EffectHandler as Shell
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim import node as sim_node
-from tests.sim import options
-from tests.sim.machine import Machine
-from tests.sim.node import SimNode
 from tests.sim.planted_bugs import half_is_enough, planted
 from tests.sim.planted_in_services import busy_failovers
 

@@ -5,12 +5,12 @@ from unittest.mock import patch
 
 import attrs
 
+from quorate.lab.sim.options import WorldOptions, cloned_voters, draw_moving
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.metadata.raft.core import addresses, twins
 from quorate.metadata.raft.core.addresses import Places
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Peer
-from tests.sim.options import WorldOptions, cloned_voters, draw_moving
 from tests.sim.planted_bugs import planted
 
 

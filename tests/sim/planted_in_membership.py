@@ -5,6 +5,7 @@ from unittest.mock import patch
 
 import attrs
 
+from quorate.lab.sim.options import WorldOptions, draw_changing
 from quorate.metadata.ids import Offset, ReplicaKey
 from quorate.metadata.raft.core import elections, membership
 from quorate.metadata.raft.core.core import RaftCore
@@ -12,7 +13,6 @@ from quorate.metadata.raft.core.events import Token
 from quorate.metadata.raft.core.messages import RemoveVoterRequest
 from quorate.metadata.raft.core.roles import Leader, VoterChange
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
-from tests.sim.options import WorldOptions, draw_changing
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_stories import first_commit_not_waited_for
 

@@ -20,6 +20,10 @@ from quorate.controller.engine.purgatory import Purgatory
 from quorate.controller.engine.requests import Answer
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.uncommitted import UncommittedState
+from quorate.lab.sim import options
+from quorate.lab.sim.disk import SimLog
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.world import World
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
@@ -33,11 +37,7 @@ from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
 from quorate.metadata.records import batch as batch_module
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim import options
-from tests.sim.disk import SimLog
-from tests.sim.node import SimNode
 from tests.sim.planted_bugs import planted
-from tests.sim.world import World
 
 
 def busy_failovers(seed: int) -> options.WorldOptions:

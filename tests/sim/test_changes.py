@@ -5,11 +5,11 @@ from collections import Counter
 import attrs
 import pytest
 
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import KINDS, WorldOptions
+from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
 from tests.sim.gaps import keep_writing
-from tests.sim.node import SimNode
-from tests.sim.options import KINDS, WorldOptions
-from tests.sim.world import World
 
 EXPECTED = (
     "voter added",

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from tests.sim.history import Ending, History, Kind, Operation, Sight
+from quorate.lab.sim.history import Ending, History, Kind, Operation, Sight
 
 
 class Story:

@@ -6,14 +6,14 @@ from collections import Counter
 import attrs
 import pytest
 
+from quorate.lab.sim.options import draw
+from quorate.lab.sim.world import World
 from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.raft.core import replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.roles import Leader
-from tests.sim.options import draw
 from tests.sim.strict_broker import watch
-from tests.sim.world import World
 
 SEEDS = range(40)
 

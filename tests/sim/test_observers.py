@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
 from tests.sim.gaps import keep_writing
-from tests.sim.options import WorldOptions
-from tests.sim.world import World
 
 
 @pytest.mark.parametrize("seed", range(4))

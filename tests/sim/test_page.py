@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from quorate.lab.sim.options import KINDS, WorldOptions
+from quorate.lab.sim.page import TEMPLATE, page
+from quorate.lab.sim.recording import Recording
+from quorate.lab.sim.world import Outcome, World
 from tests.sim import planted_bugs
-from tests.sim.options import KINDS, WorldOptions
-from tests.sim.page import TEMPLATE, page
-from tests.sim.recording import Recording
-from tests.sim.world import Outcome, World
 
 
 def recorded(seed: int, options: WorldOptions, steps: int) -> tuple[World, Recording, Outcome, list[str]]:
@@ -27,7 +27,7 @@ def recorded(seed: int, options: WorldOptions, steps: int) -> tuple[World, Recor
 def data_of(text: str) -> dict[str, Any]:
     found = re.search(r"^const R = (.*);$", text, re.MULTILINE)
     assert found is not None
-    data: dict[str, Any] = json.loads(found[1].replace("<\\/", "</"))
+    data: dict[str, Any] = json.loads(found[1])
     return data
 
 
@@ -96,12 +96,13 @@ def test_the_page_marks_the_violation_and_whom_it_names() -> None:
 
 def test_no_text_of_the_run_can_end_the_script() -> None:
     world, recording, outcome, _ = recorded(1, WorldOptions(), 50)
-    world.trace.line("n1", "</script><b>")
+    world.trace.line("n1", "</script><!--<script>")
 
     text = page(recording, outcome, "")
 
     assert text.count("</script>") == TEMPLATE.read_text(encoding="utf-8").count("</script>")
-    assert "</script><b>" in data_of(text)["texts"]
+    assert "<!--" not in text
+    assert "</script><!--<script>" in data_of(text)["texts"]
 
 
 def test_trace_and_page_are_the_same_bytes_in_every_process(tmp_path: pathlib.Path) -> None:

@@ -10,13 +10,13 @@ from unittest.mock import patch
 
 import pytest
 
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
 from quorate.metadata.raft.log.memory import MemoryLog
 from tests.sim import planted_bugs, planted_in_membership, planted_in_services
 from tests.sim.all_bugs import BUGS
 from tests.sim.hunting import first_caught, violation
-from tests.sim.options import WorldOptions
 from tests.sim.planted_bugs import PlantedBug
-from tests.sim.world import World
 
 
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.only is None], ids=lambda bug: bug.name)

@@ -11,13 +11,13 @@ from collections.abc import Callable
 import attrs
 import pytest
 
+from quorate.lab.sim.history import Ending, Kind
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import KINDS
+from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName
 from tests.sim.flapping import flap
 from tests.sim.gaps import gap_ms, killed, paused, refused, reset_for_ever, stopped
-from tests.sim.history import Ending, Kind
-from tests.sim.node import SimNode
-from tests.sim.options import KINDS
-from tests.sim.world import World
 
 EXPECTED_MARKS = (
     *(f"becomes {role.value}" for role in RoleName),

@@ -19,6 +19,9 @@ from typing import Any, Final
 import attrs
 import trio
 
+from quorate.lab.sim.history import Ending, History, Kind, Operation, Sight
+from quorate.lab.sim.images import UNIQUE_KEY
+from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC
@@ -32,9 +35,6 @@ from quorate.metadata.network.cluster_client import (
 )
 from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, connect
 from quorate.metadata.protocol import cluster, configs, raft, topics
-from tests.sim.history import Ending, History, Kind, Operation, Sight
-from tests.sim.images import UNIQUE_KEY
-from tests.sim.sessions import ending_of, request_of
 
 SLOTS: Final = 6
 """Topics that exist, or not, at one time."""

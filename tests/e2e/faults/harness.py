@@ -5,7 +5,7 @@ and with all of them stopped their disks are read:
 
 - nothing acknowledged is missing anywhere: the logs of all controllers hold the same batches, and all nodes the same
   image;
-- one order of all operations explains every answer and every change in the log, topic by topic (`tests.sim.history`),
+- one order of all operations explains every answer and every change in the log, topic by topic (`lab/sim/history.py`),
   with no answer of an active controller allowed to be old.
 """
 
@@ -26,6 +26,8 @@ from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, Wanted, lay_out
 from quorate.admin.clusters.demo_parts import replicated_to
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.lab.sim.history import Ending, Kind
+from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
@@ -36,8 +38,6 @@ from tests.e2e.faults.clients import Client, Pace, Record
 from tests.e2e.faults.nemesis import FAULTS, NETWORK_FAULTS, Disks, Holding, Nemesis
 from tests.e2e.faults.proxy import Network, Party
 from tests.secured import Secured, secured
-from tests.sim.history import Ending, Kind
-from tests.sim.images import ClientChanges
 
 HEALED_WITHIN_S: Final = 90.0
 _FLOOR_BYTES: Final = 8 * MEBIBYTE

@@ -9,11 +9,11 @@ import attrs
 import pytest
 import trio
 
+from quorate.lab.sim.history import Ending, Kind, Operation, Sight
 from tests.e2e.conftest import full, skip
 from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, judge_history, under_fault
 from tests.e2e.faults.nemesis import Fault, Holding
 from tests.e2e.faults.report import causes, document, lines, well_s
-from tests.sim.history import Ending, Kind, Operation, Sight
 
 pytestmark = pytest.mark.e2e
 

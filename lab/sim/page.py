@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import attrs
 
-from tests.sim.options import WorldOptions
-from tests.sim.recording import Recording
-from tests.sim.world import Outcome
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.recording import Recording
+from quorate.lab.sim.world import Outcome
 
 TEMPLATE: Final = pathlib.Path(__file__).parent / "page.html"
 _PLACE: Final = "/*THE RUN*/null"
@@ -24,7 +24,7 @@ def page(recording: Recording, outcome: Outcome, command: str) -> str:
     """The whole page. The same run gives the same bytes."""
     run = json.dumps(_run(recording, outcome, command), separators=(",", ":"), ensure_ascii=False)
     before, after = TEMPLATE.read_text(encoding="utf-8").split(_PLACE)
-    return before + run.replace("</", "<\\/") + after  # no text may end the script
+    return before + run.replace("<", "\\u003c") + after  # no text may end the script or open a comment
 
 
 def _run(recording: Recording, outcome: Outcome, command: str) -> dict[str, Any]:

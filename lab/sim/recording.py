@@ -12,8 +12,8 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.election_state import ElectionState
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
-    from tests.sim.world import World
+    from quorate.lab.sim.node import SimNode
+    from quorate.lab.sim.world import World
 
 EVENT: Final = "event"
 NOTE: Final = "note"

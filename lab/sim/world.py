@@ -13,32 +13,32 @@ from typing import Final
 import attrs
 
 from quorate.controller.engine.events import BootstrapRead
+from quorate.lab.sim.brokers import SimBroker
+from quorate.lab.sim.clients import Clients
+from quorate.lab.sim.controllers import SimController, controller_config
+from quorate.lab.sim.disk import Disk, SimLog
+from quorate.lab.sim.ending import Ending, check_end
+from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.laws import Laws
+from quorate.lab.sim.machine import Machine, StateMachine, Values
+from quorate.lab.sim.moves import Moves
+from quorate.lab.sim.nemesis import Nemesis
+from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions, draw
+from quorate.lab.sim.parcels import Parcels
+from quorate.lab.sim.rivals import Rivals
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.sessions import Sessions
+from quorate.lab.sim.trace import Trace
+from quorate.lab.sim.voter_changes import VoterChanges
+from quorate.lab.sim.wires import Wires
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.core import QuorumConfig
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
-from tests.sim.brokers import SimBroker
-from tests.sim.clients import Clients
-from tests.sim.controllers import SimController, controller_config
-from tests.sim.disk import Disk, SimLog
-from tests.sim.ending import Ending, check_end
-from tests.sim.images import ImageLaws
-from tests.sim.laws import Laws
-from tests.sim.machine import Machine, StateMachine, Values
-from tests.sim.moves import Moves
-from tests.sim.nemesis import Nemesis
-from tests.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
-from tests.sim.node import SimNode
-from tests.sim.options import WorldOptions, draw
-from tests.sim.parcels import Parcels
-from tests.sim.rivals import Rivals
-from tests.sim.schedule import Schedule
-from tests.sim.sessions import Sessions
-from tests.sim.trace import Trace
-from tests.sim.voter_changes import VoterChanges
-from tests.sim.wires import Wires
 
 FIRST_SPARE: Final = 150
 FIRST_BROKER: Final = 200

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from quorate.lab.sim.disk import Disk
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.records import VotersRecord
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.disk import Disk
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 Voters = frozenset[ReplicaKey]
 

@@ -10,11 +10,11 @@ from collections import Counter
 
 import attrs
 
+from quorate.lab.sim.machine import Values
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.raft.core.events import Proposed
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.machine import Values
-from tests.sim.node import SimNode
-from tests.sim.schedule import Schedule
 
 
 @attrs.define(eq=False)

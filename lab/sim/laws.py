@@ -8,6 +8,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from quorate.lab.sim.disk import Disk
+from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.machine import Digest, Machine
+from quorate.lab.sim.members import Members, Voters, majority_of, may_lead, voters_on
+from quorate.lab.sim.network import Network
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core.effects import Effects
@@ -16,14 +21,9 @@ from quorate.metadata.raft.core.invariants import Summary
 from quorate.metadata.raft.core.messages import Response, VoteRequest, VoteResponse
 from quorate.metadata.raft.core.transitions import RoleName
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.disk import Disk
-from tests.sim.images import ImageLaws
-from tests.sim.machine import Digest, Machine
-from tests.sim.members import Members, Voters, majority_of, may_lead, voters_on
-from tests.sim.network import Network
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 
 class Laws:

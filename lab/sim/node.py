@@ -14,6 +14,13 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.lab.sim.disk import Disk, SimLog
+from quorate.lab.sim.laws import Laws
+from quorate.lab.sim.machine import StateMachine
+from quorate.lab.sim.network import Network
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import RequestRejected, check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
@@ -36,13 +43,6 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch, Response
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.quorum_state_file import check_against_log
-from tests.sim.disk import Disk, SimLog
-from tests.sim.laws import Laws
-from tests.sim.machine import StateMachine
-from tests.sim.network import Network
-from tests.sim.options import WorldOptions
-from tests.sim.schedule import Schedule
-from tests.sim.trace import Trace
 
 
 class PowerCut(Exception):
@@ -256,9 +256,9 @@ class SimNode:
         self._trace.trouble(self.name, f"goes on, {len(self.inbox)} events wait")
         self._trace.state(self)
         life = self.life
-        while self.inbox and self.up and self.life == life and not self.paused:
+        while self.inbox and self.life == life and not self.paused:
             self._take(self.inbox.popleft())
-        if self.up and self.life == life:
+        if self.life == life:
             self.handle(TimePassed())
 
     # ---- stepping --------------------------------------------------------------------------------------

@@ -8,6 +8,16 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from quorate.lab.sim.clients import Clients
+from quorate.lab.sim.disk import Disk, SimLog
+from quorate.lab.sim.members import Members
+from quorate.lab.sim.moves import Moves
+from quorate.lab.sim.network import Network
+from quorate.lab.sim.node import Doom, SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.trace import Trace
+from quorate.lab.sim.voter_changes import VoterChanges
 from quorate.metadata.ids import LOG_START, NodeId
 from quorate.metadata.raft.core import snapshots
 from quorate.metadata.raft.core.effects import Effects, SendResponse
@@ -19,16 +29,6 @@ from quorate.metadata.raft.core.events import (
     SpaceChanged,
 )
 from quorate.metadata.raft.core.messages import VoteResponse
-from tests.sim.clients import Clients
-from tests.sim.disk import Disk, SimLog
-from tests.sim.members import Members
-from tests.sim.moves import Moves
-from tests.sim.network import Network
-from tests.sim.node import Doom, SimNode
-from tests.sim.options import WorldOptions
-from tests.sim.schedule import Schedule
-from tests.sim.trace import Trace
-from tests.sim.voter_changes import VoterChanges
 
 
 def _gives_a_vote(effects: Effects) -> bool:

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from quorate.lab.sim.network import LISTENER, Network
+from quorate.lab.sim.trace import Trace
 from quorate.metadata.ids import Endpoint
-from tests.sim.network import LISTENER, Network
-from tests.sim.trace import Trace
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 _FIRST_FREE_PORT: Final = 20_000
 

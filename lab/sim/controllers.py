@@ -23,6 +23,11 @@ from quorate.controller.engine.events import (
 )
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.controller.handlers.table import HANDLERS
+from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.network import CLUSTER_ID
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.parcels import Parcels, ReadTopic, read_topic
+from quorate.lab.sim.wires import Connected, Reply
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -35,14 +40,9 @@ from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import SnapshotSource, snapshot_batches
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.images import ImageLaws
-from tests.sim.network import CLUSTER_ID
-from tests.sim.options import WorldOptions
-from tests.sim.parcels import Parcels, ReadTopic, read_topic
-from tests.sim.wires import Connected, Reply
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 TIMEOUT_MS: Final = 30_000
 HEARTBEAT_TIMEOUT_MS: Final = 1_000

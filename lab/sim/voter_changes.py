@@ -9,6 +9,10 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+from quorate.lab.sim.members import Members, Wish
+from quorate.lab.sim.network import FIRST_PORT, LISTENER, Network
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.metadata.raft.core.messages import (
@@ -19,10 +23,6 @@ from quorate.metadata.raft.core.messages import (
     Request,
     Response,
 )
-from tests.sim.members import Members, Wish
-from tests.sim.network import FIRST_PORT, LISTENER, Network
-from tests.sim.node import SimNode
-from tests.sim.trace import Trace
 
 MOST_VOTERS: Final = 6
 MOST_AT_ONCE: Final = 2

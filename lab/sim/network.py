@@ -7,10 +7,16 @@ too: dropping it is the core's business.
 
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from quorate.lab.sim.disk import flip_a_bit
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.recording import Message
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.effects import Peer, SendRequest
@@ -23,14 +29,9 @@ from quorate.metadata.raft.core.events import (
     Token,
 )
 from quorate.metadata.raft.core.messages import FetchSnapshotResponse, Request, Response
-from tests.sim.disk import flip_a_bit
-from tests.sim.options import WorldOptions
-from tests.sim.recording import Message
-from tests.sim.schedule import Schedule
-from tests.sim.trace import Trace
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 CLUSTER_ID: Final = "a-simulated-cluster"
 LISTENER: Final = "CONTROLLER"
@@ -108,7 +109,7 @@ class Network:
             self.calls[call.token] = call
             when = self.arrival(source.id, target.id)
             call.shown = self.trace.sent(source.id, target.id, message.request, when)
-            self._schedule.at(when, lambda call=call: self._arrive(call))
+            self._schedule.at(when, partial(self._arrive, call))
 
     def _nobody(self, source: "SimNode", message: SendRequest) -> None:
         """Some who moved have left a machine behind that refuses, others have not: then nothing comes back."""

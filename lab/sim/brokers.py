@@ -11,6 +11,12 @@ from quorate.broker import forwarding, lifecycle
 from quorate.broker.forwarding import Controller, Forwarder, Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, MetadataLoader, Publication
+from quorate.lab.sim.controllers import snapshot_of
+from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.network import CLUSTER_ID
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
+from quorate.lab.sim.wires import Connected, Gone, Reply, Wires
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
@@ -21,15 +27,9 @@ from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
-from tests.sim.controllers import snapshot_of
-from tests.sim.images import ImageLaws
-from tests.sim.network import CLUSTER_ID
-from tests.sim.options import WorldOptions
-from tests.sim.parcels import Parcels, ReadTopic, code_of, read_topic
-from tests.sim.wires import Connected, Gone, Reply, Wires
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 NOBODY: Final = MetadataImage.EMPTY
 

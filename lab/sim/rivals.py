@@ -7,10 +7,10 @@ bootstrap servers. Nothing of it may ever reach the quorum of the world, nor the
 import random
 from collections.abc import Callable
 
+from quorate.lab.sim.clients import Clients
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.raft.core.events import ResignRequested
-from tests.sim.clients import Clients
-from tests.sim.node import SimNode
-from tests.sim.schedule import Schedule
 
 _ACT_EVERY_MS = 300
 

@@ -9,18 +9,18 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from quorate.lab.sim.history import Ending, History, Kind, Operation
+from quorate.lab.sim.images import UNIQUE_KEY, ImageLaws
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.parcels import ReadTopic, TopicRead, code_of
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.trace import Trace
+from quorate.lab.sim.wires import Gone, Wires
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import configs, topics
-from tests.sim.history import Ending, History, Kind, Operation
-from tests.sim.images import UNIQUE_KEY, ImageLaws
-from tests.sim.node import SimNode
-from tests.sim.options import WorldOptions
-from tests.sim.parcels import ReadTopic, TopicRead, code_of
-from tests.sim.schedule import Schedule
-from tests.sim.trace import Trace
-from tests.sim.wires import Gone, Wires
 
 FIRST_CLIENT: Final = 1000
 AGAIN: Final = 0.6

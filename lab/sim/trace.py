@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from quorate.lab.sim.recording import CLIENT, EVENT, FATE, NOTE, TROUBLE, Message, Recording
+from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.events import (
     Event,
@@ -16,11 +18,9 @@ from quorate.metadata.raft.core.events import (
     SnapshotInstalled,
 )
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from tests.sim.recording import CLIENT, EVENT, FATE, NOTE, TROUBLE, Message, Recording
-from tests.sim.schedule import Schedule
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
+    from quorate.lab.sim.node import SimNode
 
 
 class Trace:

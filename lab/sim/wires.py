@@ -13,9 +13,9 @@ from typing import Any, Final, Protocol
 
 import attrs
 
+from quorate.lab.sim.network import Network
+from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
-from tests.sim.network import Network
-from tests.sim.schedule import Schedule
 
 RESEND_MS: Final = (200, 1000)
 RESENDS: Final = 12

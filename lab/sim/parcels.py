@@ -9,12 +9,12 @@ from typing import Any
 
 import attrs
 
+from quorate.lab.sim.history import TopicState
+from quorate.lab.sim.images import UNIQUE_KEY
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import configs, topics
-from tests.sim.history import TopicState
-from tests.sim.images import UNIQUE_KEY
 
 
 class Parcels:

@@ -7,16 +7,16 @@ it and only its successor can notice. Then everybody holds the same, and everyth
 from typing import TYPE_CHECKING, Final
 
 from quorate.broker.lifecycle import BrokerState
+from quorate.lab.sim.brokers import SimBroker
+from quorate.lab.sim.controllers import SimController
+from quorate.lab.sim.sessions import Sessions
 from quorate.metadata.errors import check
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
-from tests.sim.brokers import SimBroker
-from tests.sim.controllers import SimController
-from tests.sim.sessions import Sessions
 
 if TYPE_CHECKING:
-    from tests.sim.node import SimNode
-    from tests.sim.world import World
+    from quorate.lab.sim.node import SimNode
+    from quorate.lab.sim.world import World
 
 SERVED_WITHIN_MS: Final = 40_000
 """Some sessions, failed attempts that wait for as long as a session, a snapshot in small parts."""

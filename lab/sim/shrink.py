@@ -5,12 +5,13 @@ What is left is no proof of what matters, but a reader has less to look at. Each
 
 import re
 from collections.abc import Callable, Iterator
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 import attrs
 
-from tests.sim.options import WITHOUT, WorldOptions, without
-from tests.sim.world import Outcome, World
+from quorate.lab.sim.options import WITHOUT, WorldOptions, without
+from quorate.lab.sim.world import Outcome, World
 
 EVENTS_A_SECOND: Final = 10_000
 """Of CPU, more or less."""
@@ -71,16 +72,10 @@ class _Shrinker:
 
     def _smaller(self) -> Iterator[Callable[[WorldOptions], WorldOptions]]:
         for name in WITHOUT:
-            yield lambda options, name=name: without(options, name)
+            yield partial(_without, name)
         for field, values in _LESS.items():
             for value in values:
-                yield (
-                    lambda options, field=field, value=value: (
-                        attrs.evolve(options, **{field: value})
-                        if value < getattr(options, field)
-                        else options
-                    )
-                )
+                yield partial(_at_most, field, value)
 
     def _try(self, change: Callable[[WorldOptions], WorldOptions], steps: int) -> bool:
         options = change(self._options)
@@ -93,6 +88,14 @@ class _Shrinker:
             return False
         self._options, self._outcome = options, _trimmed(outcome)
         return True
+
+
+def _without(name: str, options: WorldOptions) -> WorldOptions:
+    return without(options, name)
+
+
+def _at_most(field: str, value: Any, options: WorldOptions) -> WorldOptions:
+    return attrs.evolve(options, **{field: value}) if value < getattr(options, field) else options
 
 
 def _trimmed(outcome: Outcome) -> Outcome:

@@ -1,0 +1,1 @@
+"""The lessons, a file for each. `menu.py` lists the finished ones."""

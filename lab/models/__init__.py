@@ -1,0 +1,1 @@
+"""The systems that lessons run, each behind the interface of `lab/model.py`."""
