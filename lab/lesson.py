@@ -1,0 +1,67 @@
+"""A lesson: a question, and steps that each run a script on a model."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import attrs
+
+from quorate.lab.model import Model, Options
+from quorate.lab.run import Run
+from quorate.lab.scene import Table
+
+
+@attrs.frozen
+class Slider:
+    """An option of a step. Moving it starts the step again."""
+
+    name: str
+    label: str
+    values: tuple[int, ...]
+    default: int
+    unit: str = ""
+    names: tuple[str, ...] = ()
+    """A word for each value, shown instead of the number."""
+
+
+@attrs.frozen(kw_only=True)
+class Step:
+    """One run with its explanation. Every step starts a new model at time 0."""
+
+    title: str
+    text: str
+    """An empty line separates paragraphs."""
+    model: Callable[[int, Options], Model]
+    script: Callable[[Run[Any]], None]
+    """It may read the model, and changes it only through `Run.click`: the page replays those clicks."""
+    seed: int = 1
+    sliders: tuple[Slider, ...] = ()
+    tables: Callable[[int, Options], Sequence[Table]] | None = None
+    """Measurements that do not change while the run plays, from the seed and the options."""
+    speed: float = 1.0
+    """Simulated time for each unit of real time. The page slows down further while messages travel."""
+
+    @property
+    def defaults(self) -> dict[str, int]:
+        return {slider.name: slider.default for slider in self.sliders}
+
+    def play(self, seed: int | None = None, **options: int) -> Run[Any]:
+        """Runs the script to its end."""
+        run = Run(self.model(self.seed if seed is None else seed, self.defaults | options))
+        self.script(run)
+        return run
+
+
+@attrs.frozen(kw_only=True)
+class Lesson:
+    """An entry of the menu."""
+
+    name: str
+    """Lower-case words with hyphens, used in state texts and file names."""
+    title: str
+    question: str
+    steps: tuple[Step, ...]
+    answer: str = ""
+    challenge: str = ""
+    """Something to try on the last step."""
+    words: tuple[tuple[str, str], ...] = ()
+    """The words that the lesson uses, each with its meaning."""

@@ -1,0 +1,12 @@
+"""The lessons in the order of the menu."""
+
+import importlib
+from typing import Final
+
+from quorate.lab.lesson import Lesson
+
+_MODULES: Final[tuple[str, ...]] = ()
+
+
+def lessons() -> tuple[Lesson, ...]:
+    return tuple(importlib.import_module(f"quorate.lab.lessons.{name}").LESSON for name in _MODULES)

@@ -1,0 +1,97 @@
+"""The interface between the lab and a simulated system, and the actions that a reader can apply to one."""
+
+import abc
+import random
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.lab.scene import Line, Message, MessageKind, Scene, Status, Tone
+from quorate.lab.sim.schedule import Schedule
+
+Options = Mapping[str, int]
+
+
+class LabError(Exception):
+    """A state, a click or a scenario cannot be run. The text says why and what to do."""
+
+
+@attrs.frozen
+class Action:
+    """A button of the page."""
+
+    name: str
+    label: str
+    when: tuple[Status, ...] = ()
+    """It applies to one node in one of these states. Empty: it applies to the whole system."""
+    only: tuple[str, ...] = ()
+    """The nodes that offer it. Empty: all."""
+    takes_text: bool = False
+    choices: tuple[str, ...] = ()
+    """The values of a setting. The first is in force at the start."""
+
+
+CRASH: Final = Action("crash", "Crash", when=("up", "paused"))
+RESTART: Final = Action("restart", "Restart", when=("down",))
+PAUSE: Final = Action("pause", "Freeze", when=("up",))
+RESUME: Final = Action("resume", "Wake", when=("paused",))
+WRITE: Final = Action("write", "Write", when=("up",), takes_text=True)
+READ: Final = Action("read", "Read", when=("up",))
+CUT: Final = Action("cut", "Cut off")
+"""The nodes of the click are one side. It replaces the cut before it."""
+HEAL: Final = Action("heal", "Heal the cut")
+LOSS: Final = Action("loss", "Lost messages, %", choices=("0", "10", "30", "60"))
+DELAY: Final = Action("delay", "Extra delay, ms", choices=("0", "100", "300", "1000"))
+FAULTS: Final = (CRASH, RESTART, PAUSE, RESUME, CUT, HEAL, LOSS, DELAY)
+
+
+@attrs.frozen
+class Click:
+    """An action, applied after all events of its millisecond."""
+
+    at_ms: int
+    action: str
+    nodes: tuple[str, ...] = ()
+    value: str = ""
+
+    @property
+    def node(self) -> str:
+        return self.nodes[0]
+
+
+class Model(abc.ABC):
+    """A system whose whole run follows from its seed, its options and the clicks.
+
+    It plans its events on `schedule`, and raises `InvariantViolated` when one of its laws is broken.
+    """
+
+    actions: tuple[Action, ...] = FAULTS
+    log_title = "Logs"
+    epoch_name = "epoch"
+    """What the number in the corner of an entry is."""
+    committed_name = "committed"
+
+    def __init__(self, seed: int, schedule: Schedule | None = None) -> None:
+        self.rng = random.Random(seed)
+        self.schedule = Schedule(self.rng, shuffle_ties=False) if schedule is None else schedule
+        self.messages: list[Message] = []
+        self.lines: list[Line] = []
+
+    @abc.abstractmethod
+    def apply(self, click: Click) -> None:
+        """Carries out a click, which has been checked against `actions` and the scene."""
+
+    @abc.abstractmethod
+    def scene(self) -> Scene:
+        """The present state. The call must not change the run."""
+
+    def say(self, node: str, text: str, tone: Tone = "plain") -> None:
+        self.lines.append(Line(self.schedule.now_ms, node, text, tone))
+
+    def show_message(
+        self, source: str, target: str, label: str, kind: MessageKind, arrives_ms: int, *, lost: bool = False
+    ) -> Message:
+        message = Message(source, target, label, kind, self.schedule.now_ms, arrives_ms, lost)
+        self.messages.append(message)
+        return message
