@@ -96,6 +96,18 @@ class Moves:
         self._marks["a node advertises a wrong address"] += 1
         self._trace.trouble(node.name, f"says that it is at port {wrong}, where nobody is")
 
+    def correct(self) -> None:
+        """A wrong advertised address is corrected if a node cannot know the right one: it started before the move."""
+        for node in self._nodes:
+            port = self._port_of(node)
+            others = [one for one in (*self._nodes, *self._observers) if one is not node and one.up]
+            is_known = all(port in [at.port for at in one.core.config.bootstrap] for one in others)
+            if not is_known and any(at.port != port for at in node.config.endpoints):
+                self._marks["a wrong address is corrected"] += 1
+                node.crash()
+                self._put(node, port)
+                node.start()
+
     def check_quorum(self, node: "SimNode") -> None:
         """As a broker that starts: servers of two quorums are no choice for one whose log names no voters yet."""
         if not _knows_voters(node):

@@ -352,6 +352,7 @@ class Nemesis:
                 self._start(node)
             elif node.core.disk_low:
                 node.handle(SpaceChanged(low=False))
+        self._moves.correct()
 
 
 def make_room(log: SimLog) -> None:

@@ -18,17 +18,18 @@ address that the voter advertises, the address in the log, the bootstrap servers
   log. The leader tests its followers' new addresses. Another voter tests the leader's, because a host can reach itself
   at addresses that mean nothing elsewhere. Only a sole voter's address is accepted untested.
 - *A leader reports one address for a whole epoch*: Kafka's brokers keep the first one. It is the address in the log,
-  unless the leader has reached itself at its new address and not at the one in the log.
+  unless the leader has reached itself at its new address and not at the one in the log. If its new address enters the
+  log and it has not reached itself at the reported one, it resigns: observers would never find it in this epoch.
 """
 
 from typing import TYPE_CHECKING
 
 import attrs
 
-from quorate.metadata.ids import Endpoint, ReplicaKey
+from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.messages import FetchRequest, VersionsRequest, VersionsResponse, VoteRequest
-from quorate.metadata.raft.core.roles import Candidate, Follower, Prospective
+from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective
 from quorate.metadata.raft.core.voters import VoterSet
 
 if TYPE_CHECKING:
@@ -52,6 +53,8 @@ class Places:
     failures: int = 0
     """Consecutive failures since the last response."""
     current: Peer | None = None
+    just_found: bool = False
+    """A search has found the replica at `current`: an observer without a leader fetches there next."""
 
 
 # ---- finding -----------------------------------------------------------------------------------------
@@ -74,6 +77,21 @@ def leader_of(core: "RaftCore", role: Follower) -> Peer:
     """The address of the leader that this replica follows."""
     replica = leader_key(core, role)
     return peer_of(core, replica) or Peer(role.leader_id, role.endpoint, replica)
+
+
+def any_server(core: "RaftCore") -> Peer | None:
+    """Where an observer asks for the leader: a voter that was just found, or a random bootstrap server or voter."""
+    voters = core.other_voters()
+    for peer in voters:
+        places = core.places[peer.id]
+        if places.just_found:
+            places.just_found = False
+            return peer
+    accepted = core.voters if core.voters.ids else None
+    bootstrap = core.config.bootstrap
+    peers = [Peer(NodeId(-2 - index), endpoint, voters=accepted) for index, endpoint in enumerate(bootstrap)]
+    peers += [peer for peer in voters if peer.endpoint not in bootstrap]
+    return core.rng.choice(peers) if peers else None
 
 
 def leader_key(core: "RaftCore", role: Follower) -> ReplicaKey:
@@ -114,7 +132,7 @@ def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int) -> None:
     places = places_of(core, replica)
     if places.answered is not None and not places.failures:
         return
-    used = peer_of(core, replica)
+    used = peer_of(core, replica) if core.is_voter else None  # an observer has no request to each voter
     asked = {
         one.peer.endpoint
         for one in core.outstanding.values()
@@ -137,10 +155,10 @@ def look_for_voters(core: "RaftCore", now_ms: int) -> None:
 def on_answer(core: "RaftCore", peer: Peer) -> None:
     """This replica answered at this address."""
     places = core.places.get(peer.id)
-    if places is None or places.answered is peer.endpoint or peer.replica is None:
+    if places is None or (places.answered is peer.endpoint and not places.failures) or peer.replica is None:
         return
     if places.replica.matches(peer.replica):
-        if places.in_log is not None and peer.endpoint != places.in_log:
+        if places.in_log is not None and peer.endpoint not in (places.in_log, places.answered):
             core.note(f"reaches {peer.id} at {peer.endpoint}; its address in the log is {places.in_log}")
         places.answered, places.failures, places.current = peer.endpoint, 0, None
 
@@ -152,11 +170,12 @@ def on_served(core: "RaftCore", leader: ReplicaKey, endpoint: Endpoint) -> None:
 
 
 def on_failure(core: "RaftCore", peer: Peer) -> None:
-    """No response from this address: the next one is tried."""
-    places = core.places.get(peer.id)
-    if places is not None and places.current is peer:
-        places.failures += 1
-        places.current = None
+    """No response from this address: the next one is tried. A bootstrap server stands for every voter sought there."""
+    for places in core.places.values():
+        used = places.current
+        if used is peer or (peer.replica is None and used is not None and used.endpoint == peer.endpoint):
+            places.failures += 1
+            places.current, places.just_found = None, False
 
 
 def on_advertised(core: "RaftCore", replica: ReplicaKey, endpoint: Endpoint | None) -> None:
@@ -167,6 +186,13 @@ def on_advertised(core: "RaftCore", replica: ReplicaKey, endpoint: Endpoint | No
     if places.advertised != endpoint:
         places.advertised = endpoint
         _look_again(places)
+
+
+def on_leader_announced(core: "RaftCore", endpoint: Endpoint | None) -> None:
+    """The leader itself reports its address. A restarted follower has passed on the one in its log until now."""
+    if isinstance(core.role, Follower) and endpoint is not None and endpoint != core.role.endpoint:
+        core.role.endpoint = endpoint
+        on_advertised(core, leader_key(core, core.role), endpoint)
 
 
 def _look_again(places: Places) -> None:
@@ -202,8 +228,11 @@ def on_found(core: "RaftCore", peer: Peer, response: VersionsResponse, now_ms: i
         return
     places = places_of(core, peer.replica)
     is_news, places.found = places.found != peer.endpoint, peer.endpoint
-    if is_news and (places.answered is None or places.failures):
-        _look_again(places)
+    if places.answered is not None and not places.failures:
+        return
+    if is_news or not core.is_voter:
+        places.failures, places.current = _candidates(core, places).index(peer.endpoint), None
+        places.just_found = True
         _ask_there(core, peer, now_ms)
 
 
@@ -239,6 +268,13 @@ def own_endpoint(core: "RaftCore") -> Endpoint | None:
     sole = core.voters.ids == (core.id,)
     moved = mine in core.found_at and logged not in core.found_at
     return mine if sole or moved else logged
+
+
+def reports_old_endpoint(core: "RaftCore", role: Leader) -> bool:
+    """Whether this leader has moved away from the address that it reports in this epoch."""
+    return (
+        new_endpoint(core) is None and role.endpoint != _logged(core) and role.endpoint not in core.found_at
+    )
 
 
 def _logged(core: "RaftCore") -> Endpoint | None:

@@ -3,7 +3,8 @@
 `step(event, now_ms) -> Effects` is the whole interface; `next_deadline()` says when the next `TimePassed` is due. The
 same events, times and `random.Random` give the same effects. The parts:
 
-- `elections`   leader election (Vote, BeginQuorumEpoch, EndQuorumEpoch, suspicion, resignation)
+- `elections`   leader election (Vote, BeginQuorumEpoch, EndQuorumEpoch, resignation)
+- `suspicion`   early detection of a leader that is down
 - `replication` log replication (Fetch on both sides, divergence, flushes, the high watermark)
 - `snapshots`   fetching snapshots (FetchSnapshot), deleting old log and snapshots
 - `read_index`  linearizable reads

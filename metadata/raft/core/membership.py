@@ -379,13 +379,19 @@ def check_overlap(core: "RaftCore", voters: VoterSet) -> None:
 
 
 def on_commit(core: "RaftCore", role: Leader, now_ms: int) -> None:
-    """The high watermark advanced: ends a committed change, and resigns if this leader was removed."""
+    """The high watermark advanced: ends a committed change, and resigns if this leader was removed or has moved."""
     committed = core.high_watermark or Offset(0)
     change = role.change
     if change is not None and change.offset is not None and change.offset < committed:
         _end_change(core, role, ErrorCode.none, None)
     if not core.is_voter and core.log.voters.last_offset < committed:
         elections.resign(core, now_ms, "it was removed from the voters")
+    elif (
+        role.new_endpoint_works
+        and core.log.voters.last_offset < committed
+        and addresses.reports_old_endpoint(core, role)
+    ):
+        elections.resign(core, now_ms, "its address has changed, and brokers keep the first one of an epoch")
 
 
 def poll(core: "RaftCore", now_ms: int) -> None:

@@ -12,7 +12,15 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import addresses, elections, joining, membership, recovery_ids, snapshots
+from quorate.metadata.raft.core import (
+    addresses,
+    elections,
+    joining,
+    membership,
+    recovery_ids,
+    snapshots,
+    suspicion,
+)
 from quorate.metadata.raft.core.effects import Flush, Peer
 from quorate.metadata.raft.core.events import Failure, LogFlushed, Token
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LogRead, Response
@@ -168,21 +176,11 @@ def _fetch(core: "RaftCore", now_ms: int) -> None:
 
 
 def _fetch_peer(core: "RaftCore", now_ms: int) -> Peer | None:
-    """The leader; for an observer without a reachable leader, a random bootstrap server or voter.
-
-    A replica with voters in its log fetches only from those: a server of another quorum may have the same cluster id.
-    """
+    """The leader; any server for an observer without a reachable leader."""
     role = core.role
     if isinstance(role, Follower) and (core.is_voter or not role.reconnecting):
         return addresses.leader_of(core, role)
-    known_voters = core.voters if core.voters.ids else None
-    peers = [
-        Peer(NodeId(-2 - index), endpoint, voters=known_voters)
-        for index, endpoint in enumerate(core.config.bootstrap)
-    ]
-    known = {peer.endpoint for peer in peers}
-    peers += [peer for peer in core.other_voters() if peer.endpoint not in known]
-    return core.rng.choice(peers) if peers else None
+    return addresses.any_server(core)
 
 
 def on_fetch_response(
@@ -204,12 +202,13 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + pause
         denied = response.error is ErrorCode.not_leader_or_follower and response.leader.leader_id is None
         if isinstance(role, Follower) and peer.id == role.leader_id and denied:
-            elections.on_leader_denies(core, role, now_ms)
+            suspicion.on_leader_denies(core, role, now_ms)
             role.reconnecting = (
                 role.reconnecting or not core.is_voter
             )  # an observer tries another server next
         elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
             role.reconnecting = False  # another replica reports it as leader: it may respond again
+            addresses.on_advertised(core, addresses.leader_key(core, role), response.leader.endpoint)
         return
     if not isinstance(role, Follower) or request.offset != core.log.end.offset:
         return
@@ -257,11 +256,13 @@ def on_fetch_failure(core: "RaftCore", peer: Peer, failure: Failure, now_ms: int
     core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
     role = core.role
     if isinstance(role, Follower) and peer.id == role.leader_id:
-        elections.on_leader_connection_lost(core, role, failure, now_ms)
+        suspicion.on_leader_connection_lost(core, role, failure, now_ms)
         if not core.is_voter:
             role.reconnecting = True  # an observer tries another server next
     elif not isinstance(role, Follower):
         core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
+    if failure is Failure.TIMED_OUT and not core.is_voter:
+        addresses.look_for_voters(core, now_ms)
 
 
 def _follow_high_watermark(core: "RaftCore", reported: Offset | None) -> None:
@@ -530,7 +531,7 @@ def _poll_progress(core: "RaftCore", role: Leader, now_ms: int) -> None:
 
 
 def fail_parked(core: "RaftCore", role: Leader) -> None:
-    """Leadership is over: who waits is reported where to turn."""
+    """Leadership is over: each waiting Fetch gets the new leader, if one is known."""
     for progress in role.progress.values():
         if progress.parked is not None:
             core.reply(progress.parked.token, refused(core, ErrorCode.not_leader_or_follower))

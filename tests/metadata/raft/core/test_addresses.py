@@ -8,6 +8,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core.effects import Peer, SendRequest
+from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
@@ -319,3 +320,67 @@ def test_an_observer_without_voters_asks_whoever_is_there() -> None:
     bench = Bench(me=4, voters=())
     ((one, _),) = bench.sent(FetchRequest)
     assert one.peer.voters is None
+
+
+def next_fetch(bench: Bench) -> SendRequest:
+    while not bench.sent(FetchRequest):
+        bench.until_timeout()
+    return bench.sent(FetchRequest)[0][0]
+
+
+def refer_to_leader(bench: Bench, at: Endpoint) -> None:
+    leader = LeaderAndEpoch(Epoch(4), NodeId(3), at, KEYS[3].directory_id)
+    response = FetchResponse(leader=leader, error=ErrorCode.not_leader_or_follower)
+    bench.step(ResponseReceived(next_fetch(bench).correlation, response))
+
+
+def test_an_observer_returns_to_an_address_after_the_bootstrap_servers_failed() -> None:
+    bench = Bench(me=4)
+    refer_to_leader(bench, NEW)
+    tried = []
+    for _ in range(40):
+        request = next_fetch(bench)
+        tried.append(request.peer.endpoint)
+        fail(bench, request, Failure.REFUSED)
+    assert NEW in tried[1:]
+
+
+def test_an_observer_tries_another_address_that_is_reported_of_the_same_leader() -> None:
+    bench = Bench(me=4)
+    refer_to_leader(bench, endpoint(3))
+    fail(bench, next_fetch(bench), Failure.REFUSED)
+    refer_to_leader(bench, NEW)
+    assert next_fetch(bench).peer.endpoint == NEW
+
+
+def test_after_a_timeout_an_observer_searches_all_addresses_at_once() -> None:
+    bench = Bench(me=4)
+    fail(bench, next_fetch(bench), Failure.TIMED_OUT)
+    bench.find(KEYS[1], endpoint(3))
+    assert next_fetch(bench).peer == Peer(NodeId(1), endpoint(3), KEYS[1])
+
+
+def test_a_restarted_follower_passes_on_the_address_that_its_leader_announces() -> None:
+    bench = Bench(election=ElectionState(Epoch(3), NodeId(2)))
+    assert bench.core.leader_and_epoch.endpoint == endpoint(2)
+    bench.receive(
+        BeginQuorumEpochRequest(epoch=Epoch(3), leader_id=NodeId(2), voter=KEYS[1], endpoints=(NEW,))
+    )
+    assert bench.core.leader_and_epoch.endpoint == NEW
+
+
+@pytest.mark.parametrize(("old_address_works", "role"), [(True, "leader"), (False, "resigned")])
+def test_a_leader_that_reports_a_dead_address_resigns_once_its_new_one_is_committed(
+    old_address_works: bool, role: str
+) -> None:
+    bench = Bench(endpoints=(NEW,))
+    if old_address_works:
+        bench.find(KEYS[1], endpoint(1))
+    bench.become_leader()
+    answer = BeginQuorumEpochResponse(leader=bench.core.leader_and_epoch, new_endpoint_works=True)
+    bench.step(ResponseReceived(asked(bench, BeginQuorumEpochRequest, 2).correlation, answer))
+    for _ in ("the first record of the epoch", "the new address"):
+        assert bench.role == "leader"
+        bench.flushed()
+        bench.fetch(2)
+    assert bench.role == role
