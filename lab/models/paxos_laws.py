@@ -1,0 +1,37 @@
+"""The laws of Paxos. They are judged from the disks and the answers, not from what a core believes."""
+
+from quorate.lab.protocols.paxos.messages import NO_OP, Ballot, Vote
+from quorate.lab.protocols.process import Effects
+from quorate.metadata.errors import check
+
+
+class PaxosLaws:
+    def __init__(self, acceptors: int) -> None:
+        self.requested = {NO_OP}
+        self.chosen: dict[int, str] = {}
+        """By slot: the value that a majority has stored in one ballot."""
+        self._majority = acceptors // 2 + 1
+        self._values: dict[tuple[Ballot, int], str] = {}
+        self._voters: dict[Vote, set[str]] = {}
+
+    def observe(self, node: str, effects: Effects) -> None:
+        for record in effects.store:
+            if isinstance(record, Vote):
+                self._on_vote(node, record)
+        for answer in effects.answers:
+            if isinstance(answer, Vote):
+                check(
+                    self.chosen.get(answer.slot) == answer.value,
+                    f"{node} learns {answer.value!r}, which is not chosen for slot {answer.slot}",
+                )
+
+    def _on_vote(self, node: str, vote: Vote) -> None:
+        ballot, slot, value = vote
+        check(value in self.requested, f"{node} votes for {value!r}, which no client requested")
+        first = self._values.setdefault((ballot, slot), value)
+        check(first == value, f"one ballot proposes both {first!r} and {value!r} for slot {slot}")
+        voters = self._voters.setdefault(vote, set())
+        voters.add(node)
+        if len(voters) >= self._majority:
+            chosen = self.chosen.setdefault(slot, value)
+            check(chosen == value, f"two values are chosen for slot {slot}: {chosen!r} and {value!r}")

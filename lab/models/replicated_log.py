@@ -1,0 +1,64 @@
+"""What the models of a replicated log share: one verdict on their logs, with or without consensus."""
+
+import abc
+import itertools
+from collections import Counter
+
+from quorate.lab.model import FAULTS, WRITE, Options
+from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
+from quorate.lab.scene import Scene
+from quorate.lab.sim.options import WorldOptions
+
+
+class ReplicatedLog(Cluster[P]):
+    """The option `nodes` is the number of nodes."""
+
+    actions = (*FAULTS, WRITE, DUPLICATE, REORDER)
+
+    def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
+        self.acknowledged: list[str] = []
+        super().__init__(seed, [f"n{index + 1}" for index in range(options.get("nodes", 5))], world)
+
+    @abc.abstractmethod
+    def leaders(self) -> list[str]:
+        """The nodes that believe that they lead."""
+
+    @abc.abstractmethod
+    def applied(self, host: Host[P]) -> list[str]:
+        """The values that the node takes for final, in order."""
+
+    @abc.abstractmethod
+    def stored(self, host: Host[P]) -> list[str]: ...
+
+    @property
+    def lost(self) -> list[str]:
+        """The acknowledged values that no disk has."""
+        missing = Counter(self.acknowledged)
+        for host in self.hosts:
+            missing -= Counter(self.stored(host))
+        return list(missing.elements())
+
+    def conflict(self) -> str:
+        """The first place at which two logs differ. A log that is only shorter does not differ."""
+        logs = {host.name: self.applied(host) for host in self.hosts}
+        for one, other in itertools.combinations(logs, 2):
+            for ours, theirs in zip(logs[one], logs[other], strict=False):
+                if ours != theirs:
+                    return f"The logs differ: {one} has {ours} where {other} has {theirs}."
+        return ""
+
+    def damage(self) -> str:
+        lost = self.lost
+        return f"Acknowledged and then lost: {', '.join(lost)}." if lost else self.conflict()
+
+    def scene(self) -> Scene:
+        match self.leaders():
+            case []:
+                summary = "No node leads."
+            case [leader]:
+                summary = f"{leader} leads."
+            case leaders:
+                summary = f"{' and '.join(leaders)} each believe that they lead."
+        damage = self.damage()
+        verdict = damage or f"No two logs conflict. Acknowledged writes: {len(self.acknowledged)}."
+        return Scene(self.views(), f"{summary} {verdict}", "bad" if damage else "plain", self.cut)

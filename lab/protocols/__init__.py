@@ -1,0 +1,1 @@
+"""The protocols that the lessons compare with Raft, each as a core without I/O (pure)."""
