@@ -139,6 +139,8 @@ class BeginQuorumEpochResponse:
     node_endpoints: tuple[NodeEndpoint, ...] = ()
     new_endpoint_works: bool = own_tag(10_000, "bool", default=False)
     """The voter has found the leader there."""
+    replaying: bool = own_tag(10_001, "bool", default=False)
+    """The voter is far behind with replaying its log."""
 
 
 @attrs.frozen(kw_only=True)

@@ -353,6 +353,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 topics=(begin_topic,),
                 node_endpoints=nodes,
                 new_endpoint_works=response.new_endpoint_works,
+                replaying=response.replaying,
             )
         case raft.EndQuorumEpochResponse():
             ended = wire.EndQuorumEpochResponsePartitionData(
@@ -447,7 +448,10 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
             begun = _answered(_answered(response.topics).partitions)
             leader = _leader(begun.leader_id, begun.leader_epoch, response.node_endpoints, listener)
             return raft.BeginQuorumEpochResponse(
-                leader=leader, error=begun.error_code, new_endpoint_works=response.new_endpoint_works
+                leader=leader,
+                error=begun.error_code,
+                new_endpoint_works=response.new_endpoint_works,
+                replaying=response.replaying,
             )
         case wire.EndQuorumEpochResponse():
             ended = _answered(_answered(response.topics).partitions)

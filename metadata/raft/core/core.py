@@ -7,6 +7,8 @@ same events, times and `random.Random` give the same effects. The parts:
 - `suspicion`   early detection of a leader that is down
 - `replication` log replication (Fetch on both sides, divergence, flushes, the high watermark)
 - `snapshots`   fetching snapshots (FetchSnapshot), deleting old log and snapshots
+- `pacing`      when observers are answered
+- `takeover`    voters that still replay their log do not lead
 - `read_index`  linearizable reads
 - `addresses`   the addresses of the other voters
 - `membership`  changes of the voter set (AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter)
@@ -40,10 +42,12 @@ from quorate.metadata.raft.core import (
     elections,
     joining,
     membership,
+    pacing,
     read_index,
     recovery_ids,
     replication,
     snapshots,
+    takeover,
     twins,
 )
 from quorate.metadata.raft.core.counters import Tally
@@ -51,12 +55,14 @@ from quorate.metadata.raft.core.effects import Effects, Peer, SendRequest, SendR
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.events import (
+    CommitAwaited,
     Correlation,
     Event,
     Failure,
     LogFlushed,
     Proposed,
     ReadRequested,
+    ReplayChanged,
     RequestFailed,
     RequestReceived,
     ResignRequested,
@@ -220,6 +226,10 @@ class RaftCore:
         self.installing: OffsetAndEpoch | None = None
         self.disk_low = False
         """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
+        self.replaying = False
+        """The state machine is far behind the log."""
+        self.prompt_until_ms = 0
+        """Until then this observer's Fetches are not paced."""
         self.last_joining_note = ""
         """The last note about joining the voters."""
         self.shutting_down = False
@@ -275,11 +285,11 @@ class RaftCore:
             case Candidate():
                 deadlines += [role.election_deadline_ms, role.retry_at_ms, *role.resend_at_ms.values()]
             case Leader():
-                deadlines += [role.begin_quorum_at_ms, role.check_quorum_at_ms]
+                deadlines += [role.begin_quorum_at_ms, role.check_quorum_at_ms, role.pace.due_ms]
                 if role.read_round is not None:
                     deadlines.append(role.read_round.retry_at_ms)
                 deadlines += [
-                    one.parked.deadline_ms for one in role.progress.values() if one.parked is not None
+                    one.parked.deadline_ms for one in role.prompt.values() if one.parked is not None
                 ]
             case Follower():
                 if self.may_stand:
@@ -412,6 +422,10 @@ class RaftCore:
             case SpaceChanged(low=low):
                 self.disk_low = low
                 elections.on_space_changed(self, now_ms)
+            case ReplayChanged():
+                self.replaying = event.behind
+            case CommitAwaited():
+                self.prompt_until_ms = now_ms + pacing.PROMPT_FOR_MS
             case ShutdownRequested():
                 self.shutting_down = True
                 if self.leads:
@@ -495,6 +509,7 @@ class RaftCore:
             case BeginQuorumEpochRequest():
                 elections.observe(self, response.leader, now_ms)
                 membership.on_begin_response(self, response, now_ms)
+                takeover.on_begin_response(self, pending.peer.id, response)
                 read_index.on_response(self, correlation, response, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.metadata.raft.core import addresses, replication, twins
+from quorate.metadata.raft.core import addresses, replication, takeover, twins
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Correlation, Failure, Token
@@ -142,6 +142,8 @@ def _poll_candidate(core: "RaftCore", role: Candidate, now_ms: int) -> None:
 def _poll_leader(core: "RaftCore", role: Leader, now_ms: int) -> None:
     if role.check_quorum_at_ms is not None and role.check_quorum_at_ms <= now_ms:
         resign(core, now_ms, "no majority has fetched for 1.5 fetch timeouts")
+    elif core.replaying and takeover.has_successor(core, role):
+        resign(core, now_ms, "it still replays its log, and another voter is ready")
     elif role.begin_quorum_at_ms <= now_ms:
         _announce(core, role, now_ms)
 
@@ -201,6 +203,12 @@ def _maybe_stand(core: "RaftCore", role: Prospective, now_ms: int) -> None:
     """Becomes a candidate once a majority has granted its pre-vote and no delay is left."""
     if len(role.granted) < core.voters.majority or role.awaits_leader:
         return
+    if role.stand_at_ms is None and (head_start_ms := takeover.head_start_ms(core)):
+        role.stand_at_ms = now_ms + head_start_ms + core.rng.randint(*core.config.suspicion_delay_ms)
+        role.election_deadline_ms = max(
+            role.election_deadline_ms, role.stand_at_ms + core.config.election_timeout_ms
+        )
+        core.note("still replays its log: waits for another candidate")
     if role.granted_equal and role.stand_at_ms is None:
         role.stand_at_ms = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
         core.note("granted an equal peer: waits once more before it stands")
@@ -465,7 +473,10 @@ def on_begin_quorum_epoch(
         if request.new_endpoint is not None:
             new_endpoint_works = addresses.try_new_endpoint(core, leader, request.new_endpoint, now_ms)
     answer = BeginQuorumEpochResponse(
-        leader=core.leader_and_epoch, error=error, new_endpoint_works=new_endpoint_works
+        leader=core.leader_and_epoch,
+        error=error,
+        new_endpoint_works=new_endpoint_works,
+        replaying=core.replaying,
     )
     core.reply(token, answer)
 
@@ -553,7 +564,7 @@ def resign(core: "RaftCore", now_ms: int, reason: str) -> None:
         progress = role.progress.get(core.voters.key(peer.id))
         return -1 if progress is None or progress.end_offset is None else progress.end_offset
 
-    ranked = sorted(others, key=lambda peer: (-end_of(peer), peer.id))
+    ranked = sorted(others, key=lambda peer: (-end_of(peer), role.replaying.get(peer.id, False), peer.id))
     resigned = Resigned(
         now_ms + core.election_timeout(),
         {peer.id for peer in others},

@@ -126,6 +126,18 @@ class SpaceChanged:
 
 
 @attrs.frozen
+class ReplayChanged:
+    """The state machine fell far behind the log, or has caught up (`takeover`)."""
+
+    behind: bool
+
+
+@attrs.frozen
+class CommitAwaited:
+    """A client of this observer waits to read its own write (`pacing`)."""
+
+
+@attrs.frozen
 class ShutdownRequested:
     """A controlled shutdown: a leader resigns first."""
 
@@ -144,5 +156,7 @@ Event = (
     | RetentionReached
     | ResignRequested
     | SpaceChanged
+    | ReplayChanged
+    | CommitAwaited
     | ShutdownRequested
 )

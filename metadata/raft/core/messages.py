@@ -67,6 +67,8 @@ class BeginQuorumEpochResponse:
     error: ErrorCode = ErrorCode.none
     new_endpoint_works: bool = False
     """The voter has reached the leader at `new_endpoint`."""
+    replaying: bool = False
+    """The voter is far behind with replaying its log (`takeover`)."""
 
 
 @attrs.frozen(kw_only=True)

@@ -17,6 +17,7 @@ from quorate.metadata.raft.core import (
     elections,
     joining,
     membership,
+    pacing,
     recovery_ids,
     snapshots,
     suspicion,
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from quorate.metadata.raft.core.core import RaftCore
 
 _OBSERVER_FORGOTTEN_MS: Final = 5 * 60 * 1000
+_FORGET_EVERY_MS: Final = 1000
 _RETRY_WITHOUT_LEADER_MS: Final = 50
 _HIGH_WATERMARK_DELAY_MS: Final = 10
 """How long a voter's Fetch waits for records when only the high watermark is new."""
@@ -99,13 +101,13 @@ def open_epoch(core: "RaftCore", granting: Sequence[NodeId], now_ms: int) -> Non
 def after_leader_append(core: "RaftCore", now_ms: int) -> None:
     """Updates the high watermark after an append that may contain a new voter set."""
     _advance_high_watermark(core, now_ms)
-    _answer_parked(core, now_ms)
+    _answer_all(core, now_ms)
 
 
 def after_proposed(core: "RaftCore", now_ms: int) -> None:
     """As `after_leader_append`, with unchanged voters: only a log without flushes can advance the high watermark."""
     _reached(core, core.log.flushed_end, now_ms)
-    _answer_parked(core, now_ms)
+    _answer_prompt(core, now_ms)
 
 
 def on_flushed(core: "RaftCore", event: LogFlushed, now_ms: int) -> None:
@@ -168,7 +170,7 @@ def _fetch(core: "RaftCore", now_ms: int) -> None:
         epoch=core.election.epoch,
         offset=core.log.end.offset,
         last_fetched_epoch=core.log.end.epoch,
-        max_wait_ms=core.config.fetch_max_wait_ms,
+        max_wait_ms=pacing.STEP_MS if now_ms < core.prompt_until_ms else core.config.fetch_max_wait_ms,
         max_bytes=core.config.fetch_max_bytes,
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
     )
@@ -355,10 +357,24 @@ def on_fetch(core: "RaftCore", token: Token, request: FetchRequest, now_ms: int)
         return
     if progress.parked is not None:  # a replica has one Fetch at a time: it abandoned this one
         core.reply(progress.parked.token, _empty_answer(core, role))
-    progress.parked = parked
+    _park(core, role, progress, parked, now_ms)
+
+
+def _park(core: "RaftCore", role: Leader, progress: Progress, parked: Parked, now_ms: int) -> None:
+    """Answers a valid Fetch, or lets it wait for records or for the next step of `pacing`."""
+    request, progress.parked = parked.request, parked
+    is_paced = request.max_wait_ms > pacing.STEP_MS and not core.voters.contains(request.replica)
+    if is_paced:
+        role.prompt.pop(progress.key, None)
+    else:
+        role.prompt[progress.key] = progress
     _valid_fetch(core, role, progress, request, now_ms)
-    if progress.parked is parked:
-        _answer_if_ready(core, role, progress, now_ms)
+    if is_paced and role.pace.is_busy(now_ms) and request.offset == progress.high_watermark_sent:
+        role.pace.wake_by(now_ms + pacing.STEP_MS)
+        return
+    _answer_if_ready(core, role, progress, now_ms)
+    if is_paced and progress.parked is not None:
+        role.pace.wake_by(parked.deadline_ms)
 
 
 def _progress(core: "RaftCore", role: Leader, replica: ReplicaKey) -> Progress | None:
@@ -508,26 +524,43 @@ def _answer_if_ready(core: "RaftCore", role: Leader, progress: Progress, now_ms:
         core.reply(parked.token, _answer(core, role, request, limit))
 
 
-def _answer_parked(core: "RaftCore", now_ms: int) -> None:
+def _answer_prompt(core: "RaftCore", now_ms: int) -> None:
     role = core.role
     if isinstance(role, Leader):
-        for progress in list(role.progress.values()):
+        for progress in role.prompt.values():
             _answer_if_ready(core, role, progress, now_ms)
 
 
+def _answer_all(core: "RaftCore", now_ms: int) -> None:
+    """Completes every Fetch that is ready, paced or not."""
+    role = core.role
+    if not isinstance(role, Leader):
+        return
+    role.pace.due_ms = None
+    for key, progress in role.progress.items():
+        _answer_if_ready(core, role, progress, now_ms)
+        if progress.parked is not None and key not in role.prompt:
+            role.pace.wake_by(progress.parked.deadline_ms)
+
+
 def _poll_progress(core: "RaftCore", role: Leader, now_ms: int) -> None:
-    """Completes the fetches that time out; removes observers that no longer fetch."""
+    """Completes the fetches that are due; removes observers that no longer fetch."""
+    if role.pace.due_ms is not None and role.pace.due_ms <= now_ms:
+        _answer_all(core, now_ms)
+    for progress in role.prompt.values():
+        if progress.parked is not None and progress.parked.deadline_ms <= now_ms:
+            _answer_if_ready(core, role, progress, now_ms)
+    if now_ms < role.forget_at_ms:
+        return
+    role.forget_at_ms = now_ms + _FORGET_EVERY_MS
     for key, progress in list(role.progress.items()):
-        parked, last_ms = progress.parked, progress.last_fetch_ms
-        if parked is not None:
-            if parked.deadline_ms <= now_ms:
-                _answer_if_ready(core, role, progress, now_ms)
-        elif (
-            last_ms is not None
-            and last_ms + _OBSERVER_FORGOTTEN_MS <= now_ms
-            and not core.voters.contains(key)
-        ):
+        last_ms = progress.last_fetch_ms
+        is_silent = (
+            progress.parked is None and last_ms is not None and last_ms + _OBSERVER_FORGOTTEN_MS <= now_ms
+        )
+        if is_silent and not core.voters.contains(key):
             del role.progress[key]
+            role.prompt.pop(key, None)
 
 
 def fail_parked(core: "RaftCore", role: Leader) -> None:
@@ -570,5 +603,10 @@ def _advance_high_watermark(core: "RaftCore", now_ms: int) -> None:
         core.note(f"leads epoch {core.election.epoch}: its first record is committed")
     core.high_watermark = candidate
     core.effects.committed = candidate
-    _answer_parked(core, now_ms)
+    role.pace.on_commit(now_ms)
+    if role.pace.is_busy(now_ms) and len(role.prompt) < len(role.progress):
+        role.pace.wake_by(now_ms + pacing.STEP_MS)
+        _answer_prompt(core, now_ms)
+    else:
+        _answer_all(core, now_ms)
     membership.on_commit(core, role, now_ms)

@@ -15,6 +15,7 @@ from quorate.metadata.raft.core.messages import (
     UpdateVoterRequest,
     VersionsResponse,
 )
+from quorate.metadata.raft.core.pacing import Pace
 from quorate.metadata.raft.core.transitions import RoleName
 
 
@@ -161,6 +162,13 @@ class Leader:
     endpoint: Endpoint | None = None
     """The endpoint that this leader reports for the whole epoch."""
     progress: dict[ReplicaKey, Progress] = attrs.Factory(dict)
+    prompt: dict[ReplicaKey, Progress] = attrs.Factory(dict)
+    """The replicas whose last Fetch is not paced (`pacing`)."""
+    pace: Pace = attrs.Factory(Pace)
+    forget_at_ms: int = 0
+    """The next search for observers that no longer fetch."""
+    replaying: dict[NodeId, bool] = attrs.Factory(dict)
+    """What each voter last reported (`takeover`)."""
     fetched_since_check: set[NodeId] = attrs.Factory(set)
     high_watermark_known: bool = False
     """Whether a record of this epoch is committed: before that, other replicas may know a higher high watermark."""

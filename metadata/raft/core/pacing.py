@@ -1,0 +1,37 @@
+"""When a leader answers its observers: at each commit while commits are rare, in steps while they are frequent.
+
+A response for each commit and observer would be 100,000 responses a second with a hundred brokers and a thousand
+commits. Never delayed are: voters, errors, an observer that is catching up, and a Fetch that waits no longer than a
+step. A broker sends such Fetches while its clients wait to read their own writes.
+"""
+
+from typing import Final
+
+import attrs
+
+STEP_MS: Final = 30
+"""The longest delay of committed records on their way to an observer."""
+PROMPT_FOR_MS: Final = 1000
+"""How long an observer fetches without that delay after `CommitAwaited`."""
+_COMMIT_MS: Final = 15
+"""Commits are frequent if they follow each other faster than this on average."""
+_BURST_MS: Final = 20 * _COMMIT_MS
+_FULL_MS: Final = _BURST_MS + 3 * STEP_MS
+
+
+@attrs.define(eq=False)
+class Pace:
+    """A leaky bucket of commits, and the timer of all paced Fetches: other events do not visit them."""
+
+    empty_at_ms: int = 0
+    due_ms: int | None = None
+
+    def on_commit(self, now_ms: int) -> None:
+        self.empty_at_ms = min(max(self.empty_at_ms, now_ms) + _COMMIT_MS, now_ms + _FULL_MS)
+
+    def is_busy(self, now_ms: int) -> bool:
+        return self.empty_at_ms - now_ms > _BURST_MS
+
+    def wake_by(self, deadline_ms: int) -> None:
+        if self.due_ms is None or deadline_ms < self.due_ms:
+            self.due_ms = deadline_ms

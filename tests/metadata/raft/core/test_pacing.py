@@ -1,0 +1,97 @@
+"""When observers get committed records."""
+
+import pytest
+
+from quorate.metadata.ids import Offset
+from quorate.metadata.raft.core.effects import SendResponse
+from quorate.metadata.raft.core.events import CommitAwaited, Failure, ResignRequested, TimePassed
+from quorate.metadata.raft.core.messages import FetchRequest
+from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS, STEP_MS
+from quorate.metadata.raft.core.roles import Leader
+from tests.metadata.raft.core.test_addresses import fail, leading, next_fetch
+from tests.paper.rig import KEYS, Bench
+
+
+def observe(bench: Bench, max_wait_ms: int = 500, behind: int = 0) -> None:
+    end = Offset(bench.core.log.end.offset - behind)
+    bench.receive(
+        FetchRequest(
+            replica=KEYS[4],
+            epoch=bench.epoch,
+            offset=end,
+            last_fetched_epoch=bench.epoch,
+            max_wait_ms=max_wait_ms,
+            max_bytes=1000,
+            high_watermark=end,
+        )
+    )
+
+
+def waits(bench: Bench) -> bool:
+    assert isinstance(bench.core.role, Leader)
+    return bench.core.role.progress[KEYS[4]].parked is not None
+
+
+def responses(bench: Bench, commits: int, every_ms: int, max_wait_ms: int = 500) -> int:
+    count = 0
+    observe(bench, max_wait_ms)
+    for _ in range(commits):
+        bench.propose()
+        bench.flushed()
+        bench.now_ms += every_ms
+        bench.fetch(2)
+        if not waits(bench):
+            count += 1
+            observe(bench, max_wait_ms)
+    return count
+
+
+@pytest.mark.parametrize(
+    ("every_ms", "max_wait_ms", "expected"), [(20, 500, 300), (1, 500, 300 // STEP_MS), (1, STEP_MS, 300)]
+)
+def test_only_frequent_commits_reach_a_patient_observer_in_steps(
+    every_ms: int, max_wait_ms: int, expected: int
+) -> None:
+    bench = leading()
+    responses(bench, 30, every_ms, max_wait_ms)
+    assert responses(bench, 300, every_ms, max_wait_ms) == expected
+
+
+@pytest.fixture
+def busy() -> Bench:
+    bench = leading()
+    responses(bench, 40, 1)
+    assert waits(bench)
+    return bench
+
+
+def test_the_last_commit_arrives_within_a_step(busy: Bench) -> None:
+    began = busy.now_ms
+    while waits(busy):
+        busy.until_timeout()
+    assert busy.now_ms - began <= STEP_MS
+
+
+def test_an_observer_that_catches_up_does_not_wait(busy: Bench) -> None:
+    observe(busy, behind=35)
+    assert not waits(busy)
+
+
+def test_a_resignation_is_not_held_back(busy: Bench) -> None:
+    busy.step(TimePassed())
+    effects = busy.step(ResignRequested(busy.epoch, "a test"))
+    assert len([one for one in effects.send if isinstance(one, SendResponse)]) == 2, (
+        "voter 2 and the observer"
+    )
+
+
+def test_an_observer_fetches_promptly_for_a_while_after_a_write() -> None:
+    bench = Bench(me=4)
+    request, waited = next_fetch(bench), []
+    bench.step(CommitAwaited())
+    for later_ms in (0, PROMPT_FOR_MS):
+        bench.now_ms += later_ms
+        fail(bench, request, Failure.REFUSED)
+        request = next_fetch(bench)
+        waited.append(bench.sent(FetchRequest)[0][1].max_wait_ms)
+    assert waited == [STEP_MS, 500]
