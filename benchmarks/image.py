@@ -15,12 +15,12 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.writer import image_records
+from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import SegmentedLog
-from quorate.metadata.raft.node import SnapshotSource, write_snapshot
+from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
 from quorate.metadata.records import FeatureLevelRecord, PartitionRecord, TopicRecord
 
 _PARTITIONS_PER_TOPIC = 1_000
@@ -124,6 +124,6 @@ async def _write(log: SegmentedLog, image: MetadataImage, snapshot_id: OffsetAnd
     began = time.perf_counter()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch)
-        await write_snapshot(core, log, SnapshotSource(snapshot_id, 0, image_records(image)))
+        await write_snapshot(core, log, SnapshotSource(snapshot_id, 0, snapshot_records(image)))
         nursery.cancel_scope.cancel()
     return max(stalls, default=0.0), time.perf_counter() - began

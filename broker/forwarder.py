@@ -57,9 +57,15 @@ class Relay:
     """Forwards to the active controller. `run` handles the deadlines; everything else is synchronous."""
 
     def __init__(
-        self, sender: Sender, forwarded_by: Callable[[Call], ForwardingBroker | None] = lambda _: None
+        self,
+        sender: Sender,
+        forwarded_by: Callable[[Call], ForwardingBroker | None] = lambda _: None,
+        *,
+        await_commit: Callable[[], None] = lambda: None,
     ) -> None:
-        """`forwarded_by`: what the controller needs to answer reads for this broker, if this broker has no image."""
+        """`forwarded_by`: what the controller needs to answer reads for this broker, if this broker has no image.
+        `await_commit` is called for each write: its response will wait for this broker's image."""
+        self._await_commit = await_commit
         self._sender = sender
         self._asked_at = forwarded_by
         forwarder = Forwarder()
@@ -97,6 +103,8 @@ class Relay:
         """Sends an envelope to the active controller."""
         ticket = Ticket(next(self._tickets))
         self._waiting[ticket] = waiting
+        if not is_read:
+            self._await_commit()
         now = now_ms()
         self._driver.take(
             Submitted(

@@ -144,7 +144,7 @@ class _Broker:
         login = controller_login(config)
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), distrust_silence=True)
         self._forwarding = ControllerLinks(opener(f"{client_id}-forwarding", login))
-        self._relay = Relay(self._forwarding)
+        self._relay = Relay(self._forwarding, await_commit=lambda: self._parts.node.await_commit())
         self._slow = SlowReads()
         self._life = BrokerLife(
             _identity(config, directory, bound, rng), _lifecycle_settings(config), self._heartbeats, rng

@@ -10,9 +10,8 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.writer import image_records
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.node import SnapshotSource
+from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
 
 
@@ -52,13 +51,7 @@ class BrokerMachine:
         return None
 
     def snapshot_source(self) -> SnapshotSource | None:
-        image = self.loader.image
-        at = image.provenance
-        if at.offset < 0 or self.loader.transaction_open:
-            return None
-        return SnapshotSource(
-            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)), at.append_time_ms, image_records(image)
-        )
+        return None if self.loader.transaction_open else SnapshotSource.of(self.loader.image)
 
     def _hand_on(self, publication: Publication | None) -> None:
         if publication is not None:

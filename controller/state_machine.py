@@ -11,7 +11,6 @@ from typing import Protocol
 import structlog
 
 from quorate.controller.engine.active import ActiveController
-from quorate.controller.engine.committed import Publication
 from quorate.controller.engine.events import (
     Claimed,
     Committed,
@@ -25,12 +24,12 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.committed import Publication
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.writer import image_records
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.node import SnapshotSource
+from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
 
 _log = structlog.get_logger("controller")
@@ -121,13 +120,7 @@ class ControllerMachine:
         return self.active.next_deadline()
 
     def snapshot_source(self) -> SnapshotSource | None:
-        image = self.active.committed_image
-        at = image.provenance
-        if at.offset < 0 or self.active.transaction_open:
-            return None
-        return SnapshotSource(
-            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)), at.append_time_ms, image_records(image)
-        )
+        return None if self.active.transaction_open else SnapshotSource.of(self.image)
 
     # ---- effects -------------------------------------------------------------------------------------
 

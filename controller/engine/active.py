@@ -23,7 +23,6 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import activate, is_new
-from quorate.controller.engine.committed import CommittedImage
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import (
     NOTHING,
@@ -43,7 +42,7 @@ from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import Answer, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
-from quorate.controller.engine.uncommitted import PendingBatch, UncommittedState
+from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers import heartbeats, isr, migration_guard
 from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
@@ -54,6 +53,7 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS, STRICT_SINCE
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest

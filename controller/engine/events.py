@@ -4,9 +4,9 @@ from typing import TypeAlias
 
 import attrs
 
-from quorate.controller.engine.committed import Publication
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.committed import Publication
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory

@@ -18,6 +18,7 @@ from quorate.controller.engine.record_size import kafka_size
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.records import (
@@ -50,17 +51,6 @@ class RecordGroup:
     image: MetadataImage
     transactional: bool
     """Whether some of them begin or end a transaction."""
-
-
-@attrs.frozen
-class PendingBatch:
-    """A sealed batch that waits for its commit."""
-
-    batch: RecordBatch
-    image: MetadataImage
-    deltas: tuple[MetadataDelta, ...]
-    """The changes from the previous batch's image to `image`, in order."""
-    transactional: bool = False
 
 
 @attrs.define

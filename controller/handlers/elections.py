@@ -141,7 +141,7 @@ def find_not_preferred(image: MetadataImage) -> Iterator[Slice]:
 
 def find_leaderless(image: MetadataImage) -> Iterator[Slice]:
     """The leaderless partitions, a slice at a time."""
-    return _find(image, lambda p: p.leader == NO_LEADER)
+    return _find(image, lambda p: p.leader == NO_LEADER) if image.topics.is_degraded else iter(([],))
 
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:

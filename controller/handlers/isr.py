@@ -218,7 +218,7 @@ def brokers_to_settle(image: MetadataImage) -> list[int]:
         if (broker := image.cluster.broker(broker_id)) is None
         or broker.fenced
         or broker.in_controlled_shutdown
-        or broker.is_lightweight
+        or (broker.is_lightweight and image.topics.may_be_degraded_at(broker_id))
     ]
 
 

@@ -32,13 +32,13 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.writer import image_records
+from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.refusals import refusal
 from quorate.metadata.protocol.table import holds_error
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.node import SnapshotSource, snapshot_batches
+from quorate.metadata.raft.snapshot_writer import SnapshotSource, snapshot_batches
 from quorate.metadata.records.batch import RecordBatch
 
 if TYPE_CHECKING:
@@ -195,4 +195,4 @@ def snapshot_of(core: RaftCore, image: MetadataImage) -> tuple[OffsetAndEpoch, I
     if at.offset < 0:
         return None
     point = OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch))
-    return point, snapshot_batches(core, SnapshotSource(point, at.append_time_ms, image_records(image)))
+    return point, snapshot_batches(core, SnapshotSource(point, at.append_time_ms, snapshot_records(image)))

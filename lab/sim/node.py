@@ -32,6 +32,7 @@ from quorate.metadata.raft.core.events import (
     Proposed,
     ReadId,
     ReadRequested,
+    ReplayChanged,
     ResignRequested,
     Started,
     TimePassed,
@@ -97,6 +98,8 @@ class SimNode:
         self.paused = False
         self.inbox: deque[Event | Act] = deque()
         self.flush_ms = options.flush_ms
+        self.replay_ms = 0
+        """How long its state machine is busy after each start."""
         self.bad_disk = True
         """It may fail and stall, where the world has such disks at all."""
         self.doom: Doom | None = None
@@ -191,7 +194,13 @@ class SimNode:
         if newest is not None:
             self.machine.load(newest, iter(log.snapshot_records(newest)))
         self._summary = None
-        self.handle(Started())
+        life = self.life
+        if self.handle(Started()) and self.replay_ms:
+            self.handle(ReplayChanged(behind=True))
+            caught_up = ReplayChanged(behind=False)
+            self._schedule.after(
+                self.replay_ms, lambda: self.deliver(caught_up) if self.life == life else None
+            )
 
     def start_unless_up(self) -> None:
         """Somebody else may have started it first."""
@@ -425,7 +434,7 @@ class SimNode:
     def _apply(self) -> None:
         """Shows the state machine what was committed."""
         target = self._committed
-        if target is None:
+        if target is None or self.core.replaying:
             return
         log = self.disk.log
         if self.machine.applied < log.start:

@@ -5,7 +5,8 @@ A delta knows its changes from the records. After a snapshot was loaded there ar
 """
 
 import uuid
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from functools import cached_property, partial
 from typing import Any, TypeVar
 
 import attrs
@@ -24,6 +25,26 @@ from quorate.metadata.records.features import METADATA_VERSION
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
+
+
+class Deferred(Mapping[K, V]):
+    """A mapping that is computed at its first use: millions of partitions may have changed, and few readers ask."""
+
+    def __init__(self, compute: Callable[[], Mapping[K, V]]) -> None:
+        self._compute = compute
+
+    @cached_property
+    def _content(self) -> Mapping[K, V]:
+        return self._compute()
+
+    def __getitem__(self, key: K) -> V:
+        return self._content[key]
+
+    def __iter__(self) -> Iterator[K]:
+        return iter(self._content)
+
+    def __len__(self) -> int:
+        return len(self._content)
 
 
 @attrs.frozen(kw_only=True)
@@ -103,7 +124,7 @@ def _nested(before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]) -> dict[K
 
 
 _Topics = tuple[
-    dict[uuid.UUID, str], dict[uuid.UUID, TopicImage], dict[uuid.UUID, dict[int, PartitionRegistration]]
+    dict[uuid.UUID, str], dict[uuid.UUID, TopicImage], dict[uuid.UUID, Mapping[int, PartitionRegistration]]
 ]
 
 
@@ -111,14 +132,18 @@ def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
     if before is after:
         return {}, {}, {}
     created: dict[uuid.UUID, str] = {}
-    changed: dict[uuid.UUID, dict[int, PartitionRegistration]] = {}
+    changed: dict[uuid.UUID, Mapping[int, PartitionRegistration]] = {}
     for topic in after:
         earlier = before.by_id(topic.id)
         if earlier is None or earlier.name != topic.name:
             created[topic.id] = topic.name
-            changed[topic.id] = dict(topic.partitions())
+            changed[topic.id] = Deferred(partial(_partitions, None, topic))
         elif earlier != topic:
-            known = dict(earlier.partitions())
-            changed[topic.id] = {i: p for i, p in topic.partitions() if known.get(i) != p}
+            changed[topic.id] = Deferred(partial(_partitions, earlier, topic))
     gone = (topic for topic in before if topic.id in created or after.by_id(topic.id) is None)
     return created, {topic.id: topic for topic in gone}, changed
+
+
+def _partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:
+    known = {} if before is None else dict(before.partitions())
+    return {index: partition for index, partition in after.partitions() if known.get(index) != partition}

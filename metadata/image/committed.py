@@ -1,19 +1,20 @@
-"""The image of the committed records, on active and standby controllers.
+"""The image of the committed records, on controllers and brokers.
 
-A standby replays committed batches. The active controller has replayed its own batches before it appended them, so it
-takes their images. Both produce publications, one for each own batch or run of replayed batches.
+Standbys and brokers replay committed batches. The active controller has replayed its own batches before it appended
+them, so it takes their images. All produce publications, one for each own batch or run of replayed batches.
 """
 
 from collections.abc import Callable, Iterable, Iterator
 
 import attrs
 
-from quorate.controller.engine.uncommitted import PendingBatch
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.image.row_codec import packed_records
+from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -25,6 +26,17 @@ class Publication:
 
     image: MetadataImage
     deltas: tuple[MetadataDelta, ...]
+
+
+@attrs.frozen
+class PendingBatch:
+    """A sealed batch that waits for its commit."""
+
+    batch: RecordBatch
+    image: MetadataImage
+    deltas: tuple[MetadataDelta, ...]
+    """The changes from the previous batch's image to `image`, in order."""
+    transactional: bool = False
 
 
 @attrs.define
@@ -45,9 +57,12 @@ class CommittedImage:
         self.image = MetadataImage.EMPTY
         self.end = Offset(0)
         """The offset after the last loaded batch."""
+        self.has_data = False
+        """Whether a snapshot or a replayed data record is visible."""
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None
-        self._provenance: Provenance | None = None
+        self._reached: tuple[RecordBatch, int] | None = None
+        """The last visible offset that is not in the image yet, and its batch."""
 
     @property
     def transaction_open(self) -> bool:
@@ -57,10 +72,13 @@ class CommittedImage:
         """Replaces everything by a snapshot."""
         self.image = image
         self.end = end
+        self.has_data = True
         self._transaction = None
 
     def take(
-        self, batches: Iterable[RecordBatch], own_link: Callable[[RecordBatch], PendingBatch | None]
+        self,
+        batches: Iterable[RecordBatch],
+        own_link: Callable[[RecordBatch], PendingBatch | None] = lambda _: None,
     ) -> Iterator[Publication]:
         """Loads the next committed batches.
 
@@ -78,7 +96,7 @@ class CommittedImage:
                 yield from self._take_own(link)
             elif batch.is_control:
                 if self._transaction is None:
-                    self._provenance = _provenance(batch, batch.end_offset - 1)
+                    self._reached = batch, batch.end_offset - 1
             else:
                 yield from self._replay(batch)
         yield from self._flush()
@@ -96,7 +114,9 @@ class CommittedImage:
     def _replay(self, batch: RecordBatch) -> Iterator[Publication]:
         try:
             delta: MetadataDelta | None = None
-            for offset, record in enumerate(batch.records(), batch.base_offset):
+            end: int = batch.base_offset
+            for record in packed_records(batch):
+                offset, end = end, end + (len(record.rows) if type(record) is PartitionRows else 1)
                 match record:
                     case BeginTransactionRecord():
                         if self._transaction is not None:
@@ -114,9 +134,10 @@ class CommittedImage:
                         ended, self._transaction = self._transaction, None
                         if isinstance(record, EndTransactionRecord):
                             self.image = attrs.evolve(ended.image, provenance=_provenance(batch, offset))
+                            self.has_data = self.has_data or bool(ended.deltas)
                             yield Publication(self.image, tuple(ended.deltas))
                         else:
-                            self._provenance = _provenance(batch, offset)
+                            self._reached = batch, offset
                     case _ if self._transaction is not None:
                         if delta is None:
                             delta = MetadataDelta(self._transaction.image)
@@ -125,7 +146,7 @@ class CommittedImage:
                         if self._delta is None:
                             self._delta = MetadataDelta(self.image)
                         self._delta.replay(record, offset)
-                        self._provenance = _provenance(batch, offset)
+                        self._reached, self.has_data = (batch, end - 1), True
             self._inside(delta, batch)
         except (ReplayError, MalformedRecord) as error:
             raise InvariantViolated(
@@ -142,11 +163,11 @@ class CommittedImage:
 
     def _flush(self) -> Iterator[Publication]:
         """Makes one image of the records that were replayed since the last one."""
-        if self._provenance is None:
+        if self._reached is None:
             return
         delta = self._delta if self._delta is not None else MetadataDelta(self.image)
-        self.image = delta.apply(self._provenance)
-        self._delta = self._provenance = None
+        self.image = delta.apply(_provenance(*self._reached))
+        self._delta = self._reached = None
         yield Publication(self.image, (delta,))
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image.changes import Changes
+from quorate.metadata.image.changes import Changes, Deferred
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterDelta, ControllerRegistration
 from quorate.metadata.image.configs import TOPIC, ConfigsDelta, Resource
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -22,7 +22,7 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.image.security import AclsDelta, CredentialsDelta, TokensDelta
 from quorate.metadata.image.settings import FeaturesDelta, QuotasDelta
-from quorate.metadata.image.topics import TopicImage, TopicsDelta
+from quorate.metadata.image.topics import PartitionRows, TopicImage, TopicsDelta
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyRecord,
@@ -93,7 +93,7 @@ class MetadataDelta:
         self._migration_claims = image.migration_claims
         self._recoveries = image.recoveries
 
-    def replay(self, record: AnyRecord, offset: int | None = None) -> None:
+    def replay(self, record: AnyRecord | PartitionRows, offset: int | None = None) -> None:
         """Takes one more record in.
 
         Raises:
@@ -107,14 +107,19 @@ class MetadataDelta:
         except ReplayError as e:
             raise ReplayError(_at(offset, str(e))) from None
 
-    def replay_all(self, records: Iterable[AnyRecord], base_offset: int | None = None) -> None:
+    def replay_all(
+        self, records: Iterable[AnyRecord | PartitionRows], base_offset: int | None = None
+    ) -> None:
         """Takes records in; `base_offset` is the offset of the first one, for the text of errors.
 
         Raises:
             ReplayError: see `replay`.
         """
-        for i, record in enumerate(records):
-            self.replay(record, None if base_offset is None else base_offset + i)
+        offset = base_offset
+        for record in records:
+            self.replay(record, offset)
+            if offset is not None:
+                offset += len(record.rows) if type(record) is PartitionRows else 1
 
     def apply(self, provenance: Provenance) -> MetadataImage:
         """The next image; shares everything that no record touched."""
@@ -177,7 +182,7 @@ class MetadataDelta:
         return Changes(
             created_topics=self.created_topics,
             deleted_topics=self.deleted_topics,
-            changed_topics=self.changed_topics,
+            changed_topics=Deferred(lambda: self.changed_topics),
             changed_brokers=self.changed_brokers,
             changed_controllers=self.changed_controllers,
             changed_configs=self.changed_configs,
@@ -274,6 +279,7 @@ _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
     RegisterBrokerRecord: lambda d, r: d._cluster_delta().replay_register(r),
     UnregisterBrokerRecord: lambda d, r: d._cluster_delta().replay_unregister(r),
     TopicRecord: lambda d, r: d._topics_delta().replay_topic(r),
+    PartitionRows: lambda d, r: d._topics_delta().replay_rows(r),
     PartitionRecord: lambda d, r: d._topics_delta().replay_partition(r),
     ConfigRecord: lambda d, r: d._configs_delta().replay(r),
     PartitionChangeRecord: lambda d, r: d._topics_delta().replay_change(r),

@@ -9,6 +9,7 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.image.row_codec import packed_records
 from quorate.metadata.records import SnapshotHeaderRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -51,7 +52,7 @@ class SnapshotLoad:
         )
 
     def _take(self, batch: RecordBatch) -> None:
-        records = batch.records()
+        records = packed_records(batch)
         if not batch.is_control:
             delta = MetadataDelta(self._image)
             delta.replay_all(records, batch.base_offset)

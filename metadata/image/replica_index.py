@@ -24,7 +24,7 @@ class ReplicaIndex:
     EMPTY: ClassVar["ReplicaIndex"]
 
     pages: Map[int, Map[int, int]] = attrs.field(repr=False)
-    """broker -> page -> bits of chunk numbers."""
+    """broker (or `rows.DEGRADED`) -> page -> bits of chunk numbers."""
     topics: Map[int, uuid.UUID] = attrs.field(repr=False)
     """chunk number -> topic."""
     next_number: int
@@ -35,6 +35,11 @@ class ReplicaIndex:
         for number in self._numbers(broker_id):
             found.setdefault(self.topics[number], set()).add(number)
         return found
+
+    def share_a_chunk(self, key: int, other: int) -> bool:
+        others: Map[int, int] = self.pages.get(other, Map())
+        pages: Map[int, int] = self.pages.get(key, Map())
+        return any(bits & others.get(page, 0) for page, bits in pages.items())
 
     def _numbers(self, broker_id: int) -> Iterator[int]:
         pages: Map[int, int] = self.pages.get(broker_id, Map())

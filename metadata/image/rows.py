@@ -27,6 +27,10 @@ from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
 from quorate.metadata.records import PartitionRecord
 
 CHUNK_SLOTS: Final = 64
+LISTS: Final = 6
+"""A row starts with the lengths of this many lists of brokers."""
+DEGRADED: Final = -(2**32)
+"""Stands beside the broker ids in the index of replicas, for partitions without a leader or with a short ISR."""
 
 _HEAD: Final = Struct(">BBBBBBbiii")
 _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
@@ -34,6 +38,8 @@ _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
 _LEADERS: Final = Struct(">7xi8xi")
 """Of a row with `_HEAD`: its leader, and its first broker behind the head."""
 _WIDE: Final = 255
+_LEADER_AT: Final = 7
+_NEGATIVE: Final = 0x80
 _REMOVING_AT: Final = 2
 """The place of the count of removing replicas among the counts; that of the adding ones follows."""
 _CHUNK_HEAD: Final = Struct(">IH")
@@ -85,6 +91,11 @@ def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[
 @cache
 def _ints(count: int) -> Struct:
     return Struct(f">{count}i")
+
+
+def row_layout(counts: bytes) -> Struct:
+    """What follows these counts in a row: recovery state, leader, both epochs, brokers, directories."""
+    return Struct(f">biii{sum(counts)}i" + "16s" * counts[0])
 
 
 def pack_row(partition: PartitionRegistration | PartitionRecord) -> bytes:
@@ -153,6 +164,21 @@ def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
     if buffer[at] != _WIDE:
         return _ints(buffer[at]).unpack_from(buffer, at + _HEAD.size)
     return _ints(_WIDE_HEAD.unpack_from(buffer, at)[1]).unpack_from(buffer, at + _WIDE_HEAD.size)
+
+
+def row_index_keys(buffer: bytes, at: int = 0) -> tuple[int, ...]:
+    """The replicas of a row, and DEGRADED if it is."""
+    count = buffer[at]
+    if count == _WIDE:
+        partition = unpack_row(buffer, at)
+        replicas, is_degraded = (
+            partition.replicas,
+            partition.leader < 0 or len(partition.isr) < len(partition.replicas),
+        )
+    else:
+        replicas = _ints(count).unpack_from(buffer, at + _HEAD.size)
+        is_degraded = buffer[at + 1] < count or buffer[at + _LEADER_AT] >= _NEGATIVE
+    return (*replicas, DEGRADED) if is_degraded else replicas
 
 
 def row_leaders(buffer: bytes, at: int = 0) -> tuple[int, int]:
@@ -229,11 +255,11 @@ def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, int]]:
         at = chunk.find(wanted, offsets[slot + 1])
 
 
-def replicas_of(chunk: bytes) -> set[int]:
-    """Every broker that holds a replica of some partition of the chunk."""
+def index_keys_of(chunk: bytes) -> set[int]:
+    """Every broker that holds a replica of some partition of the chunk, and DEGRADED if one of them is."""
     found: set[int] = set()
     for _, begin in rows_of(chunk):
-        found.update(row_replicas(chunk, begin))
+        found.update(row_index_keys(chunk, begin))
     return found
 
 

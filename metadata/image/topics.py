@@ -16,16 +16,17 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
     CHUNK_SLOTS,
+    DEGRADED,
     PartitionRegistration,
     chunk_content,
     chunk_number,
     directories_for,
     edit_chunk,
+    index_keys_of,
     pack_row,
-    replicas_of,
     row_at,
+    row_index_keys,
     row_is_reassigning,
-    row_replicas,
     rows_of,
     rows_with,
     unpack_row,
@@ -43,6 +44,14 @@ from quorate.metadata.records import (
 
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """A partition number at or above this is refused: the rows of a topic are found by number."""
+
+
+@attrs.frozen
+class PartitionRows:
+    """Consecutive Partition records of one topic, checked and packed by `row_codec`."""
+
+    topic_id: uuid.UUID
+    rows: Mapping[int, bytes] = attrs.field(repr=False)
 
 
 @attrs.frozen(eq=False)
@@ -152,7 +161,16 @@ class TopicsImage:
 
     def brokers_with_replicas(self) -> list[int]:
         """The ids of all brokers that hold a replica, rising; registered or not."""
-        return sorted(self._index.pages)
+        return sorted(key for key in self._index.pages if key != DEGRADED)
+
+    @property
+    def is_degraded(self) -> bool:
+        """Whether any partition has no leader, or a replica outside its ISR."""
+        return DEGRADED in self._index.pages
+
+    def may_be_degraded_at(self, broker_id: int) -> bool:
+        """False only if every partition of the broker has a leader and a full ISR."""
+        return self._index.share_a_chunk(DEGRADED, broker_id)
 
     def has_replicas(self, broker_id: int) -> bool:
         """Whether any partition has a replica on the broker."""
@@ -221,6 +239,11 @@ class TopicsDelta:
             raise ReplayError(f"{record} does not name one directory per replica")
         _check_recovery_state(record.leader_recovery_state, record)
         self._write(record.topic_id, record.partition_id, pack_row(record))
+
+    def replay_rows(self, run: PartitionRows) -> None:
+        if self._name_of(run.topic_id) is None:
+            raise ReplayError(f"a PartitionRecord belongs to a topic that does not exist: {run.topic_id}")
+        self._rows.setdefault(run.topic_id, {}).update(run.rows)
 
     def replay_change(self, record: PartitionChangeRecord) -> None:
         before = self._partition(record.topic_id, record.partition_id)
@@ -294,7 +317,7 @@ class TopicsDelta:
         topics = base._topics.mutate()
         for topic_id, topic in self._deleted.items():
             for chunk in filter(None, topic.chunks):
-                index.forget_chunk(chunk_number(chunk), replicas_of(chunk))
+                index.forget_chunk(chunk_number(chunk), index_keys_of(chunk))
             count -= topic.partition_count
             ids = ids.delete(topic.name)
             del topics[topic_id]
@@ -330,9 +353,9 @@ def _rewrite(
     lost: set[int] = set()
     gained: set[int] = set()
     for slot, row in slots.items():
-        begin, end = row_at(chunk, slot)
-        before = row_replicas(chunk, begin) if begin != end else ()
-        after = row_replicas(row)
+        begin, end = row_at(chunk, slot) if chunk else (0, 0)
+        before = row_index_keys(chunk, begin) if begin != end else ()
+        after = row_index_keys(row)
         if before != after:
             gained.update(after)
             lost.update(before)
@@ -341,7 +364,7 @@ def _rewrite(
         index.add(number, gained)
     if lost - gained:
         # Another partition of the chunk may still be there: only now is it worth walking all of its rows.
-        index.drop(number, lost - replicas_of(edited))
+        index.drop(number, lost - index_keys_of(edited))
     return edited, added
 
 

@@ -9,9 +9,9 @@ downgrade could leave one) is refused by the codec, with the field's name, rathe
 """
 
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from hashlib import sha256
-from typing import Final
+from typing import Final, TypeVar
 
 import attrs
 
@@ -20,7 +20,8 @@ from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration, chunk_content
+from quorate.metadata.image.row_codec import encode_chunk
+from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, chunk_content, rows_of, unpack_row
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.records import (
@@ -43,7 +44,7 @@ from quorate.metadata.records import (
     VersionRange,
     ZkMigrationStateRecord,
 )
-from quorate.metadata.records.codec import encode_payload
+from quorate.metadata.records.codec import EncodedRecords, encode_payload
 from quorate.metadata.records.features import METADATA_VERSION, record_version
 
 DIGEST_FORM: Final = b"\x01"
@@ -53,13 +54,22 @@ _DIGEST_LEVEL: Final = 30
 _SUM_BYTES: Final = 32
 _NOBODY: Final = NodeId(-1)
 
+_Record = TypeVar("_Record")
+
 
 def image_records(image: MetadataImage) -> Iterator[AnyDataRecord]:
     """Records that make the same image out of the empty one."""
-    return _records_at(image, image.features.metadata_version)
+    return _records_at(image, image.features.metadata_version, _topic)
 
 
-def _records_at(image: MetadataImage, version: int) -> Iterator[AnyDataRecord]:
+def snapshot_records(image: MetadataImage) -> Iterator[AnyDataRecord | EncodedRecords]:
+    """As `image_records`, with the partitions already encoded."""
+    return _records_at(image, image.features.metadata_version, _encoded_topic)
+
+
+def _records_at(
+    image: MetadataImage, version: int, of_topic: Callable[[TopicImage, int], Iterator[_Record]]
+) -> Iterator[AnyDataRecord | _Record]:
     yield from _features(image.features)
     if image.migration is not MigrationState.NONE:
         yield ZkMigrationStateRecord(zk_migration_state=int(image.migration))
@@ -68,7 +78,7 @@ def _records_at(image: MetadataImage, version: int) -> Iterator[AnyDataRecord]:
     for controller_id in sorted(image.cluster.controllers):
         yield controller_record(image.cluster.controllers[controller_id])
     for topic in image.topics:
-        yield from _topic(topic, version)
+        yield from of_topic(topic, version)
     yield from _small_parts(image)
 
 
@@ -140,6 +150,19 @@ def _topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord]:
     version = record_version(PartitionRecord, metadata_version)
     for index, partition in topic.partitions():
         yield partition_record(topic, index, partition, version)
+
+
+def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord | EncodedRecords]:
+    yield TopicRecord(name=topic.name, topic_id=topic.id)
+    version = record_version(PartitionRecord, metadata_version)
+    for place, chunk in enumerate(topic.chunks):
+        first = place * CHUNK_SLOTS
+        encoded = encode_chunk(chunk, topic.id, first, version)
+        if encoded is None:
+            for slot, begin in rows_of(chunk):
+                yield partition_record(topic, first + slot, unpack_row(chunk, begin), version)
+        else:
+            yield encoded
 
 
 def partition_record(
@@ -244,7 +267,7 @@ class DigestWork:
         self._sum = 0
         self._done = False
         without_topics = attrs.evolve(self._image, topics=TopicsImage.EMPTY)
-        for record in _records_at(without_topics, _DIGEST_LEVEL):
+        for record in _records_at(without_topics, _DIGEST_LEVEL, _topic):
             self._add(b"record", encode_payload([record]))
             yield
         for topic in self._image.topics.unordered():

@@ -9,7 +9,6 @@ flushed once (group commit, without a linger timer).
 """
 
 import gc
-import itertools
 import math
 import time
 import uuid
@@ -17,22 +16,23 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
-import attrs
 import structlog
 import trio
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
-from quorate.metadata.raft.core import retention, snapshots
+from quorate.metadata.raft.core import pacing, retention, snapshots, takeover
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
+    CommitAwaited,
     Event,
     LogFlushed,
     Proposed,
     ReadId,
     ReadRequested,
+    ReplayChanged,
     RequestReceived,
     ResignRequested,
     RetentionReached,
@@ -52,21 +52,16 @@ from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.effects_executor import carry_out
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import AnyRecord, KRaftVersionRecord
+from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
 from quorate.metadata.records.batch import RecordBatch
 
-_APPLY_BYTES_PER_READ: Final = 1024 * 1024
+_APPLY_BYTES_PER_READ: Final = 128 * 1024
 _SLICE_MS: Final = 20
 """How long a turn may apply committed records before the inbox is checked again."""
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
 """Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
 it would wait for as many turns of the node."""
-_SNAPSHOT_SLICE_MS: Final = 4
-_SNAPSHOT_SHARE: Final = 4
-"""After each slice, writing a snapshot pauses this many times as long: it takes a fifth of the event loop at most."""
-_SNAPSHOT_BATCH_RECORDS: Final = 256
 _SNAPSHOT_RETRY_MS: Final = 1000
 _SPACE_CHECK_S: Final = 1.0
 _RETENTION_CHECK_S: Final = 60.0
@@ -75,16 +70,6 @@ _ROUNDING_S: Final = 1e-5
 
 Reply = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
-
-
-@attrs.frozen
-class SnapshotSource:
-    """An image as records, at an offset of the log."""
-
-    snapshot_id: OffsetAndEpoch
-    append_time_ms: int
-    """Wall clock, of the last batch in the image."""
-    records: Iterator[AnyRecord]
 
 
 class Superseded(Exception):
@@ -259,6 +244,11 @@ class RaftNode:
         self._reads[read_id] = tell
         self.submit(ReadRequested(read_id))
 
+    def await_commit(self) -> None:
+        """A client of this observer waits to read its own write: the leader must not pace its Fetches."""
+        if self.core.prompt_until_ms - self.now_ms() < pacing.PROMPT_FOR_MS // 2:
+            self.submit(CommitAwaited())
+
     def resign(self, epoch: Epoch, reason: str) -> None:
         self.submit(ResignRequested(epoch, reason))
 
@@ -393,6 +383,7 @@ class RaftNode:
         if self._confirmed:
             self._answer_confirmed()
         self._report_leader()
+        self._report_replay()
         wanted, self._wanted = self._wanted, 0
         batches = self._machine.take_turn(self.core.log.end.offset, now)
         if batches:
@@ -553,6 +544,13 @@ class RaftNode:
                 self._unfinished = True
         self._confirmed = left
 
+    def _report_replay(self) -> None:
+        behind = self._claimed is None and (
+            self._loading is not None or self.core.log.end.offset - self.applied > takeover.FAR_BEHIND_RECORDS
+        )
+        if behind != self.core.replaying:
+            self._inbox.append(ReplayChanged(behind))
+
     def _report_leader(self) -> None:
         leader, reported = self.core.leader_and_epoch, self._reported_leader
         if leader is not reported and leader != reported:
@@ -593,47 +591,16 @@ class RaftNode:
                     now_ms() + _SNAPSHOT_RETRY_MS
                 )  # still due: its records must be flushed first
             else:
+                covered_bytes = self._schedule.bytes_since
                 if source.snapshot_id not in self.core.log.snapshots:
                     await self._write_snapshot(source)
-                self._schedule.taken(now_ms())
+                self._schedule.taken(now_ms(), bytes_after=self._schedule.bytes_since - covered_bytes)
             self._snapshot_running = False
 
     async def _write_snapshot(self, source: SnapshotSource) -> None:
         await write_snapshot(self.core, self.log, source)
         self.submit(SnapshotCreated(source.snapshot_id))
         self._delete_old_snapshots()
-
-
-async def write_snapshot(core: RaftCore, log: Log, source: SnapshotSource) -> None:
-    """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread."""
-    writer = log.new_snapshot(source.snapshot_id)
-    try:
-        began = trio.current_time()
-        for batch in snapshot_batches(core, source):
-            writer.append(batch)
-            spent = trio.current_time() - began
-            if spent * 1000 >= _SNAPSHOT_SLICE_MS:
-                await trio.sleep(spent * _SNAPSHOT_SHARE)
-                began = trio.current_time()
-        await trio.to_thread.run_sync(writer.finish)
-    except BaseException:
-        writer.abort()
-        raise
-
-
-def snapshot_batches(core: RaftCore, source: SnapshotSource) -> Iterator[RecordBatch]:
-    """The batches of a snapshot: header and voters, the image's records, the footer (KIP-630)."""
-    composer = SnapshotComposer(source.snapshot_id, wall_ms=source.append_time_ms)
-    version, voters = core.log.voters.at(source.snapshot_id.offset)
-    dynamic = version > 0
-    yield composer.header(
-        last_contained_log_timestamp=source.append_time_ms,
-        kraft_version=KRaftVersionRecord(k_raft_version=version) if dynamic else None,
-        voters=voters.record() if dynamic else None,
-    )
-    while records := list(itertools.islice(source.records, _SNAPSHOT_BATCH_RECORDS)):
-        yield composer.data(records)
-    yield composer.footer()
 
 
 def leader_id_of(leader: LeaderAndEpoch) -> NodeId:

@@ -13,7 +13,7 @@ How one record becomes a row of values and comes back is in `cbor_rows`.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final, NamedTuple, NoReturn, cast
 
 from cbor2 import CBORDecodeError, dumps, loads
 
@@ -32,6 +32,13 @@ class MalformedRecord(ValueError):
     """Bytes that this codec would not have written, or a record that it cannot write."""
 
 
+class EncodedRecords(NamedTuple):
+    """Consecutive records, as `encode_records` writes them."""
+
+    record_count: int
+    data: bytes
+
+
 def encode_payload(records: Sequence[AnyRecord]) -> bytes:
     """The payload of a batch.
 
@@ -47,17 +54,17 @@ def encode_records(records: Sequence[AnyRecord]) -> bytes:
     Raises:
         MalformedRecord: see `encode_payload`.
     """
-    return encode_payload(records)[len(_array_head(len(records))) :]
+    return encode_payload(records)[len(array_head(len(records))) :]
 
 
 def join_payload(count: int, pieces: Iterable[bytes]) -> bytes:
     """The payload of `count` records in all, from what `encode_records` made of each piece: the same bytes that
     `encode_payload` makes of all of them at once."""
-    return _array_head(count) + b"".join(pieces)
+    return array_head(count) + b"".join(pieces)
 
 
-def _array_head(count: int) -> bytes:
-    # RFC 8949, 3: major type 4, then the length in the shortest form.
+def array_head(count: int) -> bytes:
+    """RFC 8949, 3: major type 4, then the length in the shortest form."""
     if count < 24:
         return bytes((0x80 | count,))
     return b"\x98" + count.to_bytes(1, "big") if count < 256 else b"\x99" + count.to_bytes(2, "big")

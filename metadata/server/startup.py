@@ -202,7 +202,9 @@ def assemble(
         elections=directory.elections,
         transport=links,
         machine=machine,
-        schedule=SnapshotSchedule(config.snapshot_after_bytes, config.snapshot_interval_ms),
+        schedule=SnapshotSchedule.of_node(
+            config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms
+        ),
         free_space_floor_bytes=config.free_space_floor_bytes,
         disk_speed=DiskSpeed(config.slow_flush_ms),
         retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),

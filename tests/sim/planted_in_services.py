@@ -26,6 +26,7 @@ from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core import read_index, replication
@@ -344,20 +345,21 @@ def speculative_image_kept() -> Iterator[None]:
     worlds=busy_failovers,
 )
 def batch_after_snapshot_skipped() -> Iterator[None]:
-    real_load, real_replay = MetadataLoader.load, MetadataLoader._replay
-    loaded: set[MetadataLoader] = set()
+    real_load, real_replay = MetadataLoader.load, CommittedImage._replay
+    loaded: set[CommittedImage] = set()
 
     def load(loader: MetadataLoader, image: MetadataImage, end: Offset) -> Publication | None:
-        loaded.add(loader)
+        loaded.add(loader._committed)
         return real_load(loader, image, end)
 
-    def replay(loader: MetadataLoader, batch: RecordBatch, delta: MetadataDelta) -> int | None:
-        if loader in loaded and not batch.is_control:
-            loaded.discard(loader)
-            return batch.end_offset - 1
-        return real_replay(loader, batch, delta)
+    def replay(committed: CommittedImage, batch: RecordBatch) -> Iterator[object]:
+        if committed in loaded:
+            loaded.discard(committed)
+            committed._reached = batch, batch.end_offset - 1
+            return iter(())
+        return real_replay(committed, batch)
 
-    with patch.object(MetadataLoader, "load", load), patch.object(MetadataLoader, "_replay", replay):
+    with patch.object(MetadataLoader, "load", load), patch.object(CommittedImage, "_replay", replay):
         yield
 
 

@@ -26,7 +26,7 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.records.codec import MalformedRecord, encode_payload
 
 MAX_RECORDS_PER_BATCH: Final = 1024
 """As in Kafka's snapshot emitter."""
@@ -62,21 +62,25 @@ class SnapshotComposer:
             )
         ]
         records.extend(record for record in (kraft_version, voters) if record is not None)
-        return self._seal(records, is_control=True)
+        return self._seal(len(records), encode_payload(records), is_control=True)
 
     def data(self, records: Sequence[AnyRecord]) -> RecordBatch:
+        return self.encoded_data(len(records), encode_payload(records))
+
+    def encoded_data(self, count: int, payload: bytes) -> RecordBatch:
         check(self._next > 0, "a snapshot begins with its header")
-        self._data_records += len(records)
-        return self._seal(records, is_control=False)
+        self._data_records += count
+        return self._seal(count, payload, is_control=False)
 
     def footer(self) -> RecordBatch:
         check(self._next > 0, "a snapshot begins with its header")
         footer = SnapshotFooterRecord(record_count=self._data_records, digest=self._digest.digest())
-        return self._seal([footer], is_control=True)
+        return self._seal(1, encode_payload([footer]), is_control=True)
 
-    def _seal(self, records: Sequence[AnyRecord], *, is_control: bool) -> RecordBatch:
-        batch = RecordBatch.seal(
-            records,
+    def _seal(self, count: int, payload: bytes, *, is_control: bool) -> RecordBatch:
+        batch = RecordBatch.seal_payload(
+            payload,
+            record_count=count,
             base_offset=self._next,
             epoch=self._id.epoch,
             append_time_ms=self._wall_ms,

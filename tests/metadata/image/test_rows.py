@@ -6,12 +6,13 @@ import pytest
 
 from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
+    DEGRADED,
     PartitionRegistration,
     chunk_content,
     chunk_number,
     edit_chunk,
+    index_keys_of,
     pack_row,
-    replicas_of,
     row_at,
     row_replicas,
     rows_of,
@@ -70,7 +71,7 @@ def test_a_chunk_is_edited_in_place_and_at_its_end() -> None:
         4: (0, 5),
         63: (63, 5),
     }
-    assert replicas_of(longer) == {0, 1, 2, 3, 5, 63}
+    assert index_keys_of(longer) == {0, 1, 2, 3, 5, 63, DEGRADED}
 
 
 def test_the_number_is_not_part_of_what_a_chunk_says() -> None:

@@ -25,7 +25,8 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.raft.node import RaftNode, SnapshotSource, snapshot_batches
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.snapshot_writer import SnapshotSource, snapshot_batches
 from quorate.metadata.records import AnyRecord, ConfigRecord, KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import point

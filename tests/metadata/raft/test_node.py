@@ -16,7 +16,8 @@ from quorate.metadata.raft.core.messages import (
     Response,
     VoteResponse,
 )
-from quorate.metadata.raft.node import SnapshotSource, now_ms
+from quorate.metadata.raft.node import now_ms
+from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records import AnyRecord, ConfigRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import point, row
@@ -200,11 +201,12 @@ async def test_it_is_told_that_it_leads_when_it_has_seen_all_that_is_committed(m
     async with running(mock_clock, written=LONG_LOG, prepare=slow_to_apply) as bench:
         await bench.until_leader()
 
-        assert bench.machine.told[-5:] == [
+        assert bench.machine.told[-6:] == [
             "committed 0..20",
             "committed 20..40",
             "committed 40..60",
-            f"committed 60..{bench.log.end_offset}",
+            "committed 60..80",
+            f"committed 80..{bench.log.end_offset}",
             f"claimed epoch 2 at {bench.log.end_offset}",
         ]
 
@@ -297,7 +299,7 @@ async def test_a_read_is_confirmed_when_all_is_applied_that_was_committed_before
     async with running(mock_clock, written=LONG_LOG, prepare=read_early) as bench:
         await bench.until_leader()
 
-        assert confirmed_after == [["True", f"committed 60..{bench.log.end_offset}"]]
+        assert confirmed_after == [["True", f"committed 80..{bench.log.end_offset}"]]
 
 
 async def test_reads_that_take_long_are_answered_over_several_turns(mock_clock: Clock) -> None:

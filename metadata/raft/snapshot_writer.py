@@ -1,0 +1,82 @@
+"""Writes a node's own snapshots from its image (shell)."""
+
+from collections.abc import Iterator
+from typing import Final, Self
+
+import attrs
+import trio
+
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.log_interface import Log
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
+from quorate.metadata.records import AnyRecord, KRaftVersionRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import EncodedRecords, encode_records, join_payload
+
+_SNAPSHOT_SLICE_MS: Final = 4
+_SNAPSHOT_SHARE: Final = 4
+"""After each slice, writing a snapshot pauses this many times as long: it takes a fifth of the event loop at most."""
+_SNAPSHOT_BATCH_RECORDS: Final = 256
+
+
+@attrs.frozen
+class SnapshotSource:
+    """An image as records, at an offset of the log."""
+
+    snapshot_id: OffsetAndEpoch
+    append_time_ms: int
+    """Wall clock, of the last batch in the image."""
+    records: Iterator[AnyRecord | EncodedRecords]
+
+    @classmethod
+    def of(cls, image: MetadataImage) -> Self | None:
+        """None for the empty image."""
+        at = image.provenance
+        if at.offset < 0:
+            return None
+        return cls(
+            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)), at.append_time_ms, snapshot_records(image)
+        )
+
+
+async def write_snapshot(core: RaftCore, log: Log, source: SnapshotSource) -> None:
+    """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread."""
+    writer = log.new_snapshot(source.snapshot_id)
+    try:
+        began = trio.current_time()
+        for batch in snapshot_batches(core, source):
+            writer.append(batch)
+            spent = trio.current_time() - began
+            if spent * 1000 >= _SNAPSHOT_SLICE_MS:
+                await trio.sleep(spent * _SNAPSHOT_SHARE)
+                began = trio.current_time()
+        await trio.to_thread.run_sync(writer.finish)
+    except BaseException:
+        writer.abort()
+        raise
+
+
+def snapshot_batches(core: RaftCore, source: SnapshotSource) -> Iterator[RecordBatch]:
+    """The batches of a snapshot: header and voters, the image's records, the footer (KIP-630)."""
+    composer = SnapshotComposer(source.snapshot_id, wall_ms=source.append_time_ms)
+    version, voters = core.log.voters.at(source.snapshot_id.offset)
+    dynamic = version > 0
+    yield composer.header(
+        last_contained_log_timestamp=source.append_time_ms,
+        kraft_version=KRaftVersionRecord(k_raft_version=version) if dynamic else None,
+        voters=voters.record() if dynamic else None,
+    )
+    count, pieces = 0, []
+    for record in source.records:
+        piece = record if isinstance(record, EncodedRecords) else EncodedRecords(1, encode_records([record]))
+        count += piece.record_count
+        pieces.append(piece.data)
+        if count >= _SNAPSHOT_BATCH_RECORDS:
+            yield composer.encoded_data(count, join_payload(count, pieces))
+            count, pieces = 0, []
+    if count:
+        yield composer.encoded_data(count, join_payload(count, pieces))
+    yield composer.footer()

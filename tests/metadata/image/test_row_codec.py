@@ -1,0 +1,114 @@
+"""The direct way between rows and CBOR agrees with the codec, on damaged bytes too."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+
+from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
+from quorate.metadata.image import MetadataDelta, MetadataImage, ReplayError, image_records
+from quorate.metadata.image.row_codec import packed_records
+from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.records import (
+    AnyDataRecord,
+    ConfigRecord,
+    FeatureLevelRecord,
+    PartitionRecord,
+    TopicRecord,
+)
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
+from tests.metadata.records.building import image_of, partition
+from tests.properties.strategies import histories
+
+TOPIC = TopicRecord(name="t", topic_id=partition().topic_id)
+
+
+def sealed(payload: bytes, count: int) -> RecordBatch:
+    return RecordBatch.seal_payload(
+        payload, record_count=count, base_offset=Offset(0), epoch=Epoch(1), append_time_ms=0
+    )
+
+
+def outcome(read: Callable[[RecordBatch], Sequence[Any]], batch: RecordBatch) -> object:
+    delta = MetadataDelta(MetadataImage.EMPTY)
+    try:
+        delta.replay_all(read(batch))
+    except (MalformedRecord, ReplayError, InvariantViolated) as error:
+        return type(error)
+    return delta.apply(MetadataImage.EMPTY.provenance)
+
+
+def varied(index: int, replicas: tuple[int, ...] = (1, 300, 70_000)) -> PartitionRecord:
+    return PartitionRecord(
+        version=2,
+        partition_id=index,
+        topic_id=TOPIC.topic_id,
+        replicas=replicas,
+        isr=replicas[:1],
+        adding_replicas=replicas[1:2],
+        removing_replicas=replicas[2:],
+        leader=-1,
+        leader_recovery_state=1,
+        leader_epoch=37,
+        partition_epoch=2**31 - 1,
+        directories=(UNASSIGNED_DIRECTORY,) * len(replicas),
+        eligible_leader_replicas=replicas[1:],
+        last_known_elr=replicas[:1],
+    )
+
+
+def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
+    image = image_of(history)
+    records = [*image_records(image)]
+    pieces = [
+        one.data if isinstance(one, EncodedRecords) else encode_records([one])
+        for one in snapshot_records(image)
+    ]
+    assert b"".join(pieces) == encode_records(records)
+    for written in (records, history):
+        batch = sealed(encode_payload(written), len(written))
+        assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch)
+
+
+@settings(max_examples=40)
+@given(histories())
+def test_any_history(history: list[AnyDataRecord]) -> None:
+    check_both_ways(history)
+
+
+@pytest.mark.parametrize("replicas", [1, 3, 23, 24, 300])
+def test_rows_of_any_width_and_with_gaps(replicas: int) -> None:
+    partitions = [varied(index, tuple(range(replicas))) for index in (0, 5, 200)]
+    check_both_ways(
+        [FeatureLevelRecord(name="metadata.version", feature_level=25), TOPIC, *partitions, varied(1)]
+    )
+
+
+def test_partitions_become_runs_with_one_row_for_each_offset() -> None:
+    records = [TOPIC, varied(0), varied(1, (1,)), varied(1)]
+    first, *runs = packed_records(sealed(encode_payload(records), len(records)))
+    assert first == TOPIC
+    assert [[*run.rows] for run in runs if isinstance(run, PartitionRows)] == [[0, 1], [1]]
+
+
+def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
+    records = [
+        TOPIC,
+        varied(0),
+        varied(30),
+        ConfigRecord(resource_type=2, resource_name="t", name="k", value=None),
+    ]
+    payload = encode_payload(records)
+    damaged = [payload + b"\0", payload[:-1]]
+    damaged += [
+        payload[:at] + bytes([byte ^ 1 << bit]) + payload[at + 1 :]
+        for at, byte in enumerate(payload)
+        for bit in range(8)
+    ]
+    for data in damaged:
+        batch = sealed(data, len(records))
+        assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch), data.hex()

@@ -1,0 +1,54 @@
+"""Controllers that replay slowly after a restart."""
+
+import pytest
+
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
+from quorate.metadata.raft.core import takeover
+
+SEEDS = range(12)
+REPLAY_MS = 8_000
+
+
+def takeover_ms(seed: int) -> int:
+    """From the leader's crash to the next active controller, just after a restart of one standby."""
+    world = World(seed, WorldOptions(brokers=1, clients=1, think_ms=300, propose_every_ms=None))
+    world.run_until(1500)
+    leader = world.leader()
+    assert leader is not None
+    slow = next(node for node in world.nodes[:3] if node is not leader)
+    slow.crash()
+    slow.replay_ms = REPLAY_MS
+    slow.start()
+    world.run_until(2000)
+    leader.crash()
+    before = world.marks["controller becomes active"]
+    return world.run_while(lambda: world.marks["controller becomes active"] == before, 30_000, "takeover")
+
+
+@pytest.mark.parametrize("without", [None, "head_start_ms", "has_successor"])
+def test_each_rule_lets_the_ready_controller_take_over(
+    without: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if without is not None:
+        monkeypatch.setattr(takeover, without, lambda *_: 0)
+
+    assert max(map(takeover_ms, SEEDS)) < 1000
+
+
+def test_without_both_the_cluster_waits_for_the_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(takeover, "head_start_ms", lambda *_: 0)
+    monkeypatch.setattr(takeover, "has_successor", lambda *_: False)
+
+    assert any(takeover_ms(seed) > REPLAY_MS - 1000 for seed in SEEDS)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_laws_hold_if_all_replay_slowly(seed: int) -> None:
+    world = World(
+        seed, WorldOptions(brokers=1, clients=2, propose_every_ms=None, crash_every_ms=1500, crash_all=0.3)
+    )
+    for number, node in enumerate(world.nodes[:3], 1):
+        node.replay_ms = 700 * number
+
+    assert world.run().violation is None
