@@ -50,6 +50,9 @@ class Session:
         """The settings of requests to single nodes."""
         return RequestOptions(timeout_ms=self.timeout_ms, client_id=self.client_id, security=self.security)
 
+    async def cluster_id(self) -> str | None:
+        return (await self.client.describe(self.timeout_ms)).cluster_id or None
+
     async def read(self, request: Any) -> Any:
         """Any node's answer."""
         return await self.client.call_any(request, self.timeout_ms)

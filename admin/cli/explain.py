@@ -128,6 +128,15 @@ def _zookeeper(error: Any) -> CommandError:
     )
 
 
+def _unreadable(error: Any) -> CommandError:
+    return Refused(
+        "The metadata log cannot be read.",
+        why=str(error),
+        remedy="if a later release of Kafka or Quorate wrote it, use a later release of Quorate; "
+        "otherwise read another node's copy",
+    )
+
+
 def _as_it_says(error: Any) -> CommandError:
     return Refused(str(error))
 
@@ -146,6 +155,9 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.errors.RequestRejected": lambda error: Refused(
         f"{error.code.name.upper()}: {error.message}"
     ),
+    "quorate.metadata.image.replay.ReplayError": _unreadable,
+    "quorate.metadata.records.batch.CorruptBatch": _unreadable,
+    "quorate.metadata.records.codec.MalformedRecord": _unreadable,
     "quorate.metadata.network.cluster_client.NoAnswer": _no_answer,
     "quorate.metadata.network.connection.CallFailed": _failure,
     "quorate.metadata.network.connection.ConnectFailed": _failure,

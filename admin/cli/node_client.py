@@ -17,8 +17,10 @@ from quorate.metadata.network.connection import (
     FailureKind,
     connect,
 )
+from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, MetadataRequest
 
 CLIENT_ID: Final = "quorate-admin"
+API_VERSIONS: Final = ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
 SOMEBODY_IS_THERE: Final = frozenset(
     {
         FailureKind.RESET,
@@ -71,6 +73,11 @@ async def ask(address: Address, request: Any, options: RequestOptions) -> Any:
             return await connection.call(request, options.timeout_ms)
     except (ConnectFailed, CallFailed) as error:
         return error.failure
+
+
+def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
+    """Apache Kafka's controllers are the only nodes that do not offer Metadata."""
+    return all(api.api_key != MetadataRequest.api_key for api in versions.api_keys)
 
 
 def failed(answer: Any) -> str | None:

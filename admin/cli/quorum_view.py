@@ -22,7 +22,7 @@ from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoAnswer
 from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
+from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
@@ -253,7 +253,7 @@ async def quorum_view(session: Session) -> QuorumView:
     answers = await ask_all({**questions, **asked_as_voters, **_of_servers(session)}, session.request_options)
     silent = {id: is_silent(answers[id], led=True) for id in questions}
     return QuorumView(
-        cluster_id=await _cluster_id(session),
+        cluster_id=await session.cluster_id(),
         leader_id=partition.leader_id,
         leader_epoch=partition.leader_epoch,
         high_watermark=partition.high_watermark,
@@ -308,7 +308,7 @@ async def recovery_id(
         partition_max_bytes=1,
     )
     request = FetchRequest(
-        cluster_id=await _cluster_id(session),
+        cluster_id=await session.cluster_id(),
         replica_state=FetchReplicaState(replica_id=NOBODY.id),
         max_wait_ms=0,
         min_bytes=0,
@@ -451,8 +451,3 @@ async def ask_all(
         for key, (address, request) in questions.items():
             nursery.start_soon(ask_one, key, address, request)
     return answers
-
-
-async def _cluster_id(session: Session) -> str | None:
-    response = await session.read(DescribeClusterRequest())
-    return response.cluster_id or None

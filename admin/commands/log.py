@@ -27,14 +27,16 @@ from quorate.admin.cli.record_text import (
 )
 from quorate.admin.directories.diff import Parting, compare
 from quorate.admin.directories.export import exported
+from quorate.admin.directories.log_format import Ends, Piece
 from quorate.admin.directories.log_source import LogSource, newest, reads_log
-from quorate.admin.directories.offline_log import Ends, LogFiles, Piece, described, note_running
+from quorate.admin.directories.offline_log import LogFiles, described, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image import ReplayError
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
 
 app = command_group("Dump, follow, verify, compare and export metadata logs.")
 
@@ -161,6 +163,8 @@ async def tail(
             _tail_record(source, *found)
         if not follow:
             return
+    else:
+        source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
         for offset, record in wanted.of(batch):
             _tail_record(source, batch, offset, record)
@@ -197,7 +201,7 @@ def verify(
         try:
             with printer.progress(f"Reading {path}"):
                 found = verify_directory(path)
-        except (StorageRefused, CommandError, InvariantViolated, ReplayError) as error:
+        except (StorageRefused, CommandError, InvariantViolated, ReplayError, MalformedRecord) as error:
             if len(paths) == 1:
                 raise
             bad.append(path)

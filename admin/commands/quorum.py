@@ -28,7 +28,6 @@ from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.network import cluster_client
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.protocol.brokers import UnregisterControllerRequest
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 app = command_group("Show quorum status; add, remove and replace voters.")
 
@@ -106,7 +105,7 @@ async def describe(
 ) -> None:
     """Describes the quorum as kafka-metadata-quorum does."""
     response, partition = await describe_quorum(session, session.timeout_ms)
-    cluster_id = (await session.read(DescribeClusterRequest())).cluster_id
+    cluster_id = await session.cluster_id()
     addresses = {
         node.node_id: cluster_client.Address(node.listeners[0].host, node.listeners[0].port)
         for node in response.nodes

@@ -12,7 +12,6 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
 from quorate.admin.directories.restore import read_backup, write_backup
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records
 
@@ -29,7 +28,7 @@ async def save(session: Session, path: FileArgument) -> None:
     Reads it from the leader as a replica does, writes a new file, reads the file again and compares. The file contains
     SCRAM credentials and other secrets. Restore it with `quorate storage restore`.
     """
-    cluster_id = (await session.read(DescribeClusterRequest())).cluster_id
+    cluster_id = await session.cluster_id() or ""
     builder, history = ImageBuilder(), VoterHistory()
     log = LiveLog(session)
     with session.printer.progress("Reading the log"):

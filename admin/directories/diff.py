@@ -1,6 +1,6 @@
 """Where two logs diverge, and what each has that the other lacks.
 
-Written batches are never split or merged, so equal logs have equal bytes. They are compared batch by batch, from the
+Written batches are never split or merged, so equal logs have equal batches. They are compared batch by batch, from the
 first offset that both still have. Records in a snapshot cannot be compared one by one; then only the images are
 compared (`lost_and_back`).
 """
@@ -22,6 +22,7 @@ from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.recovery import RecoveryReport
 from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.kafka_format import decoded, encode_batch
 
 FIRST_SHOWN: Final = 20
 _OF_THE_QUORUM: Final = frozenset(
@@ -141,7 +142,7 @@ def compare_logs(
     ours, theirs = _batches(left, left_log, start), _batches(right, right_log, start)
     at = OffsetAndEpoch(start, Epoch(0))
     one, other = next(ours, None), next(theirs, None)
-    while one is not None and other is not None and one.data == other.data:
+    while one is not None and other is not None and _equal(one, other):
         at = one.end
         one, other = next(ours, None), next(theirs, None)
     return Parting(
@@ -150,6 +151,13 @@ def compare_logs(
         left=_tail(at.offset, left_log, one, ours),
         right=_tail(at.offset, right_log, other, theirs),
     )
+
+
+def _equal(one: RecordBatch, other: RecordBatch) -> bool:
+    """A batch of Quorate equals one of Kafka if Kafka's brokers would get the same records from both."""
+    if type(one) is type(other):
+        return one.data == other.data
+    return encode_batch(decoded(one)) == encode_batch(decoded(other))
 
 
 def _batches(directory: pathlib.Path, log: RecoveryReport, start: Offset) -> Iterator[RecordBatch]:

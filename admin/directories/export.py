@@ -18,8 +18,6 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.snapshot_files import SnapshotReader
 
 
 def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str, Any]]:
@@ -38,10 +36,10 @@ def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str,
         "last_epoch": info.log.end.epoch,
         "snapshot": str(newest) if newest.offset else None,
     }
+    files = LogFiles.at(directory)
     builder, count = ImageBuilder(), 0
     if newest.offset:
-        reader = SnapshotReader(RealFiles(), directory)
-        for batch in reader.batches(newest):
+        for batch in files.snapshot_batches(newest):
             for offset, record in enumerate(batch.records(), batch.base_offset):
                 count += 1
                 yield {
@@ -49,8 +47,8 @@ def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str,
                     "snapshot": str(newest),
                     **placed_record_document(batch, offset, record),
                 }
-        builder.load_snapshot(newest, reader.batches(newest))
-    for batch in LogFiles.at(directory).batches(newest.offset):
+        builder.load_snapshot(newest, files.snapshot_batches(newest))
+    for batch in files.batches(newest.offset):
         builder.add(batch)
         for offset, record in enumerate(batch.records(), batch.base_offset):
             count += 1

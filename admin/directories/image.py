@@ -2,12 +2,22 @@
 
 from collections.abc import Iterable
 
+import attrs
+
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.transactions import TransactionGate
 from quorate.metadata.records.batch import RecordBatch
+
+
+@attrs.frozen
+class LoadedSnapshot:
+    """A complete, checked snapshot."""
+
+    id: OffsetAndEpoch
+    batches: tuple[RecordBatch, ...]
 
 
 class ImageBuilder:

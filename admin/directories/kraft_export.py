@@ -22,7 +22,7 @@ from quorate.admin.cli.output import plural
 from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
 from quorate.admin.directories.kraft_import import interpret, opening_batches
 from quorate.admin.directories.new_quorum import sealed
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.directories.offline_log import LogFiles, refuse_kafkas
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
@@ -185,6 +185,7 @@ def export_static(
 
 
 def _look(directory: pathlib.Path) -> _Source:
+    refuse_kafkas(directory)
     meta = read_meta(_FILES, directory)
     holder = locked_by(_FILES, directory)
     if holder is not None:

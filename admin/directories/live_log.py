@@ -1,175 +1,123 @@
-"""Reads the committed log of a running cluster: its newest snapshot if necessary, then batch after batch.
+"""Reads the committed log of a running quorum, Quorate's or Kafka's: a snapshot if necessary, then batch after batch.
 
-The reader sends Fetch requests to the leader with replica id -1. It gets an answer at once, only committed records, and
-is not listed as a replica. When the leader changes, it finds the next one and continues at its offset.
+The reader sends Fetch requests to the leader with replica id -1. It gets an answer at once and is not listed as a
+replica. When the leader changes, it finds the next one and continues at its offset.
 """
 
 from collections import deque
 from typing import Final
 
-import attrs
 import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.quorum_view import NOBODY, describe_quorum
-from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
+from quorate.admin.directories.image import LoadedSnapshot
+from quorate.admin.directories.log_leader import Leader, LeaderMoved, find_leader
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoAnswer
-from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
-from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
-from quorate.metadata.records.batch import RecordBatch, decode_batches
+from quorate.metadata.records.batch import RecordBatch
 
-_MAX_BYTES: Final = 8 * 1024 * 1024
+__all__ = ["LiveLog", "LoadedSnapshot"]
+
 _REST_S: Final = 0.2
 _RETRY_S: Final = 0.1
-_MOVED: Final = frozenset({
-    ErrorCode.not_leader_or_follower,
-    ErrorCode.fenced_leader_epoch,
-    ErrorCode.unknown_leader_epoch,
-})  # fmt: skip
-
-
-@attrs.frozen(kw_only=True)
-class _Leader:
-    address: Address
-    epoch: Epoch
-    cluster_id: str
-
-
-@attrs.frozen
-class LoadedSnapshot:
-    """A complete snapshot, fetched and checked."""
-
-    id: OffsetAndEpoch
-    batches: tuple[RecordBatch, ...]
 
 
 class LiveLog:
-    """Reads from an offset on. `high_watermark`: the newest known one."""
+    """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves."""
 
-    def __init__(self, session: Session, start: OffsetAndEpoch = LOG_START) -> None:
+    def __init__(self, session: Session, *, oldest: bool = False) -> None:
         self._session = session
-        self._at = start
-        self._leader: _Leader | None = None
-        self._ready: deque[RecordBatch] = deque()
+        self._oldest = oldest
+        self._at = LOG_START
+        self._leader: Leader | None = None
+        self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
+        self._declined = LOG_START
+        """The newest snapshot, if the complete log is read in its place."""
         self.high_watermark: Offset | None = None
+        self.is_kafka = False
 
     async def next(self, *, wait: bool) -> LoadedSnapshot | RecordBatch | None:
-        """The next piece: a batch, or a snapshot if the leader has deleted this part of the log.
+        """The next piece: a batch, or a snapshot that replaces the log before it.
 
         At the high watermark: None, or with `wait` the next batch once there is one.
 
         Raises:
-            NoAnswer: no leader in time.
-            RequestRejected: the leader refuses.
+            NoAnswer: there is no leader, or it does not answer in time.
+            Refused, RequestRejected: the leader refuses.
         """
         while not self._ready:
-            leader = self._leader or await self._find_leader()
-            try:
-                answer = await self._fetch(leader)
-                if answer.snapshot_id is not None:
-                    snapshot = await self._snapshot(leader, answer.snapshot_id)
-                    self._at = snapshot.id
-                    return snapshot
-            except (NoAnswer, _LeaderMoved):
-                self._leader = None
-                await trio.sleep(
-                    _RETRY_S
-                )  # it is down or no longer the leader; `describe_quorum` has the deadline
-                continue
-            if answer.diverging is not None:
-                raise Refused(
-                    "The log diverges from what was read before.",
-                    why=f"it diverges at offset {answer.diverging.offset}",
-                    remedy="read it again from the beginning",
-                )
-            self._ready.extend(answer.batches)
-            if not self._ready:
+            before = self._at
+            await self._read_from_leader()
+            if self._at == before:
                 # The end is unknown until the leader knows its high watermark.
                 at_end = self.high_watermark is not None and self._at.offset >= self.high_watermark
                 if at_end and not wait:
                     return None
                 await trio.sleep(_REST_S)
-        batch = self._ready.popleft()
-        self._at = batch.end
-        return batch
+        return self._ready.popleft()
 
-    async def _find_leader(self) -> _Leader:
-        response, partition = await describe_quorum(self._session, self._session.timeout_ms)
-        cluster = await self._session.client.describe(self._session.timeout_ms)
-        for node in response.nodes:
-            if node.node_id == partition.leader_id and node.listeners:
-                listener = node.listeners[0]
-                self._leader = _Leader(
-                    address=Address(listener.host, listener.port),
-                    epoch=Epoch(partition.leader_epoch),
-                    cluster_id=cluster.cluster_id or "",
-                )
-                return self._leader
-        raise Refused(
-            "The leader is unreachable.",
-            why=f"controller {partition.leader_id} is the leader, and its address is unknown",
-        )
+    async def _read_from_leader(self) -> None:
+        deadline = None
+        while True:
+            try:
+                self._leader = self._leader or await find_leader(self._session)
+                self.is_kafka = self._leader.is_kafka
+                return await self._read(self._leader)
+            except LeaderMoved as moved:
+                self._leader = None
+                deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
+                if trio.current_time() >= deadline:
+                    raise NoAnswer(
+                        "Only the leader's controller listener serves the metadata log, and it does not answer this "
+                        "client.\nUse that listener's client settings (--command-config), or read a node's files "
+                        "(--directory)",
+                        moved.reasons,
+                    ) from None
+                await trio.sleep(_RETRY_S)
 
-    async def _fetch(self, leader: _Leader) -> raft.FetchResponse:
-        request = raft.FetchRequest(
-            replica=NOBODY,
-            epoch=leader.epoch,
-            offset=self._at.offset,
-            last_fetched_epoch=self._at.epoch,
-            max_wait_ms=0,
-            max_bytes=_MAX_BYTES,
-            high_watermark=self.high_watermark,
+    async def _read(self, leader: Leader) -> None:
+        # Kafka answers an epoch before its oldest snapshot with a snapshot, even if it still has that part of the log.
+        answer = await leader.fetch(
+            OffsetAndEpoch(self._at.offset, max(self._at.epoch, self._declined.epoch))
         )
-        answer = await self._ask(leader, request)
-        if not isinstance(answer, raft.FetchResponse):
-            raise RemoteProtocolError(f"a Fetch was answered with {type(answer).__name__}")
         self.high_watermark = answer.high_watermark
-        return answer
-
-    async def _snapshot(self, leader: _Leader, snapshot_id: OffsetAndEpoch) -> LoadedSnapshot:
-        data = bytearray()
-        size = 1
-        with self._session.printer.progress(f"Fetching snapshot {snapshot_id}") as progress:
-            while len(data) < size:
-                request = raft.FetchSnapshotRequest(
-                    replica=NOBODY,
-                    epoch=leader.epoch,
-                    snapshot_id=snapshot_id,
-                    position=len(data),
-                    max_bytes=_MAX_BYTES,
-                )
-                answer = await self._ask(leader, request)
-                if not isinstance(answer, raft.FetchSnapshotResponse) or not answer.data:
-                    raise RemoteProtocolError("a FetchSnapshot was answered without data")
-                data += answer.data
-                size = answer.size
-                progress(len(data))
-        batches = tuple(decode_batches(bytes(data)))
-        checker = SnapshotChecker(snapshot_id)
-        for batch in batches:
-            checker.add(batch)
-        checker.finish()
-        return LoadedSnapshot(snapshot_id, batches)
-
-    async def _ask(
-        self, leader: _Leader, request: raft.FetchRequest | raft.FetchSnapshotRequest
-    ) -> raft.FetchResponse | raft.FetchSnapshotResponse:
-        message = request_to_wire(request, leader.cluster_id)
-        answer = response_from_wire(
-            await self._session.client.call_at(leader.address, message, self._session.timeout_ms), ""
-        )
-        if not isinstance(answer, raft.FetchResponse | raft.FetchSnapshotResponse):
-            raise RemoteProtocolError("a read of the log was answered with something else")
-        if answer.error in _MOVED:
-            raise _LeaderMoved
-        if answer.error is not ErrorCode.none:
-            raise RequestRejected(answer.error, "the leader refused to send the log")
-        return answer
+        if answer.diverging is not None:
+            raise Refused(
+                "The log diverges from what was read before.",
+                why=f"it diverges at offset {answer.diverging.offset}",
+                remedy="read it again from the beginning",
+            )
+        if (id := answer.snapshot_id) is None:
+            self._ready.extend(answer.batches)
+            self._at = answer.batches[-1].end if answer.batches else self._at
+            return
+        if self._oldest and self._at == LOG_START and answer.log_start < id.offset:
+            if answer.log_start == 0:
+                # Offset 0 is always answered with a snapshot. Its record is only the first LeaderChange.
+                self._at, self._declined = OffsetAndEpoch(Offset(1), id.epoch), id
+                return
+            id = await _oldest_snapshot(leader, answer.log_start, id)
+        try:
+            self._ready.append(await leader.snapshot(id))
+        except RequestRejected as error:
+            if error.code is not ErrorCode.snapshot_not_found:
+                raise
+            self._oldest = False  # the leader has deleted it; the next Fetch names the newest one
+        else:
+            self._at = id
 
 
-class _LeaderMoved(Exception):
-    """The node is not the leader, or leads another epoch."""
+async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndEpoch) -> OffsetAndEpoch:
+    """The id of the snapshot at the log start.
+
+    No request lists snapshots. But the leader answers a Fetch with a snapshot if its epoch is below that of the oldest
+    one, so a binary search finds that epoch.
+    """
+    low, high = 0, int(newest.epoch)
+    while low < high:
+        middle = (low + high) // 2
+        answer = await leader.fetch(OffsetAndEpoch(newest.offset, Epoch(middle)), max_bytes=1)
+        low, high = (low, middle) if answer.snapshot_id is None else (middle + 1, high)
+    return OffsetAndEpoch(log_start, Epoch(low))

@@ -10,7 +10,7 @@ may be set in every shell.
 
 import pathlib
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Any, Concatenate, Final, ParamSpec, Protocol
 
 import trio
@@ -22,10 +22,10 @@ from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
-from quorate.admin.directories.offline_log import LogFiles, Piece, note_running, segment_pieces
+from quorate.admin.directories.log_format import Piece
+from quorate.admin.directories.offline_log import LogFiles, note_running
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.log.layout import segment_base
 from quorate.metadata.records.batch import RecordBatch
 
 P = ParamSpec("P")
@@ -38,8 +38,12 @@ class LogSource(Protocol):
 
     printer: Printer
 
+    def rewind(self) -> bool:
+        """Starts again with the oldest batch that is still there. False: the source began there, and is unchanged."""
+        ...
+
     async def next(self, *, wait: bool) -> RecordBatch | None:
-        """The next batch, starting with the oldest one that is still there.
+        """The next batch. A directory begins with its oldest batch, a cluster after its newest snapshot.
 
         At the end: None, or with `wait` the next one once there is one.
         """
@@ -61,29 +65,22 @@ class DirectorySource:
         self.printer = printer
         self._files = LogFiles.at(path)
         note_running(path)
-        self._batches = self._files.batches()
-        self._end = Offset(-1)
+        self._pieces = self._files.pieces()
+        self._last: Piece | None = None
+
+    def rewind(self) -> bool:
+        return False
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
-        await trio.lowlevel.checkpoint()
-        while (batch := next(self._batches, None)) is None:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        while not isinstance(piece := next(self._pieces, None), Piece):
             if not wait:
                 return None
             await trio.sleep(_LOOK_AGAIN_S)
-            self._batches = self._since(self._end)
-        self._end = batch.end_offset
-        return batch
-
-    def _since(self, end: Offset) -> Iterator[RecordBatch]:
-        """New batches of a running node: in the last segment, or in new ones."""
-        segments = LogFiles.at(self._files.path).segments
-        bases = [segment_base(path.name) or 0 for path in segments]
-        for path, following in zip(segments, [*bases[1:], None], strict=True):
-            if following is not None and following <= end:
-                continue
-            for piece in segment_pieces(path):
-                if isinstance(piece, Piece) and piece.batch.base_offset >= end:
-                    yield piece.batch
+            files = LogFiles.at(self._files.path)
+            self._pieces = files.pieces() if self._last is None else files.pieces_after(self._last)
+        self._last = piece
+        return piece.batch
 
     async def image(self, last: Offset | None) -> MetadataImage:
         return self._files.image(last)
@@ -94,7 +91,12 @@ class ClusterSource:
 
     def __init__(self, session: Session) -> None:
         self.printer = session.printer
+        self._session = session
         self._log = LiveLog(session)
+
+    def rewind(self) -> bool:
+        self._log = LiveLog(self._session, oldest=True)
+        return True
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
         while isinstance(piece := await self._log.next(wait=wait), LoadedSnapshot):
@@ -103,10 +105,13 @@ class ClusterSource:
 
     async def image(self, last: Offset | None) -> MetadataImage:
         builder = ImageBuilder()
-        at = Offset(-1)
+        at, rewound = Offset(-1), False
         while (piece := await self._log.next(wait=False)) is not None:
             if isinstance(piece, LoadedSnapshot):
                 if last is not None and piece.id.offset > last + 1:
+                    if not rewound:
+                        rewound = self.rewind()
+                        continue
                     raise Refused(
                         f"The image at offset {last} is no longer available.",
                         why=f"the oldest available one is that of snapshot {piece.id}",
@@ -148,11 +153,21 @@ def reads_log(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) ->
 
 async def newest(source: LogSource, wanted: int, count: Callable[[RecordBatch], int]) -> list[RecordBatch]:
     """The last batches that together have this many records, or all; `count` counts the records of a batch."""
+    kept = await _last_batches(source, wanted, count)
+    if sum(map(count, kept)) < wanted and source.rewind():
+        return await _last_batches(source, wanted, count)
+    return kept
+
+
+async def _last_batches(
+    source: LogSource, wanted: int, count: Callable[[RecordBatch], int]
+) -> list[RecordBatch]:
     kept: deque[tuple[RecordBatch, int]] = deque()
     held = 0
     while (batch := await source.next(wait=False)) is not None:
-        kept.append((batch, count(batch)))
-        held += kept[-1][1]
+        if records := count(batch):
+            kept.append((batch, records))
+            held += records
         while kept and held - kept[0][1] >= wanted:
             held -= kept.popleft()[1]
     return [batch for batch, _ in kept]

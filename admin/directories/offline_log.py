@@ -1,4 +1,4 @@
-"""Reads a metadata directory or one of its files, also of a running node. Changes nothing.
+"""Reads a metadata directory of Quorate or of Kafka, or one of its files, also of a running node. Changes nothing.
 
 The log on a disk may have uncommitted records after the high watermark. This module reports where the intact batches
 end; `log verify` decides whether that is damage. A running node may be writing a batch, or delete a file that is being
@@ -9,25 +9,24 @@ import contextlib
 import pathlib
 import sys
 from bisect import bisect_right
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, Self, TypeVar
 
 import attrs
 
 from quorate.admin.cli.errors import CommandError, Refused
+from quorate.admin.directories import kraft_log, quorate_log
 from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.directories.log_format import Ends, LogFormat, Piece
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.image import ReplayError
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.log_interface import SnapshotNotFound, StorageFailed
-from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
+from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.files import File, RealFiles
-from quorate.metadata.raft.log.identity import locked_by
+from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
-from quorate.metadata.raft.log.scan import Stop, scan
-from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 
 Read = TypeVar("Read")
@@ -47,6 +46,29 @@ _WRONG: Final = (
 """Errors that a reader may get while the node changes the files."""
 
 
+def locate(path: pathlib.Path) -> tuple[LogFormat, pathlib.Path]:
+    """The format of a directory or file, and the path to read: Kafka keeps its log in a subdirectory."""
+    path = kraft_log.log_directory(path)
+    if kraft_log.recognizes(path):
+        return kraft_log, path
+    return quorate_log, path
+
+
+def is_kafkas(path: pathlib.Path) -> bool:
+    return locate(path)[0] is kraft_log
+
+
+def refuse_kafkas(directory: pathlib.Path) -> None:
+    """For commands that work only on Quorate's directories."""
+    if is_kafkas(directory):
+        raise Refused(
+            "This directory belongs to Apache Kafka.",
+            where=str(directory),
+            why="this command needs the directory of a Quorate controller",
+            remedy="`quorate storage import-kraft` creates one from it; `quorate log` and `quorate image` read it",
+        )
+
+
 def steady(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
     """The result of `read` on a directory. If its node is running, only errors that repeat at the same place count."""
     before = None
@@ -64,7 +86,8 @@ def steady(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
 
 def running_on(path: pathlib.Path) -> str | None:
     """The process that uses a directory, or a file's directory."""
-    return locked_by(_FILES, path if path.is_dir() else path.parent)
+    format, path = locate(path)
+    return format.running_on(path if path.is_dir() else path.parent)
 
 
 def note_running(*paths: pathlib.Path) -> None:
@@ -77,29 +100,9 @@ def note_running(*paths: pathlib.Path) -> None:
 
 
 def described(directory: pathlib.Path) -> DirectoryInfo:
-    """As `describe_directory`, also for a running node."""
-    return steady(directory, lambda: describe_directory(directory))
-
-
-@attrs.frozen
-class Piece:
-    """An intact batch and its position."""
-
-    path: pathlib.Path
-    position: int
-    batch: RecordBatch
-
-
-@attrs.frozen
-class Ends:
-    """The end of the intact batches before the end of the file, and the reason."""
-
-    path: pathlib.Path
-    position: int
-    why: str
-
-    def __str__(self) -> str:
-        return f"{self.path}, byte {self.position}: {self.why}"
+    """A directory's identity and contents, also for a running node. Raises: StorageRefused: it is damaged."""
+    format, path = locate(directory)
+    return steady(path, lambda: format.describe(path))
 
 
 @attrs.frozen(kw_only=True)
@@ -109,27 +112,29 @@ class LogFiles:
     path: pathlib.Path
     segments: tuple[pathlib.Path, ...]
     snapshots: tuple[OffsetAndEpoch, ...]
+    format: LogFormat = quorate_log
 
     @classmethod
     def at(cls, path: pathlib.Path) -> Self:
-        """What lies there.
+        """Lists the files.
 
         Raises:
             Refused: there are no metadata log files.
         """
+        format, path = locate(path)
         if path.is_dir():
             names = _FILES.names(path)
             segments = tuple(path / name for name in names if segment_base(name) is not None)
             snapshots = tuple(found for name in names if (found := snapshot_id_of(name)) is not None)
             if segments or snapshots:
-                return cls(path=path, segments=segments, snapshots=snapshots)
+                return cls(path=path, format=format, segments=segments, snapshots=snapshots)
             why = "there is neither a log segment (*.log) nor a snapshot (*.checkpoint)"
         elif not path.exists():
             why = "the path does not exist"
         elif segment_base(path.name) is not None:
-            return cls(path=path, segments=(path,), snapshots=())
+            return cls(path=path, format=format, segments=(path,), snapshots=())
         elif is_snapshot(path):
-            return cls(path=path, segments=(), snapshots=())
+            return cls(path=path, format=format, segments=(), snapshots=())
         else:
             why = "it is neither a log segment (20 digits and .log) nor a snapshot (.checkpoint)"
         raise Refused(
@@ -139,27 +144,49 @@ class LogFiles:
             remedy="name a node's metadata.log.dir, or a .log or .checkpoint file in it",
         )
 
-    def pieces(self) -> Iterator[Piece | Ends]:
-        """Every batch, in order; of a snapshot file its own batches. Files that a running node deletes are skipped."""
+    @property
+    def is_kafka(self) -> bool:
+        return self.format is kraft_log
+
+    @property
+    def directory(self) -> pathlib.Path:
+        return self.path if self.path.is_dir() else self.path.parent
+
+    def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | Ends]:
+        """The batches that end after `start`, in order; of a snapshot file all its own batches.
+
+        Files that a running node deletes are skipped.
+        """
         if is_snapshot(self.path):
-            yield from snapshot_pieces(self.path)
-        for index, path in enumerate(self.segments):
+            yield from self.format.snapshot_pieces(self.path)
+        bases = [segment_base(path.name) or 0 for path in self.segments]
+        for path in self.segments[max(bisect_right(bases, start) - 1, 0) :]:
             try:
-                for piece in segment_pieces(path):
-                    yield piece
-                    if isinstance(piece, Ends) and index < len(self.segments) - 1:
+                for piece in self.format.segment_pieces(path):
+                    if isinstance(piece, Ends):
+                        yield piece
                         return
+                    if piece.batch.end_offset > start:
+                        yield piece
             except FileNotFoundError:
                 if path == self.path:
                     raise
 
+    def pieces_after(self, last: Piece) -> Iterator[Piece | Ends]:
+        """The batches that a running node has appended since. Reads on from the position of `last` if it is there."""
+        if self.segments[-1:] == (last.path,):
+            rest = self.format.segment_pieces(last.path, last.position)
+            with contextlib.suppress(StorageRefused, FileNotFoundError):  # the log was truncated
+                if next(rest, None) == last:
+                    return rest
+        return self.pieces(last.batch.end_offset) if self.segments else iter(())
+
     def batches(self, start: Offset = LOG_START.offset) -> Iterator[RecordBatch]:
         """The log's intact batches that end after `start`."""
-        bases = [segment_base(path.name) or 0 for path in self.segments]
-        first = max(bisect_right(bases, start) - 1, 0)
-        for piece in attrs.evolve(self, segments=self.segments[first:]).pieces():
-            if isinstance(piece, Piece) and piece.batch.end_offset > start:
-                yield piece.batch
+        return (piece.batch for piece in self.pieces(start) if isinstance(piece, Piece))
+
+    def snapshot_batches(self, id: OffsetAndEpoch) -> Iterator[RecordBatch]:
+        return self.format.snapshot_batches(self.directory, id)
 
     def image(self, last: Offset | None = None) -> MetadataImage:
         """The image at the end, or at the offset `last`.
@@ -176,10 +203,15 @@ class LogFiles:
     def _built(self, last: Offset | None) -> ImageBuilder:
         wanted = None if last is None else Offset(last + 1)
         builder = ImageBuilder()
+        if (own := snapshot_id_of(self.path.name)) is not None and own.offset > 0:
+            if wanted not in (None, own.offset):
+                raise self._beyond(last, f"the snapshot has only the image at offset {own.offset - 1}")
+            builder.load_snapshot(own, self.snapshot_batches(own))
+            return builder
         usable = [one for one in self.snapshots if wanted is None or one.offset <= wanted]
         start = usable[-1] if usable else LOG_START
         if start.offset > 0:
-            builder.load_snapshot(start, SnapshotReader(_FILES, self.path).batches(start))
+            builder.load_snapshot(start, self.snapshot_batches(start))
         end = start.offset
         for batch in self.batches(start.offset):
             if batch.base_offset > end:
@@ -208,50 +240,3 @@ class LogFiles:
 
 def is_snapshot(path: pathlib.Path) -> bool:
     return snapshot_id_of(path.name) is not None or path.name == BOOTSTRAP
-
-
-def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | Ends]:
-    """The batches of a segment from a position on."""
-    base = segment_base(path.name)
-    if base is None:
-        raise ValueError(f"{path} is not a segment")
-    with _opened(path) as file:
-        stop = yield from _intact(path, file, base, position)
-        while stop.bad is not None and running_on(path):
-            before = stop
-            stop = yield from _intact(path, file, base, before.position)
-            if stop == before:
-                break  # otherwise the node was writing a batch, which is complete now
-        if stop.bad is not None:
-            yield Ends(path, stop.position, stop.bad)
-
-
-def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Generator[Piece, None, Stop]:
-    stop = Stop(position, None)
-    for found in scan(file, base, position, file.size()):
-        if isinstance(found, Stop):
-            stop = found
-        else:
-            yield Piece(path, found.position, found.batch)
-    return stop
-
-
-def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
-    """The batches of a snapshot file, header and footer included."""
-    with _opened(path) as file:
-        end = 0
-        try:
-            for position, batch in read_batches(file):
-                yield Piece(path, position, batch)
-                end = position + len(batch.data)
-        except CorruptBatch as error:
-            yield Ends(path, end, str(error))
-
-
-@contextlib.contextmanager
-def _opened(path: pathlib.Path) -> Iterator[File]:
-    file = _FILES.open(path, "read")
-    try:
-        yield file
-    finally:
-        file.close()

@@ -23,7 +23,7 @@ from quorate.admin.cli.quorum_view import WHO_IS_THERE, ask_all
 from quorate.admin.directories.diff import Parting, States, compare_logs, ends, lost_and_back
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.new_quorum import Recovery, exchange, recover_directory
-from quorate.admin.directories.offline_log import LogFiles, described
+from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafkas
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -183,6 +183,7 @@ def look_at(directories: Sequence[pathlib.Path]) -> tuple[Shown, ...]:
 
 
 def _look(directory: pathlib.Path) -> Shown:
+    refuse_kafkas(directory)
     is_controller = (directory / BOOTSTRAP).exists()
     try:
         info = described(directory)

@@ -66,6 +66,7 @@ class Backup:
     records: int
     size: int
     """Of the snapshot, in bytes."""
+    batches: tuple[RecordBatch, ...] = attrs.field(repr=False)
 
     def document(self) -> dict[str, Any]:
         return {
@@ -119,6 +120,15 @@ def write_backup(
     return read_backup(path)
 
 
+def is_backup(path: pathlib.Path) -> bool:
+    """Whether the path is a file that begins like a backup."""
+    if not path.is_file():
+        return False
+    beginning = f'{{"{_HEAD}"'.encode()
+    with path.open("rb") as file:
+        return file.read(len(beginning)) == beginning
+
+
 def read_backup(path: pathlib.Path) -> Backup:
     """Reads all of it.
 
@@ -140,7 +150,7 @@ def read_backup(path: pathlib.Path) -> Backup:
     sha256 = hashlib.sha256(content).hexdigest()
     if sha256 != expected[0]:
         raise _bad(path, f"its SHA-256 is {sha256}, its header line has {expected[0]}")
-    image, records = _loaded(path, snapshot_id, content)
+    image, batches = _loaded(path, snapshot_id, content)
     found = digest(image).hex()
     if found != expected[1]:
         raise _bad(path, f"its records have the image digest {found}, its header line has {expected[1]}")
@@ -150,23 +160,26 @@ def read_backup(path: pathlib.Path) -> Backup:
         image=image,
         sha256=sha256,
         image_digest=found,
-        records=records,
+        records=sum(batch.record_count for batch in batches if not batch.is_control),
+        batches=batches,
         size=len(content),
     )
 
 
-def _loaded(path: pathlib.Path, snapshot_id: OffsetAndEpoch, content: bytes) -> tuple[MetadataImage, int]:
+def _loaded(
+    path: pathlib.Path, snapshot_id: OffsetAndEpoch, content: bytes
+) -> tuple[MetadataImage, tuple[RecordBatch, ...]]:
     load, checker = SnapshotLoad(snapshot_id), SnapshotChecker(snapshot_id)
     try:
-        batches: list[RecordBatch] = list(decode_batches(content))
+        batches = tuple(decode_batches(content))
         for batch in batches:
             checker.add(batch)
-        checked = checker.finish()
+        checker.finish()
     except (CorruptBatch, BadSnapshot) as error:
         raise _bad(path, str(error)) from error
     for _ in load.steps(batches):
         pass
-    return load.image(), checked.data_records
+    return load.image(), batches
 
 
 def _bad(path: pathlib.Path, why: str) -> Refused:

@@ -1,6 +1,6 @@
 """Verifies a metadata directory: that it is intact, and that its snapshots equal its log.
 
-`describe_directory` refuses damage that must never be skipped: damaged batches below the flushed offset, gaps,
+`LogFormat.describe` refuses damage that must never be skipped: damaged batches below the flushed offset, gaps,
 snapshots with a wrong footer. In addition, every record is replayed, and at each snapshot the image from the log must
 equal the image from the snapshot. Only this finds a snapshot that is intact but wrong.
 """
@@ -11,16 +11,13 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.offline_log import LogFiles, steady
+from quorate.admin.directories.offline_log import LogFiles, locate, steady
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
-from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.layout import BOOTSTRAP, META_PROPERTIES
-from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_against_log
-from quorate.metadata.raft.log.snapshot_files import SnapshotReader
+from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.layout import META_PROPERTIES
 
 
 @attrs.frozen(kw_only=True)
@@ -58,8 +55,9 @@ def verify_directory(directory: pathlib.Path) -> Verified:
 
 
 def _verify(directory: pathlib.Path) -> Verified:
-    info = describe_directory(directory)
-    _check_votes(directory, info)
+    format, path = locate(directory)
+    info = format.describe(path)
+    format.check_votes(path, info)
     snapshots = tuple(
         _verify_snapshot(directory, snapshot_id, info)
         for snapshot_id in info.log.snapshots
@@ -83,22 +81,15 @@ def _verify(directory: pathlib.Path) -> Verified:
     )
 
 
-def _check_votes(directory: pathlib.Path, info: DirectoryInfo) -> None:
-    """A controller needs its votes; a broker has none."""
-    if (directory / BOOTSTRAP).exists():
-        election = QuorumStateFile(RealFiles(), directory).read()
-        check_against_log(election, info.log.end.epoch, directory)
-
-
 def _verify_snapshot(
     directory: pathlib.Path, snapshot_id: OffsetAndEpoch, info: DirectoryInfo
 ) -> VerifiedSnapshot:
     load = SnapshotLoad(snapshot_id)
-    reader = SnapshotReader(RealFiles(), directory)
-    for _ in load.steps(reader.batches(snapshot_id)):
+    files = LogFiles.at(directory)
+    for _ in load.steps(files.snapshot_batches(snapshot_id)):
         pass
     own = digest(load.image())
-    records = sum(batch.record_count for batch in reader.batches(snapshot_id) if not batch.is_control)
+    records = sum(batch.record_count for batch in files.snapshot_batches(snapshot_id) if not batch.is_control)
     other = _image_before(directory, snapshot_id, info)
     return VerifiedSnapshot(
         id=snapshot_id,
@@ -114,11 +105,11 @@ def _image_before(directory: pathlib.Path, end: OffsetAndEpoch, info: DirectoryI
     start = older[-1] if older else LOG_START
     if info.log.start > start.offset or info.log.end.offset < end.offset:
         return None
-    builder = ImageBuilder()
+    builder, files = ImageBuilder(), LogFiles.at(directory)
     if start.offset > 0:
-        builder.load_snapshot(start, SnapshotReader(RealFiles(), directory).batches(start))
+        builder.load_snapshot(start, files.snapshot_batches(start))
     at = start.offset
-    for batch in LogFiles.at(directory).batches(start.offset):
+    for batch in files.batches(start.offset):
         if batch.base_offset >= end.offset:
             break
         if batch.base_offset > at:

@@ -13,7 +13,9 @@ default is left out. Fields of our own (in snapshot headers and footers) do not 
 for a record of our own a NoOp stands at its offset.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import contextlib
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from struct import Struct
 from typing import Any, Final, TypeAlias, assert_never, cast
 
@@ -29,7 +31,10 @@ from quorate.metadata.records import (
     ControlRecord,
     NoOpRecord,
     Record,
+    SnapshotFooterRecord,
+    SnapshotHeaderRecord,
 )
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.declare import UNCHANGED, ArrayOf, Field, Kind, Scalar, StructOf
 
@@ -340,6 +345,9 @@ _MAGIC: Final = 2
 _COMPRESSION: Final = 0b0000_0111
 _CONTROL_BATCH: Final = 0b0010_0000
 _NO_KEY: Final = -1
+HEADER_BYTES: Final = _BATCH.size
+_HEADER_PATTERN: Final = re.compile(rb"(?=.{16}\x02.{26}\xff{14}.{4})", re.DOTALL)
+"""Matches where a metadata batch begins: magic 2, and -1 as producer id, producer epoch and sequence."""
 
 
 @attrs.frozen(kw_only=True)
@@ -385,45 +393,119 @@ def _write_entry(out: bytearray, index: int, record: AnyRecord) -> None:
     out += entry
 
 
+@attrs.frozen
+class KafkaRecordBatch(RecordBatch):
+    """A batch of Kafka's log for code that reads `RecordBatch`. `data` has Kafka's bytes: never append it to a log."""
+
+    @property
+    def payload(self) -> memoryview:
+        return memoryview(self.data)[HEADER_BYTES:]
+
+    def records(self) -> tuple[AnyRecord, ...]:
+        r = _Reader(self.data)
+        r.at = HEADER_BYTES
+        try:
+            records = tuple(_read_entry(r, i, self.is_control) for i in range(self.record_count))
+            r.finish()
+        except MalformedRecord as error:
+            raise MalformedRecord(f"the batch at offset {self.base_offset}: {error}") from error
+        return records
+
+
+def decoded(batch: RecordBatch) -> KafkaBatch:
+    """A batch of either format with its records decoded."""
+    return KafkaBatch(
+        base_offset=batch.base_offset,
+        epoch=batch.epoch,
+        append_time_ms=batch.append_time_ms,
+        is_control=batch.is_control,
+        records=batch.records(),
+    )
+
+
 def decode_batches(data: bytes) -> Iterator[KafkaBatch]:
-    """Every batch of a segment or snapshot of Kafka's; zeroes behind the last one are its preallocated rest.
+    """As `read_batches`, with the records decoded."""
+    return map(decoded, read_batches(data))
+
+
+def read_batches(data: bytes, *, may_be_cut: bool = False) -> Iterator[KafkaRecordBatch]:
+    """Every batch of a segment, a snapshot or a Fetch response. Zeros at the end are preallocated space.
+
+    `may_be_cut`: the data may end inside a batch after the first one, as Kafka's Fetch responses do.
 
     Raises:
-        MalformedRecord: a batch that is cut off, compressed, damaged, or not one of Kafka's metadata log.
+        MalformedRecord: a batch is cut off, compressed or damaged.
     """
     at = 0
-    while at < len(data) and any(data[at : at + _BATCH.size]):
-        if len(data) - at < _BATCH.size:
-            raise MalformedRecord(f"position {at}: {len(data) - at} bytes, a batch header has {_BATCH.size}")
-        size = _BATCH.unpack_from(data, at)[1] + _UNCOUNTED
-        if not _BATCH.size <= size <= len(data) - at:
-            raise MalformedRecord(f"position {at}: a batch of {size} bytes, {len(data) - at} are left")
-        yield _decode_batch(data[at : at + size], at)
+    while any(header := data[at : at + HEADER_BYTES]):
+        try:
+            size = batch_size(header, len(data) - at)
+        except MalformedRecord:
+            if may_be_cut and at:
+                return
+            raise
+        yield read_batch(data[at : at + size])
         at += size
 
 
-def _decode_batch(data: bytes, position: int) -> KafkaBatch:
+def batch_size(header: bytes, available: int) -> int:
+    """The size of the batch with this header. Raises: MalformedRecord: it is impossible, or more than is available."""
+    if len(header) < HEADER_BYTES:
+        raise MalformedRecord(f"{len(header)} bytes are left, a batch header has {HEADER_BYTES}")
+    size: int = _BATCH.unpack_from(header)[1] + _UNCOUNTED
+    if size < HEADER_BYTES:
+        raise MalformedRecord(f"a batch cannot have {size} bytes")
+    if size > available:
+        raise MalformedRecord(f"the batch has {size} bytes, only {available} are left")
+    return size
+
+
+def read_batch(data: bytes) -> KafkaRecordBatch:
+    """Checks the bytes of one batch without decoding its records. Raises: MalformedRecord."""
     base, _, epoch, magic, crc, attributes, last, time_ms, _, _, _, _, count = _BATCH.unpack_from(data)
     if magic != _MAGIC or attributes & _COMPRESSION:
-        raise MalformedRecord(
-            f"position {position}: magic {magic}, attributes {attributes:#x}: not a plain batch"
-        )
-    if crc32c(data[_BEFORE_ATTRIBUTES:]) != crc:
-        raise MalformedRecord(f"position {position}: the crc does not fit")
-    r = _Reader(data)
-    r.at = _BATCH.size
-    is_control = bool(attributes & _CONTROL_BATCH)
-    records = tuple(_read_entry(r, i, is_control) for i in range(count))
-    r.finish()
-    if last != count - 1:
-        raise MalformedRecord(f"position {position}: {count} records, but the last offset is {last} on")
-    return KafkaBatch(
-        base_offset=Offset(base),
-        epoch=Epoch(epoch),
-        append_time_ms=time_ms,
-        is_control=is_control,
-        records=records,
+        raise MalformedRecord(f"magic {magic}, attributes {attributes:#x}: not a plain batch")
+    if (actual := crc32c(data[_BEFORE_ATTRIBUTES:])) != crc:
+        raise MalformedRecord(f"crc is {actual:#010x}, the header says {crc:#010x}")
+    if count < 1 or last != count - 1:
+        raise MalformedRecord(f"the batch has {count} records and {last + 1} offsets")
+    return KafkaRecordBatch(
+        Offset(base), Epoch(epoch), time_ms, count, bool(attributes & _CONTROL_BATCH), data
     )
+
+
+def is_header(data: bytes) -> bool:
+    """Whether the data begins like a batch of Kafka's metadata log."""
+    return _HEADER_PATTERN.match(data) is not None
+
+
+def contains_batch(data: bytes) -> bool:
+    """Whether an intact batch begins at any position."""
+    for found in _HEADER_PATTERN.finditer(data):
+        at = found.start()
+        with contextlib.suppress(MalformedRecord):
+            read_batch(data[at : at + batch_size(data[at : at + HEADER_BYTES], len(data) - at)])
+            return True
+    return False
+
+
+def checked_snapshot(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
+    """Passes on the batches of one of Kafka's snapshots.
+
+    Raises:
+        CorruptBatch: the header, a batch or the footer is missing.
+    """
+    end, complete = 0, False
+    for batch in batches:
+        first = batch.records()[0] if batch.is_control else None
+        if end == 0 and not isinstance(first, SnapshotHeaderRecord):
+            raise CorruptBatch("the snapshot does not begin with a header")
+        if batch.base_offset != end:
+            raise CorruptBatch(f"the snapshot has offset {batch.base_offset} where {end} is next")
+        end, complete = batch.end_offset, isinstance(first, SnapshotFooterRecord)
+        yield batch
+    if not complete:
+        raise CorruptBatch("the snapshot does not end with a footer")
 
 
 def _read_entry(r: _Reader, index: int, is_control: bool) -> AnyRecord:

@@ -23,7 +23,6 @@ from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -137,7 +136,7 @@ async def _read_log(printer: Printer, common: dict[str, Any]) -> tuple[MetadataI
             image = await DirectorySource(printer, directory).image(None)
             return image, _cluster_of(directory)
         async with open_session(printer, common) as session:
-            cluster_id = (await session.read(DescribeClusterRequest())).cluster_id
+            cluster_id = await session.cluster_id()
             return await ClusterSource(session).image(None), cluster_id
 
 

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories import offline_log
+from quorate.admin.directories import offline_log, quorate_log
 from quorate.admin.directories.offline_log import Ends, LogFiles, Piece
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.ids import NodeId, Offset
@@ -183,7 +183,7 @@ def test_a_batch_that_is_whole_at_the_second_look_is_read(disk, half_written, mo
         half_written()
         return "1"
 
-    monkeypatch.setattr(offline_log, "running_on", running_on)
+    monkeypatch.setattr(quorate_log, "running_on", running_on)
 
     assert [piece.batch.base_offset for piece in LogFiles.at(disk.path).pieces()] == [0, 1, 2, 4, 5]
 

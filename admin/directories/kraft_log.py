@@ -1,0 +1,311 @@
+"""The `LogFormat` of Apache Kafka's controllers and brokers. `kraft_directory` lists the files.
+
+Kafka does not record how far its log was flushed. Unreadable bytes therefore count as a torn tail only if no intact
+batch follows them.
+"""
+
+import fcntl
+import json
+import os
+import struct
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from quorate.admin.directories.log_format import Ends, Piece
+from quorate.metadata.ids import (
+    LOG_START,
+    METADATA_TOPIC,
+    ZERO_UUID,
+    Epoch,
+    NodeId,
+    OffsetAndEpoch,
+    ReplicaKey,
+    uuid_from_text,
+)
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
+from quorate.metadata.raft.log.directory import KRAFT_VERSIONS, DirectoryInfo
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.history import quorum_records
+from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.layout import (
+    LOCK,
+    META_PROPERTIES,
+    QUORUM_STATE,
+    segment_base,
+    snapshot_id_of,
+    snapshot_name,
+)
+from quorate.metadata.raft.log.recovery import RecoveryReport, TornTail
+from quorate.metadata.records import Voter, kafka_format
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+PARTITION: Final = f"{METADATA_TOPIC}-0"
+
+
+class KraftDamaged(StorageRefused):
+    """A file of Kafka's metadata log is damaged."""
+
+    def __init__(self, where: Path, why: str) -> None:
+        super().__init__(
+            "This metadata log of Apache Kafka is damaged",
+            where=where,
+            why=why,
+            remedy="copy the directory before its node starts again: Kafka may truncate the log at the damage.\n"
+            "Read another controller's directory: every voter has the whole log",
+        )
+
+
+def log_directory(path: Path) -> Path:
+    """The metadata partition, if the path is one of Kafka's log directories; otherwise the path."""
+    inside = path / PARTITION
+    return inside if inside.is_dir() and not is_quorates(path) else path
+
+
+def is_quorates(directory: Path) -> bool:
+    return "quorate.format" in _properties(directory / META_PROPERTIES)
+
+
+def recognizes(path: Path) -> bool:
+    """Whether Kafka wrote this file, or the files of this directory. They may be copies under another name."""
+    if not path.is_dir():
+        return _begins_with_batch(path) or path.absolute().parent.name == PARTITION
+    if is_quorates(path):
+        return False
+    files = (file for file in path.iterdir() if file.suffix in (".log", ".checkpoint"))
+    return path.absolute().name == PARTITION or any(map(_begins_with_batch, files))
+
+
+def _begins_with_batch(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            return kafka_format.is_header(file.read(kafka_format.HEADER_BYTES))
+    except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
+        return False
+
+
+# --- batches
+
+
+def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Ends]:
+    """Raises: KraftDamaged: intact batches follow unreadable bytes."""
+    with path.open("rb") as file:
+        size = os.fstat(file.fileno()).st_size  # what a running node appends later is not read
+        for piece in _pieces(path, file, position, size):
+            if isinstance(piece, Ends):
+                if _has_batch(file, piece.position, size):
+                    raise KraftDamaged(path, f"byte {piece.position}: {piece.why}; intact batches follow")
+                if running_on(path.parent) and path in _segments(path.parent)[-1:]:
+                    return  # the node is writing this batch
+            yield piece
+
+
+def snapshot_pieces(path: Path) -> Iterator[Piece | Ends]:
+    with path.open("rb") as file:
+        yield from _pieces(path, file, 0, os.fstat(file.fileno()).st_size)
+
+
+def snapshot_batches(directory: Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:
+    path = directory / snapshot_name(id)
+    try:
+        yield from kafka_format.checked_snapshot(_all_intact(snapshot_pieces(path)))
+    except CorruptBatch as error:
+        raise KraftDamaged(path, str(error)) from error
+
+
+def _all_intact(pieces: Iterable[Piece | Ends]) -> Iterator[RecordBatch]:
+    for piece in pieces:
+        if isinstance(piece, Ends):
+            raise KraftDamaged(piece.path, f"byte {piece.position}: {piece.why}")
+        yield piece.batch
+
+
+def _pieces(path: Path, file: BinaryIO, position: int, size: int) -> Iterator[Piece | Ends]:
+    file.seek(position)
+    while position < size:
+        data = file.read(kafka_format.HEADER_BYTES)
+        try:
+            data += file.read(kafka_format.batch_size(data, size - position) - len(data))
+            batch = kafka_format.read_batch(data)
+        except MalformedRecord as error:
+            if any(chunk.strip(b"\0") for chunk in _chunks(file, position, size)):  # zeros: preallocated
+                yield Ends(path, position, str(error))
+            return
+        yield Piece(path, position, batch)
+        position += len(data)
+
+
+def _has_batch(file: BinaryIO, position: int, size: int) -> bool:
+    return any(map(kafka_format.contains_batch, _chunks(file, position, size)))
+
+
+def _chunks(file: BinaryIO, position: int, size: int) -> Iterator[bytes]:
+    """The rest of a file. The chunks overlap, so that every batch is whole in one of them."""
+    for start in range(position, size, MAX_BATCH_BYTES):
+        yield os.pread(file.fileno(), min(2 * MAX_BATCH_BYTES, size - start), start)
+
+
+def _segments(directory: Path) -> list[Path]:
+    return sorted(path for path in directory.iterdir() if segment_base(path.name) is not None)
+
+
+# --- the node
+
+
+def home(directory: Path) -> Path:
+    """The directory of meta.properties and the lock: the parent of the partition, except in a flat copy."""
+    return directory if (directory / META_PROPERTIES).exists() else directory.resolve().parent
+
+
+def running_on(directory: Path) -> str | None:
+    """Only queries the lock: Kafka does not start if another process holds it for a moment."""
+    # The fields of `struct flock` have another order on macOS and the BSDs.
+    layout, type_at, pid_at = ("hhqqi4x", 0, 4) if sys.platform == "linux" else ("qqihh8x", 3, 2)
+    query = struct.pack(layout, *(fcntl.F_WRLCK if at == type_at else 0 for at in range(5)))
+    try:
+        with (home(directory) / LOCK).open("rb") as file:
+            lock = struct.unpack(layout, fcntl.fcntl(file, fcntl.F_GETLK, query))
+    except FileNotFoundError:
+        return None
+    if lock[type_at] == fcntl.F_UNLCK:
+        return None
+    return str(lock[pid_at]) if lock[pid_at] > 0 else "(in another container)"
+
+
+def read_identity(directory: Path) -> MetaProperties:
+    path = home(directory) / META_PROPERTIES
+    values = _properties(path)
+    try:
+        return MetaProperties(
+            cluster_id=values["cluster.id"],
+            node_id=NodeId(int(values.get("broker.id") or values["node.id"])),
+            directory_id=uuid_from_text(values["directory.id"]) if "directory.id" in values else ZERO_UUID,
+        )
+    except (KeyError, ValueError) as error:
+        why = f"it has no {error}" if isinstance(error, KeyError) else f"it has an invalid id: {error}"
+        raise StorageRefused(
+            "The cluster and the node of this log of Apache Kafka are unknown",
+            where=path,
+            why=why if path.exists() else "the file does not exist",
+            remedy=f"copy the node's {META_PROPERTIES} there; `quorate log dump` and `quorate image` work without it",
+        ) from error
+
+
+def _properties(path: Path) -> dict[str, str]:
+    try:
+        text = path.read_text(encoding="utf-8-sig", errors="replace")
+    except FileNotFoundError:
+        return {}
+    lines = (line.partition("=") for line in text.splitlines() if not line.startswith("#"))
+    return {key.strip(): value.strip() for key, equals, value in lines if equals}
+
+
+def _quorum_state(directory: Path) -> tuple[ElectionState | None, VoterSet]:
+    """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
+    try:
+        state = json.loads((directory / QUORUM_STATE).read_bytes())
+        leader, voted = NodeId(int(state.get("leaderId", -1))), NodeId(int(state.get("votedId", -1)))
+        disk = uuid_from_text(state["votedDirectoryId"]) if "votedDirectoryId" in state else ZERO_UUID
+        election = ElectionState(
+            Epoch(int(state["leaderEpoch"])),
+            None if leader < 0 else leader,
+            None if voted < 0 else ReplicaKey(voted, None if disk == ZERO_UUID else disk),
+        )
+        ids = {NodeId(int(voter["voterId"])) for voter in state.get("currentVoters") or ()}
+    except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
+        return None, VoterSet.empty()
+    return election, VoterSet.of(
+        Voter(voter_id=id, voter_directory_id=ZERO_UUID, endpoints=(), kraft_version_feature=KRAFT_VERSIONS)
+        for id in ids
+    )
+
+
+def check_votes(directory: Path, info: DirectoryInfo) -> None:
+    """Kafka starts without the file, and with one that is older than the log."""
+    if info.election is None and (directory / QUORUM_STATE).exists():
+        raise StorageRefused(
+            f"The {QUORUM_STATE} file of this node of Apache Kafka is damaged",
+            where=directory / QUORUM_STATE,
+            why="it is not a JSON object with the epoch, the leader and the vote",
+            remedy="the log is intact. A voter has lost its vote: treat it as Kafka's manual treats a failed disk",
+        )
+
+
+# --- the whole directory
+
+
+def describe(directory: Path) -> DirectoryInfo:
+    meta = read_identity(directory)
+    log, history = _survey(directory)
+    election, static_voters = _quorum_state(directory)
+    return DirectoryInfo(
+        meta=meta,
+        election=election,
+        log=log,
+        kraft_version=history.kraft_version,
+        voters=history.last or static_voters,
+        process=running_on(directory),
+    )
+
+
+def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
+    """Checks the newest snapshot and every batch of the log."""
+    snapshots = tuple(
+        id for name in sorted(os.listdir(directory)) if (id := snapshot_id_of(name)) is not None
+    )
+    newest = snapshots[-1] if snapshots else LOG_START
+    inside = snapshot_batches(directory, newest) if snapshots else ()
+    control = [record for batch in inside if batch.is_control for record in quorum_records(batch)]
+    segments = _segments(directory)
+    start, end, count, torn = newest.offset, newest, 0, None
+    previous: RecordBatch | None = None
+    for piece in (piece for segment in segments for piece in segment_pieces(segment)):
+        if isinstance(piece, Ends):
+            if piece.path != segments[-1]:
+                raise KraftDamaged(piece.path, f"byte {piece.position}: {piece.why}")
+            torn = TornTail(
+                name=piece.path.name,
+                position=piece.position,
+                offset=end.offset,
+                reason=piece.why,
+                flushed_to=newest.offset,
+                removed=(),
+            )
+            break
+        batch = piece.batch
+        if (why := _out_of_order(previous, batch, newest)) is not None:
+            raise KraftDamaged(piece.path, f"byte {piece.position}: {why}")
+        start, previous, count = min(start, batch.base_offset), batch, count + 1
+        if batch.end_offset > newest.offset:
+            end = batch.end
+            control += quorum_records(batch) if batch.is_control else ()
+    report = RecoveryReport(
+        start=start,
+        end=end,
+        flushed_to=newest.offset,
+        segments=len(segments),
+        batches=count,
+        snapshots=snapshots,
+        torn=torn,
+        dropped=None,
+        removed_parts=(),
+    )
+    return report, VoterHistory.of(control)
+
+
+def _out_of_order(previous: RecordBatch | None, batch: RecordBatch, snapshot: OffsetAndEpoch) -> str | None:
+    """Kafka's CRC covers neither the offset nor the epoch of a batch."""
+    if previous is None:
+        if batch.base_offset > snapshot.offset:
+            return f"the log begins at offset {batch.base_offset}, and no snapshot reaches that far"
+    elif batch.base_offset != previous.end_offset or batch.epoch < previous.epoch:
+        return (
+            f"offset {batch.base_offset} of epoch {batch.epoch} "
+            f"follows offset {previous.end_offset - 1} of epoch {previous.epoch}"
+        )
+    if batch.base_offset < snapshot.offset < batch.end_offset:
+        return f"snapshot {snapshot} ends inside the batch at offset {batch.base_offset}"
+    return None

@@ -1,0 +1,65 @@
+"""The interface to the files of a metadata log. `quorate_log` and `kraft_log` implement it; `offline_log` chooses."""
+
+import pathlib
+from collections.abc import Iterator
+from typing import Protocol
+
+import attrs
+
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.records.batch import RecordBatch
+
+
+@attrs.frozen
+class Piece:
+    """An intact batch and its position."""
+
+    path: pathlib.Path
+    position: int
+    batch: RecordBatch
+
+
+@attrs.frozen
+class Ends:
+    """The end of the intact batches before the end of the file, and the reason."""
+
+    path: pathlib.Path
+    position: int
+    why: str
+
+    def __str__(self) -> str:
+        return f"{self.path}, byte {self.position}: {self.why}"
+
+
+class LogFormat(Protocol):
+    """Reads files and never changes them. `directory` is the one that holds the segments."""
+
+    def segment_pieces(self, path: pathlib.Path, position: int = 0) -> Iterator[Piece | Ends]:
+        """The batches of a segment from a position on."""
+        ...
+
+    def snapshot_pieces(self, path: pathlib.Path) -> Iterator[Piece | Ends]:
+        """The batches of a snapshot file, header and footer included, as far as they are intact."""
+        ...
+
+    def snapshot_batches(self, directory: pathlib.Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:
+        """The batches of a snapshot. Raises an error if it is incomplete."""
+        ...
+
+    def running_on(self, directory: pathlib.Path) -> str | None:
+        """The id of the process that holds the directory's lock."""
+        ...
+
+    def read_identity(self, directory: pathlib.Path) -> MetaProperties:
+        """Raises: StorageRefused: meta.properties is missing or invalid."""
+        ...
+
+    def describe(self, directory: pathlib.Path) -> DirectoryInfo:
+        """Checks the whole log. Raises: StorageRefused: it is damaged."""
+        ...
+
+    def check_votes(self, directory: pathlib.Path, info: DirectoryInfo) -> None:
+        """Raises: StorageRefused: the node would not start with its quorum-state file."""
+        ...

@@ -1,0 +1,166 @@
+"""Fetches the metadata log from a quorum's leader. Hides the differences between Quorate's leader and Kafka's.
+
+Kafka's log has another topic name, topic id and batch format. Its leader also sends uncommitted records.
+"""
+
+from typing import Any, Final, cast
+
+import attrs
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.node_client import API_VERSIONS, is_kafka_controller
+from quorate.admin.cli.quorum_view import NOBODY, describe_quorum
+from quorate.admin.directories.image import LoadedSnapshot
+from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
+from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.protocol import raft as wire
+from quorate.metadata.raft.core import messages as raft
+from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
+from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
+from quorate.metadata.records import kafka_format
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, decode_batches
+
+_MOVED: Final = frozenset({
+    ErrorCode.not_leader_or_follower,
+    ErrorCode.fenced_leader_epoch,
+    ErrorCode.unknown_leader_epoch,
+})  # fmt: skip
+
+
+class LeaderMoved(NoAnswer):
+    """The node does not answer, is not the leader, or leads another epoch."""
+
+
+@attrs.frozen(kw_only=True)
+class Leader:
+    """The leader of one epoch. Its methods raise `LeaderMoved`, `Refused` and `RequestRejected`."""
+
+    session: Session
+    address: Address
+    epoch: Epoch
+    cluster_id: str
+    is_kafka: bool
+
+    async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
+        """The answer to a replica whose log ends at `start`, with committed batches only."""
+        request = raft.FetchRequest(
+            replica=NOBODY,
+            epoch=self.epoch,
+            offset=start.offset,
+            last_fetched_epoch=start.epoch,
+            max_wait_ms=0,
+            max_bytes=max_bytes,
+            high_watermark=Offset(wire.NOT_TRACKED),
+        )
+        response = await self._ask(request, kafka_topic={"topic_id": METADATA_TOPIC_ID})
+        answer = (
+            _from_kafka(response)
+            if self.is_kafka
+            else cast(raft.FetchResponse, response_from_wire(response, ""))
+        )
+        self._check(answer.error)
+        return answer
+
+    async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
+        data, size = bytearray(), 1
+        with self.session.printer.progress(f"Fetching snapshot {id}") as progress:
+            while len(data) < size:
+                request = raft.FetchSnapshotRequest(
+                    replica=NOBODY,
+                    epoch=self.epoch,
+                    snapshot_id=id,
+                    position=len(data),
+                    max_bytes=MAX_BATCH_BYTES,
+                )
+                response = await self._ask(request, kafka_topic={"name": METADATA_TOPIC})
+                answer = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
+                self._check(answer.error)
+                if not answer.data:
+                    raise RemoteProtocolError("a FetchSnapshot was answered without data")
+                data += answer.data
+                size = answer.size
+                progress(len(data))
+        if self.is_kafka:
+            return LoadedSnapshot(
+                id, tuple(kafka_format.checked_snapshot(kafka_format.read_batches(bytes(data))))
+            )
+        batches, checker = tuple(decode_batches(bytes(data))), SnapshotChecker(id)
+        for batch in batches:
+            checker.add(batch)
+        checker.finish()
+        return LoadedSnapshot(id, batches)
+
+    async def _ask(self, request: raft.Request, kafka_topic: dict[str, Any]) -> Any:
+        message: Any = request_to_wire(request, self.cluster_id)
+        if self.is_kafka:
+            message = attrs.evolve(message, topics=(attrs.evolve(message.topics[0], **kafka_topic),))
+        response = await _call(self.session, self.address, message)
+        self._check(response.error_code)
+        return response
+
+    def _check(self, error: ErrorCode) -> None:
+        if error in _MOVED:
+            raise LeaderMoved("The leader has changed", {self.address: f"answered {error.name.upper()}"})
+        if error is ErrorCode.cluster_authorization_failed:
+            raise _not_authorized(str(self.address))
+        if error is not ErrorCode.none:
+            raise RequestRejected(error, "the leader refused to send the log")
+
+
+async def find_leader(session: Session) -> Leader:
+    """Raises: NoAnswer: there is no leader. LeaderMoved: it does not answer. Refused, RequestRejected."""
+    try:
+        response, partition = await describe_quorum(session, session.timeout_ms)
+    except RequestRejected as error:
+        if error.code is ErrorCode.cluster_authorization_failed:
+            raise _not_authorized(", ".join(map(str, session.servers))) from None
+        raise
+    listeners = [
+        one for node in response.nodes if node.node_id == partition.leader_id for one in node.listeners
+    ]
+    if not listeners:
+        raise Refused(
+            "The leader is unreachable.",
+            why=f"controller {partition.leader_id} is the leader, and its address is unknown",
+            remedy="Kafka reports it since release 3.9; read a node's files with --directory",
+        )
+    addresses = [Address(one.host, one.port) for one in listeners]
+    address = next((one for one in addresses if one in session.servers), addresses[0])
+    return Leader(
+        session=session,
+        address=address,
+        epoch=Epoch(partition.leader_epoch),
+        cluster_id=await session.cluster_id() or "",
+        is_kafka=is_kafka_controller(await _call(session, address, API_VERSIONS)),
+    )
+
+
+async def _call(session: Session, address: Address, request: Any) -> Any:
+    try:
+        return await session.client.call_at(address, request, session.timeout_ms)
+    except NoAnswer as error:
+        raise LeaderMoved(error.what, error.reasons) from None
+
+
+def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:
+    if [len(topic.partitions) for topic in response.responses] != [1]:
+        raise RemoteProtocolError("a Fetch was not answered with exactly one partition")
+    partition = response.responses[0].partitions[0]
+    topic = attrs.evolve(response.responses[0], partitions=(attrs.evolve(partition, records=b""),))
+    answer = cast(raft.FetchResponse, response_from_wire(attrs.evolve(response, responses=(topic,)), ""))
+    batches = kafka_format.read_batches(partition.records or b"", may_be_cut=True)
+    committed = tuple(batch for batch in batches if batch.end_offset <= partition.high_watermark)
+    return attrs.evolve(answer, batches=committed, recovery_id=None)
+
+
+def _not_authorized(where: str) -> Refused:
+    return Refused(
+        "This client may not read the metadata log (CLUSTER_AUTHORIZATION_FAILED).",
+        where=where,
+        why="its principal needs DESCRIBE and CLUSTER_ACTION on the cluster, as a broker does",
+        remedy="read a node's files with --directory, or have an administrator run\n"
+        "quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction",
+    )

@@ -1,0 +1,86 @@
+"""The `LogFormat` of Quorate's own nodes. `metadata/raft/log` defines the files."""
+
+import contextlib
+import pathlib
+from collections.abc import Generator, Iterator
+from typing import Final
+
+from quorate.admin.directories.log_format import Ends, Piece
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
+from quorate.metadata.raft.log.files import File, RealFiles
+from quorate.metadata.raft.log.identity import MetaProperties, locked_by, read_meta
+from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base
+from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_against_log
+from quorate.metadata.raft.log.scan import Stop, scan
+from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+
+_FILES: Final = RealFiles()
+
+
+def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | Ends]:
+    base = segment_base(path.name)
+    if base is None:
+        raise ValueError(f"{path} is not a segment")
+    with _opened(path) as file:
+        stop = yield from _intact(path, file, base, position)
+        while stop.bad is not None and running_on(path.parent):
+            before = stop
+            stop = yield from _intact(path, file, base, before.position)
+            if stop == before:
+                break  # otherwise the node was writing a batch, which is complete now
+        if stop.bad is not None:
+            yield Ends(path, stop.position, stop.bad)
+
+
+def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Generator[Piece, None, Stop]:
+    stop = Stop(position, None)
+    for found in scan(file, base, position, file.size()):
+        if isinstance(found, Stop):
+            stop = found
+        else:
+            yield Piece(path, found.position, found.batch)
+    return stop
+
+
+def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
+    with _opened(path) as file:
+        end = 0
+        try:
+            for position, batch in read_batches(file):
+                yield Piece(path, position, batch)
+                end = position + len(batch.data)
+        except CorruptBatch as error:
+            yield Ends(path, end, str(error))
+
+
+@contextlib.contextmanager
+def _opened(path: pathlib.Path) -> Iterator[File]:
+    file = _FILES.open(path, "read")
+    try:
+        yield file
+    finally:
+        file.close()
+
+
+def snapshot_batches(directory: pathlib.Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:
+    return SnapshotReader(_FILES, directory).batches(id)
+
+
+def running_on(directory: pathlib.Path) -> str | None:
+    return locked_by(_FILES, directory)
+
+
+def read_identity(directory: pathlib.Path) -> MetaProperties:
+    return read_meta(_FILES, directory)
+
+
+def describe(directory: pathlib.Path) -> DirectoryInfo:
+    return describe_directory(directory)
+
+
+def check_votes(directory: pathlib.Path, info: DirectoryInfo) -> None:
+    """A controller needs its votes; a broker has none."""
+    if (directory / BOOTSTRAP).exists():
+        check_against_log(QuorumStateFile(_FILES, directory).read(), info.log.end.epoch, directory)
