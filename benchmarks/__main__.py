@@ -1,4 +1,4 @@
-"""python -m benchmarks writes|reads|security|failover|startup|image|acls|kafka|zookeeper [--output json]."""
+"""python -m benchmarks NAME [--output json]."""
 
 import argparse
 import functools
@@ -10,7 +10,19 @@ from typing import Any
 
 import trio
 
-from benchmarks import acls, failover, image, kafka, reads, security, startup, writes, zookeeper
+from benchmarks import (
+    acls,
+    failover,
+    image,
+    kafka,
+    observers,
+    reads,
+    scale,
+    security,
+    startup,
+    writes,
+    zookeeper,
+)
 
 
 def main() -> None:
@@ -29,10 +41,15 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("what", choices=sorted(_WORK))
     parser.add_argument("--output", choices=("table", "json"), default="table")
     parser.add_argument(
-        "--seconds", type=float, default=5.0, help="writes, reads, security, kafka: length of each load"
+        "--seconds",
+        type=float,
+        default=5.0,
+        help="writes, reads, security, kafka, observers: length of each load",
     )
-    parser.add_argument("--times", type=int, help="failover, startup, kafka: how often (20, 5, 5)")
-    parser.add_argument("--partitions", type=int, default=1_000_000, help="image: how many")
+    parser.add_argument(
+        "--times", type=int, help="failover, startup, kafka, observers: how often (20; others 5)"
+    )
+    parser.add_argument("--partitions", type=int, default=1_000_000, help="image, scale: how many")
     parser.add_argument("--kafka", default="4.3.1", help="kafka: the release of brokers and controllers")
     parser.add_argument("--acls", type=int, default=10_000, help="acls: how many")
     parser.add_argument(
@@ -53,6 +70,10 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     "kafka": lambda arguments: functools.partial(
         kafka.run, version=arguments.kafka, seconds=arguments.seconds, times=arguments.times or 5
     ),
+    "observers": lambda arguments: functools.partial(
+        observers.run, seconds=arguments.seconds, times=arguments.times or 5
+    ),
+    "scale": lambda arguments: functools.partial(scale.run, partitions=arguments.partitions),
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,
 }
