@@ -3,6 +3,8 @@
 Imports very little, so that `quorate --version` is fast and works in a broken installation.
 """
 
+import atexit
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -12,6 +14,7 @@ from quorate.admin.cli.errors import INTERRUPTED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
+_OBJECTS_OF_A_START: Final = 300_000
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -21,6 +24,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _say_version()
     debug = _take_debug(words)
     _leave_hypothesis_out()
+    if arguments is None:  # the process is ours
+        _postpone_garbage_collection()
     try:
         from quorate.admin.app import run  # after the quick answers
 
@@ -52,6 +57,19 @@ def _leave_hypothesis_out() -> None:
     """kio registers strategies with Hypothesis where that is installed: 0.3 s of every start in a test environment."""
     if "hypothesis" not in sys.modules:
         sys.modules["hypothesis"] = None  # type: ignore[assignment]  # None: "not installed" to an import
+
+
+def _postpone_garbage_collection() -> None:
+    """Imports leave no garbage, and neither they nor the exit need a search for it. Only the first one is postponed."""
+    usual = gc.get_threshold()
+
+    def restore(*_: object) -> None:
+        gc.set_threshold(*usual)
+        gc.callbacks.remove(restore)
+
+    gc.callbacks.append(restore)
+    gc.set_threshold(_OBJECTS_OF_A_START)
+    atexit.register(gc.freeze)
 
 
 def _end_with(error: BaseException, *, debug: bool) -> int:

@@ -60,3 +60,16 @@ def test_a_command_imports_what_it_needs(
     assert {name for name in others if not name.startswith("_")} <= packages
     assert len([name for name in modules if name.startswith("quorate.")]) <= ours
     assert len([name for name in modules if name.startswith("kio.schema.")]) < 50
+
+
+def test_only_the_first_garbage_collection_is_postponed() -> None:
+    child = """
+import gc
+from quorate.admin.entry import main
+usual = gc.get_threshold()
+main()
+assert gc.get_threshold() > usual
+kept = [[] for _ in range(400_000)]
+assert gc.get_threshold() == usual
+"""
+    subprocess.run([sys.executable, "-P", "-c", child, "--help"], env=environment(), check=True)
