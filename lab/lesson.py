@@ -37,6 +37,8 @@ class Step:
     sliders: tuple[Slider, ...] = ()
     tables: Callable[[int, Options], Sequence[Table]] | None = None
     """Measurements that do not change while the run plays, from the seed and the options."""
+    transitions: tuple[tuple[str, str, str], ...] = ()
+    """Role, reason, next role. The page draws them as a diagram, with each node in its present role."""
     speed: float = 1.0
     """Simulated time for each unit of real time. The page slows down further while messages travel."""
 

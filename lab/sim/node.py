@@ -314,7 +314,7 @@ class SimNode:
         else:
             self._confirmed.append((answer.index, tell))
 
-    def _answer_confirmed(self) -> None:
+    def answer_confirmed(self) -> None:
         ready = [tell for index, tell in self._confirmed if index <= self.machine.applied]
         self._confirmed = [(index, tell) for index, tell in self._confirmed if index > self.machine.applied]
         for tell in ready:
@@ -415,7 +415,7 @@ class SimNode:
             return
         self._apply()
         if self._confirmed:
-            self._answer_confirmed()
+            self.answer_confirmed()
         self._tell_leader()
         if self.life != life:
             return

@@ -26,7 +26,7 @@ ARRIVES: Final = 1
 FATE: Final = 6
 
 
-class _Table:
+class Pool:
     """Values, each once, in the order in which they came."""
 
     def __init__(self) -> None:
@@ -53,9 +53,9 @@ class Recording:
         """(seq, ms, who, then as `_state_of` says)."""
         self.cuts: list[list[Any]] = []
         """[from ms, to ms or None, ids inside, inward, outward]."""
-        self.texts = _Table()
-        self.histories = _Table()
-        self.members = _Table()
+        self.texts = Pool()
+        self.histories = Pool()
+        self.members = Pool()
         self._last: dict[NodeId, tuple[int, ...]] = {}
         self._open: dict[int, list[Any]] = {}
         world.trace.record_in(self)

@@ -89,8 +89,7 @@ class Trace:
         text = message if isinstance(message, str) else _brief(message)
         return self.recording.message(source, target, kind, text, arrives_ms)
 
-    @staticmethod
-    def failed(message: Message | None, fate: str) -> None:
+    def failed(self, message: Message | None, fate: str) -> None:
         """It does not get there after all."""
         if message is not None:
             message[FATE] = fate

@@ -70,6 +70,8 @@ class Outcome:
 class World:
     """See the module's docstring."""
 
+    trace_class = Trace
+
     def __init__(
         self, seed: int, options: WorldOptions | None = None, show: Callable[[str], None] | None = None
     ) -> None:
@@ -78,7 +80,7 @@ class World:
         self.rng = random.Random(seed)
         self.marks: Counter[str] = Counter()
         self.schedule = Schedule(self._fork(), shuffle_ties=self.options.shuffle_ties)
-        self.trace = Trace(self.schedule, show)
+        self.trace = self.trace_class(self.schedule, show)
         self.network = Network(self.options, self.schedule, self.trace, self._fork())
         self.values = Values()
         self.network.when_damaged = lambda: self.marks.update(["snapshot part damaged"])

@@ -1,0 +1,28 @@
+"""An empty cluster without a script."""
+
+from typing import Final
+
+from quorate.lab.lesson import Lesson, Slider, Step
+from quorate.lab.lessons.raft import ROLES, WORDS
+from quorate.lab.models.raft import Raft
+
+LESSON: Final = Lesson(
+    name="cluster",
+    title="An empty cluster",
+    question="Can you make it lose an acknowledged write?",
+    steps=(
+        Step(
+            title="Your turn",
+            text="Click a node to write a value, or to crash, freeze or restart it. Drag a line through the picture "
+            "to cut the network.\n\nThe lab checks the laws of Raft after every event and stops if one is broken.",
+            model=Raft,
+            script=lambda run: run.wait(8000),
+            sliders=(
+                Slider("voters", "Voters", tuple(range(1, 8)), 5),
+                Slider("observers", "Observers", (0, 1, 2), 0),
+            ),
+            transitions=ROLES,
+        ),
+    ),
+    words=WORDS,
+)

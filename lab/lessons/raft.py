@@ -1,0 +1,234 @@
+"""Raft: an election, replication, a failover, a split vote, a repaired log, and figure 8 of the paper."""
+
+import functools
+from typing import Final
+
+from quorate.lab.lesson import Lesson, Step
+from quorate.lab.model import LabError, Options
+from quorate.lab.models.raft import Raft
+from quorate.lab.run import Run
+from quorate.metadata.raft.core.transitions import TRANSITIONS
+
+ROLES: Final = tuple((role.value, why.value, to.value) for (role, why), to in TRANSITIONS.items())
+WORDS: Final = (
+    ("voter", "A node that takes part in elections and counts towards a majority."),
+    ("majority", "More than half of all voters, running or not: 3 of 5, or 2 of 3."),
+    ("epoch", "The number of an election. It only grows. The Raft paper calls it a term."),
+    ("★", "The entry that a new leader writes first in its epoch."),
+    ("committed", "Safe on the disks of a majority: every later leader will have this entry."),
+    ("acknowledged", "The client has been told that its write succeeded."),
+    ("pre-vote", "A trial election that changes nothing. A node that holds one is prospective."),
+    ("unattached", "A node that knows no leader."),
+    ("resigned", "A former leader that has stepped down."),
+)
+
+
+def write(run: Run[Raft], value: str) -> None:
+    """Writes at the leader and waits until its side has applied the value."""
+    run.click("write", run.model.leader(), value=value)
+    run.until(run.model.settled)
+
+
+def prepare(run: Run[Raft], *values: str) -> str:
+    """Begins a step with a leader and these committed values. Returns the leader."""
+    run.until(run.model.settled)
+    for value in values:
+        write(run, value)
+    run.wait(100)
+    run.begin()
+    run.wait(200)
+    return run.model.leader()
+
+
+def _election(run: Run[Raft]) -> None:
+    raft = run.model
+    run.until(lambda: raft.in_role("prospective"))
+    first = raft.in_role("prospective")[0]
+    run.wait(20)
+    run.caption(f"{first}'s timer ran out first. It asks for pre-votes: would you vote for me?")
+    run.until(lambda: raft.in_role("candidate"))
+    candidate = raft.in_role("candidate")[0]
+    run.wait(15)
+    run.caption(
+        f"A majority would vote for {candidate}. It becomes a candidate, starts epoch {raft.epoch(candidate)} "
+        "and asks for real votes. Each node has one vote in an epoch."
+    )
+    run.until(raft.leader)
+    run.caption(f"{raft.leader()} has 3 of 5 votes and leads. Only two votes remain, so no rival can win this epoch.")
+    run.until(raft.settled)
+    run.wait(1200)
+    run.caption("The followers keep fetching from the leader. Each answer is a heartbeat that refills their timers.")
+
+
+def _replication(run: Run[Raft]) -> None:
+    raft, leader = run.model, prepare(run)
+    run.click("write", leader, value="A")
+    run.wait(12)
+    run.caption(f"A client writes A. {leader} appends it to its log and sends it out. The client has to wait.")
+    run.until(lambda: len(raft.holders("A")) >= 3)
+    run.caption("Each follower writes A to its disk first, and reports that with its next fetch.")
+    run.until(lambda: raft.acknowledged)
+    run.caption(f"{leader} knows that a majority has A on disk. A is committed, and the client gets its answer.")
+    run.until(raft.settled)
+    run.caption("The followers learn of the commit from the leader's next answer.")
+
+
+def _failover(run: Run[Raft]) -> None:
+    raft, old = run.model, prepare(run, "A")
+    behind = raft.others(old)[0]
+    run.click("crash", behind)
+    write(run, "B")
+    run.caption(f"{behind} is down and has missed B. The other four are a majority, so B is committed.")
+    run.wait(100)
+    run.click("crash", old)
+    run.click("restart", behind)
+    run.caption(f"The leader {old} crashes, and {behind} returns. If {behind} became the leader, B would be lost.")
+    run.until(raft.leader)
+    run.caption(f"{raft.leader()} wins. {behind} could not: a node never votes for a log that is behind its own.")
+    run.until(raft.settled)
+    run.caption(f"B has survived, and {behind} has fetched it from the new leader.")
+
+
+def _vote_is_split(raft: Raft) -> bool:
+    epochs = [raft.epoch(name) for name in raft.in_role("candidate")]
+    return len(epochs) == 2 and epochs[0] == epochs[1]
+
+
+def _crash_until_votes(run: Run[Raft]) -> None:
+    leader = prepare(run)
+    run.click("crash", leader)
+    run.caption(f"The leader {leader} crashes. Both followers will notice at almost the same time.")
+    run.until(lambda: _vote_is_split(run.model) or run.model.leader())
+
+
+@functools.lru_cache(maxsize=16)
+def _seed_with_split_vote(first: int) -> int:
+    for seed in range(first, first + 200):
+        run = Run(_three_voters(seed, {}))
+        _crash_until_votes(run)
+        if _vote_is_split(run.model):
+            return seed
+    raise LabError(f"No vote is split in the 200 seeds from {first}. Draw another seed.")
+
+
+def _split_vote(run: Run[Raft]) -> None:
+    raft = run.model
+    _crash_until_votes(run)
+    one, other = raft.in_role("candidate")
+    epoch = raft.epoch(one)
+    run.caption(f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must refuse the other.")
+    run.until(lambda: not _vote_is_split(raft))
+    run.caption(f"Epoch {epoch} will never have a leader. Each has drawn a random wait before it tries again.")
+    run.until(raft.settled)
+    run.caption(f"{raft.leader()} was quicker and leads epoch {raft.epoch(raft.leader())}. The tie cost only time.")
+
+
+def _repair(run: Run[Raft]) -> None:
+    raft, old = run.model, prepare(run, "A")
+    run.click("cut", old)
+    run.click("write", old, value="X")
+    run.click("write", old, value="Y")
+    run.wait(100)
+    run.caption(f"The leader {old} is cut off. It appends X and Y, which reach no other disk.")
+    run.until(lambda: raft.leader() != old and raft.settled())
+    write(run, "B")
+    run.caption(f"The others have elected {raft.leader()} and committed B. After A, the logs disagree.")
+    run.wait(100)
+    run.click("heal")
+    run.until(lambda: not raft.holders("X"))
+    run.caption(f"The cut has healed. The leader tells {old} where their logs differ, and {old} deletes X and Y.")
+    run.until(raft.settled)
+    run.caption("The logs are equal again. X and Y were never acknowledged, so no promise was broken.")
+
+
+def _old_epoch(run: Run[Raft]) -> None:
+    raft, first = run.model, prepare(run)
+    run.click("cut", first)
+    run.click("write", first, value="X")
+    run.wait(100)
+    run.click("crash", first)
+    run.click("heal")
+    run.caption(f"{first} wrote X to its own disk in epoch {raft.epoch(first)}, and crashed.")
+    run.until(raft.leader)
+    second = raft.leader()
+    run.wait(28)  # longer than a flush, shorter than any message
+    run.click("crash", second)
+    run.click("restart", first)
+    run.caption(f"{second} won epoch {raft.epoch(second)}, wrote its ★ in the same place, and crashed. {first} is back.")
+    run.until(lambda: len(raft.holders("X")) == 2)
+    run.wait(46)  # the follower's report has arrived
+    run.caption(f"{first} leads again and has copied X. Two of three disks have X, yet {first} does not commit it.")
+    run.wait(1)
+    run.click("crash", first)
+    run.click("restart", second)
+    run.until(raft.leader)
+    run.caption(f"Here is why. {first} crashes, and {second} wins: its last entry has a higher epoch than X.")
+    run.wait(1)
+    run.click("restart", first)
+    run.until(raft.settled)
+    run.caption(f"X is gone from every disk. It would have been safe only once {first}'s new ★ was on a majority too.")
+
+
+def _three_voters(seed: int, options: Options) -> Raft:
+    return Raft(seed, {"voters": 3, **options})
+
+
+LESSON: Final = Lesson(
+    name="raft",
+    title="Raft",
+    question="How do several machines keep one log when any of them can fail?",
+    steps=(
+        Step(
+            title="Elect a leader",
+            text="Five nodes start as equals. Each waits a random time, drawn as the ring around it, and then asks "
+            "the others for their votes.\n\nEvery node here runs the Raft code of a real Quorate controller. "
+            "Click one at any moment to crash it.",
+            model=Raft,
+            script=_election,
+            transitions=ROLES,
+        ),
+        Step(
+            title="Commit a write",
+            text="Only the leader accepts writes. Watch the entry go from memory to disk to committed.\n\nIn the "
+            "Raft paper the leader pushes entries. Here, as in Kafka, the followers fetch them.",
+            model=Raft,
+            script=_replication,
+        ),
+        Step(
+            title="Lose the leader",
+            text="A committed entry is on a majority, and a new leader needs the votes of a majority. Two majorities "
+            "always share a node, and that node refuses a candidate that lacks the entry.",
+            model=Raft,
+            script=_failover,
+            transitions=ROLES,
+        ),
+        Step(
+            title="Split the vote",
+            text="Two candidates can stand at once, so that neither gets a majority. Random timeouts break the tie. "
+            "The lab has searched for a run of three nodes in which this happens.",
+            model=lambda seed, options: _three_voters(_seed_with_split_vote(seed), options),
+            script=_split_vote,
+            transitions=ROLES,
+        ),
+        Step(
+            title="Repair a log",
+            text="A leader that loses contact can collect entries that no other node has. When it returns, "
+            "the present leader's log wins.",
+            model=_three_voters,
+            script=_repair,
+        ),
+        Step(
+            title="Counting is not enough",
+            text="A leader counts copies only for entries of its own epoch. Older entries are committed along with "
+            "those, which is why every leader starts by writing a ★.\n\nThis run shows the danger of figure 8 in "
+            "the Raft paper. Each fetch carries one entry.",
+            model=lambda seed, options: _three_voters(seed, {"one_entry_per_fetch": 1}),
+            script=_old_epoch,
+        ),
+    ),
+    answer="One leader for each epoch orders the writes. Electing and committing both need a majority, and any two "
+    "majorities overlap, so every new leader has every committed entry.",
+    challenge="Go back to the moment when two disks have X, and click Local read on any node. That cancels the "
+    "script's crash. Which entry must be copied before X is committed?",
+    words=WORDS,
+)

@@ -1,0 +1,239 @@
+"""Quorate's production Raft core in the simulator, with one value that clients write and read."""
+
+from collections.abc import Sequence
+from typing import Final, cast
+
+import attrs
+
+from quorate.lab.model import FAULTS, WRITE, Action, Click, LabError, Model, Options
+from quorate.lab.models.raft_trace import RaftTrace, value_of
+from quorate.lab.models.raft_views import RaftViews
+from quorate.lab.scene import Scene, Table, Tone
+from quorate.lab.sim.machine import Machine, Values
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
+from quorate.metadata.ids import Offset
+from quorate.metadata.raft.core.events import Proposed
+from quorate.metadata.records import ConfigRecord
+from quorate.metadata.records.batch import RecordBatch
+
+_DELAY_MS: Final = (30, 45)
+_FLUSH_MS: Final = (15, 25)
+_SLOW_FLUSH_MS: Final = (900, 1100)
+_LIMITS: Final = {"voters": range(1, 8), "observers": range(3), "one_entry_per_fetch": range(2)}
+_SHOWN_REQUESTS: Final = 6
+
+
+@attrs.define(eq=False)
+class Request:
+    """What a client asked of a node, and the answer so far."""
+
+    node: SimNode
+    text: str
+    answer: str = "waiting for a majority"
+    tone: Tone = "plain"
+    batch: RecordBatch | None = None
+    value: str | None = None
+    """The value that was acknowledged or read."""
+
+
+class _Register(Machine):
+    """Remembers every value that was applied since the node started."""
+
+    def __init__(self, values: Values) -> None:
+        super().__init__(values)
+        self.history: list[str] = []
+
+    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        super().committed(batches, high_watermark)
+        self.history += [value_of(batch) for batch in batches if not batch.is_control]
+
+
+class _World(World):
+    trace_class = RaftTrace
+
+    def _machine(self, node: SimNode) -> _Register:
+        return _Register(self.values)
+
+
+class Raft(Model):
+    """Voters are n1, n2, …; observers are n100 and n101. The simulator checks its laws after every event."""
+
+    actions = (
+        WRITE,
+        Action("read", "Local read", when=("up",)),
+        Action("confirmed-read", "Confirmed read", when=("up",)),
+        *FAULTS,
+        Action("disk", "Slow or fast disk", when=("up",)),
+    )
+
+    def __init__(self, seed: int, options: Options) -> None:
+        self.world = _World(seed, _world_options(options))
+        super().__init__(seed, self.world.schedule)
+        trace = cast(RaftTrace, self.world.trace)
+        trace.after_step = self._settle
+        self.messages, self.lines = trace.messages, trace.lines
+        self.nodes = {node.name: node for node in self.world.nodes}
+        self.voters = [node.name for node in self.world.nodes if node.is_voter]
+        self.requests: list[Request] = []
+        self._waiting: list[Request] = []
+        self._views = RaftViews([self.nodes[name] for name in self.voters])
+        self._cut: tuple[str, ...] = ()
+        for node in self.world.nodes:
+            node.start()
+
+    def in_role(self, role: str) -> list[str]:
+        """The running voters in a role, lowest epoch first."""
+        running = [self.nodes[name] for name in self.voters if self.nodes[name].up]
+        return sorted((node.name for node in running if node.core.role.name.value == role), key=self.epoch)
+
+    def leaders(self) -> list[str]:
+        """All nodes that believe that they lead."""
+        return self.in_role("leader")
+
+    def leader(self) -> str:
+        """The leader with the highest epoch, or an empty text."""
+        return "".join(self.leaders()[-1:])
+
+    def others(self, *names: str) -> list[str]:
+        return [name for name in self.voters if name not in names]
+
+    def epoch(self, name: str) -> int:
+        return self.nodes[name].disk.election.epoch
+
+    def holders(self, value: str) -> list[str]:
+        """The voters that have the value on disk."""
+        logs = {name: self.nodes[name].disk.log for name in self.voters}
+        return [
+            name for name, log in logs.items() if value in map(value_of, log.read(log.start, log.flushed_end, 1 << 30))
+        ]
+
+    def applied(self, name: str) -> list[str]:
+        node = self.nodes[name]
+        return cast(_Register, node.machine).history if node.up else []
+
+    @property
+    def acknowledged(self) -> list[str]:
+        return [one.value for one in self.requests if one.batch is not None and one.value is not None]
+
+    def settled(self) -> bool:
+        """Whether a node leads, and every running node on its side has applied its whole log."""
+        if not (leader := self.leader()):
+            return False
+        end = self.nodes[leader].core.log.end.offset
+        side = [node for name, node in self.nodes.items() if (name in self._cut) == (leader in self._cut)]
+        return all(node.machine.applied == end for node in side if node.up and not node.paused)
+
+    def apply(self, click: Click) -> None:
+        network = self.world.network
+        match click.action:
+            case "cut" | "heal":
+                self._cut = click.nodes if click.action == "cut" else ()
+                network.cut.clear()
+                network.split(frozenset(self.nodes[name].id for name in self._cut), inward=True, outward=True)
+                self.say("", f"A cut separates {', '.join(self._cut)} from the rest." if self._cut else "The cut heals.")
+            case "loss":
+                network.loss = int(click.value) / 100
+                self.say("", f"The network loses {click.value}% of all messages.")
+            case "delay":
+                network.delay_ms = (_DELAY_MS[0] + int(click.value), _DELAY_MS[1] + int(click.value))
+                self.say("", f"Messages take {click.value} ms longer than usual.")
+            case "write":
+                self._write(self.nodes[click.node], click.value)
+            case "read" | "confirmed-read":
+                self._read(self.nodes[click.node], confirmed=click.action != "read")
+            case "disk":
+                node = self.nodes[click.node]
+                node.flush_ms = _SLOW_FLUSH_MS if node.flush_ms == _FLUSH_MS else _FLUSH_MS
+                self.say(node.name, f"its disk now takes about {sum(node.flush_ms) // 2} ms for a flush")
+            case action:
+                node = self.nodes[click.node]
+                {"crash": node.crash, "restart": node.start, "pause": node.pause, "resume": node.resume}[action]()
+
+    def _write(self, node: SimNode, value: str) -> None:
+        request = self._request(node, f"write {value}")
+        if not node.core.leads:
+            self._answer(request, "refused: not the leader", "bad")
+            return
+        epoch = node.core.election.epoch
+        record = ConfigRecord(resource_type=2, resource_name="lab", name="value", value=value)
+        request.batch = RecordBatch.seal(
+            (record,), base_offset=node.core.log.end.offset, epoch=epoch, append_time_ms=node.clock_ms
+        )
+        node.handle(Proposed(epoch, (request.batch,)))
+
+    def _read(self, node: SimNode, *, confirmed: bool) -> None:
+        request = self._request(node, "confirmed read" if confirmed else "local read")
+        committed = max((self.applied(name) for name in self.nodes), key=len)
+        newest = max(len(committed), len(self.acknowledged))
+
+        def answer(allowed: bool) -> None:
+            if not allowed:
+                self._answer(request, "refused: not the leader", "bad")
+                return
+            history = self.applied(node.name)
+            request.value = history[-1] if history else "no value"
+            is_old = len(history) < newest
+            self._answer(request, request.value + " (out of date)" * is_old, "bad" if is_old else "good")
+
+        if confirmed:
+            node.confirm_read(answer)
+        else:
+            answer(True)
+
+    def _request(self, node: SimNode, text: str) -> Request:
+        request = Request(node, text)
+        self.requests.append(request)
+        self._waiting.append(request)
+        self.say(node.name, f"a client asks: {text}")
+        return request
+
+    def _answer(self, request: Request, answer: str, tone: Tone) -> None:
+        self._waiting.remove(request)
+        request.answer, request.tone = answer, tone
+        self.say(request.node.name, f"{request.text}: {answer}", tone)
+
+    def _settle(self, node: SimNode) -> None:
+        """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""
+        if node.up:
+            node.answer_confirmed()
+        for request in [one for one in self._waiting if one.node is node]:
+            if not node.up:
+                self._answer(request, "no answer: the node crashed", "bad")
+            elif request.batch is None:
+                continue
+            elif not node.core.leads:
+                self._answer(request, "not acknowledged: leadership lost", "bad")
+            elif request.batch.end_offset <= node.machine.applied:
+                request.value = value_of(request.batch)
+                self._answer(request, "acknowledged", "good")
+
+    def scene(self) -> Scene:
+        tables = []
+        if shown := self.requests[-_SHOWN_REQUESTS:]:
+            rows = tuple((one.text, one.node.name, one.answer) for one in shown)
+            tones = tuple(one.tone for one in shown)
+            tables.append(Table("What clients see", ("request", "at", "answer"), rows, tones=tones))
+        if observers := [name for name in self.nodes if name not in self.voters]:
+            seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
+            tables.append(Table("What observers have applied", ("observer", "since its start"), seen))
+        summary, tone = self._views.summary()
+        nodes = tuple(map(self._views.node, self.nodes.values()))
+        return Scene(nodes, summary, tone, cut=self._cut, tables=tuple(tables))
+
+
+def _world_options(options: Options) -> WorldOptions:
+    for name, value in options.items():
+        if name not in _LIMITS:
+            raise LabError(f"There is no option {name!r}. The options are: {', '.join(_LIMITS)}.")
+        if value not in _LIMITS[name]:
+            raise LabError(f"The option {name} goes from {_LIMITS[name][0]} to {_LIMITS[name][-1]}, not {value!r}.")
+    return WorldOptions(
+        voters=options.get("voters", 5),
+        observers=options.get("observers", 0),
+        fetch_max_bytes=1 if options.get("one_entry_per_fetch") else 1 << 20,
+        delay_ms=_DELAY_MS,
+        flush_ms=_FLUSH_MS,
+        propose_every_ms=None,
+    )

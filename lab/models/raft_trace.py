@@ -1,0 +1,90 @@
+"""Turns the simulator's trace into the messages and the narration of a model."""
+
+from collections.abc import Callable
+
+import attrs
+
+from quorate.lab.scene import Line, Message, MessageKind
+from quorate.lab.sim import recording
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.schedule import Schedule
+from quorate.lab.sim.trace import Trace
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import NodeId
+from quorate.metadata.raft.core import messages as raft
+from quorate.metadata.records import ConfigRecord
+from quorate.metadata.records.batch import RecordBatch
+
+
+def value_of(batch: RecordBatch) -> str:
+    """What a client wrote, or a star for the batch with which a leader starts its epoch."""
+    record = batch.records()[0]
+    return str(record.value) if isinstance(record, ConfigRecord) else "★"
+
+
+class RaftTrace(Trace):
+    """The narration is what the Raft core writes to a real node's log."""
+
+    def __init__(self, schedule: Schedule, show: Callable[[str], None] | None = None) -> None:
+        super().__init__(schedule, show)
+        self.messages: list[Message] = []
+        self.lines: list[Line] = []
+        self.after_step: Callable[[SimNode], None] = lambda node: None
+        self._fetch_offsets: dict[NodeId, int] = {}
+        self._high_watermarks: dict[NodeId, int] = {}
+
+    def line(self, who: str, text: str) -> None:
+        self.lines.append(Line(self._schedule.now_ms, who, text.replace("->", "→")))
+
+    def trouble(self, who: str, text: str) -> None:
+        self.lines.append(Line(self._schedule.now_ms, who, text, "bad"))
+
+    def state(self, node: SimNode) -> None:
+        self.after_step(node)
+
+    def sent(
+        self, source: NodeId, target: NodeId, message: attrs.AttrsInstance | str, arrives_ms: int | None
+    ) -> recording.Message:
+        now_ms = self._schedule.now_ms
+        label, kind = self._label(source, target, message)
+        shown = Message(f"n{source}", f"n{target}", label, kind, now_ms, arrives_ms or now_ms + 40)
+        shown.lost = arrives_ms is None
+        self.messages.append(shown)
+        return [shown]
+
+    def failed(self, message: recording.Message | None, fate: str) -> None:
+        if message is not None and message[0].arrives_ms >= self._schedule.now_ms:
+            message[0].lost = True
+
+    def _label(self, source: NodeId, target: NodeId, message: object) -> tuple[str, MessageKind]:
+        match message:
+            case raft.VoteRequest(pre_vote=pre_vote):
+                return "pre-vote?" if pre_vote else "vote?", "vote"
+            case raft.VoteResponse(granted=granted):
+                return "yes" if granted else "no", "vote"
+            case raft.BeginQuorumEpochRequest():
+                return "I lead", "announce"
+            case raft.EndQuorumEpochRequest():
+                return "I resign", "announce"
+            case raft.BeginQuorumEpochResponse(error=error) | raft.EndQuorumEpochResponse(error=error):
+                return "ok" if error is ErrorCode.none else "old epoch", "announce"
+            case raft.FetchRequest(offset=offset):
+                before, self._fetch_offsets[source] = self._fetch_offsets.get(source, 0), offset
+                return ("got it", "data") if offset > before else ("fetch", "heartbeat")
+            case raft.FetchResponse():
+                return self._fetch_response(target, message)
+            case _:
+                return type(message).__name__, "heartbeat"
+
+    def _fetch_response(self, target: NodeId, response: raft.FetchResponse) -> tuple[str, MessageKind]:
+        if response.error is not ErrorCode.none:
+            return "not the leader", "heartbeat"
+        if response.diverging is not None:
+            return "logs differ", "data"
+        before = self._high_watermarks.get(target, 0)
+        now = self._high_watermarks[target] = response.high_watermark or 0
+        if len(response.batches) > 2:
+            return f"{len(response.batches)} entries", "data"
+        if response.batches:
+            return ", ".join(map(value_of, response.batches)), "data"
+        return ("committed", "data") if now > before else ("nothing new", "heartbeat")

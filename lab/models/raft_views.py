@@ -1,0 +1,123 @@
+"""How a simulated Raft node looks on the page, and why it can or cannot lead."""
+
+import functools
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.lab.models.raft_trace import value_of
+from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
+from quorate.lab.sim.node import SimNode
+from quorate.metadata.raft.core.roles import Follower, Leader
+
+_LOOKS: Final[dict[str, Look]] = {
+    "leader": "leader",
+    "candidate": "candidate",
+    "prospective": "candidate",
+    "observer": "observer",
+}
+
+
+class RaftViews:
+    """Views of the nodes of one quorum."""
+
+    def __init__(self, voters: Sequence[SimNode]) -> None:
+        self._voters = voters
+        self._majority = len(voters) // 2 + 1
+        self._timers: dict[SimNode, tuple[int, int]] = {}
+        self._logs: dict[SimNode, tuple[object, tuple[Entry, ...]]] = {}
+        self._value_of = functools.cache(value_of)
+
+    def node(self, node: SimNode) -> NodeView:
+        election = node.disk.election
+        role = "" if not node.up else node.core.role.name.value if node in self._voters else "observer"
+        return NodeView(
+            node.name,
+            role=role,
+            look=_LOOKS.get(role, "plain"),
+            status="down" if not node.up else "paused" if node.paused else "up",
+            badge=f"epoch {election.epoch}",
+            note=self._note(node),
+            facts=(
+                ("epoch on disk", str(election.epoch)),
+                ("vote on disk", "none" if election.voted is None else f"n{election.voted.id}"),
+                ("leader on disk", "none" if election.leader_id is None else f"n{election.leader_id}"),
+            ),
+            log=self.log(node),
+            timer=self._timer(node),
+        )
+
+    def log(self, node: SimNode) -> tuple[Entry, ...]:
+        log = node.disk.log
+        end, committed = log.summary().end, (node.core.high_watermark or 0) if node.up else 0
+        version = (end, log.flushed_end, committed)
+        if node not in self._logs or self._logs[node][0] != version:
+            entries = []
+            for batch in log.read(log.start, end.offset, 1 << 30):
+                stored: Durability = "disk" if batch.end_offset <= log.flushed_end else "memory"
+                state: Durability = "committed" if batch.end_offset <= committed else stored
+                entries.append(Entry(self._value_of(batch), batch.epoch, state))
+            self._logs[node] = version, tuple(entries)
+        return self._logs[node][1]
+
+    def summary(self) -> tuple[str, Tone]:
+        leaders = [node for node in self._voters if node.up and node.core.leads]
+        if leaders:
+            parts = [f"{node.name} leads epoch {node.disk.election.epoch} and {self._power(node)}." for node in leaders]
+            return " ".join(parts), "good" if all(map(self._can_commit, leaders)) else "plain"
+        if not any(node.life for node in self._voters):
+            return "The nodes are starting.", "plain"
+        if all(len(self._reached(node)) < self._majority for node in self._voters):
+            return f"No leader: no {self._majority} voters can reach each other, so none can be elected.", "bad"
+        return f"No leader. A candidate needs {self._majority} of {len(self._voters)} votes.", "plain"
+
+    def _reached(self, node: SimNode) -> list[SimNode]:
+        cut = node.network.cut
+        return [one for one in self._voters if one.up and not one.paused and (node.id, one.id) not in cut]
+
+    def _can_commit(self, leader: SimNode) -> bool:
+        epoch = leader.disk.election.epoch
+        willing = [one for one in self._reached(leader) if one.disk.election.epoch <= epoch]
+        return not leader.paused and len(willing) >= self._majority
+
+    def _power(self, leader: SimNode) -> str:
+        if leader.paused:
+            return "is frozen"
+        verdict = "it can commit" if self._can_commit(leader) else "it cannot commit"
+        return f"reaches {len(self._reached(leader))} of {len(self._voters)} voters: {verdict}"
+
+    def _note(self, node: SimNode) -> str:
+        if not node.up:
+            return "Down. Only its disk remains."
+        if node.paused:
+            return "Frozen. Its messages wait."
+        if node not in self._voters:
+            return "Copies committed entries. It never votes or leads."
+        if node.core.leads:
+            return f"Leads and {self._power(node)}."
+        reached = self._reached(node)
+        if len(reached) < self._majority:
+            return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."
+        newer = [one.name for one in reached if _last_entry(one) > _last_entry(node)]
+        if len(reached) - len(newer) < self._majority:
+            return f"Cannot be elected: its log is behind {', '.join(newer)}."
+        return "Could be elected: its log is new enough."
+
+    def _timer(self, node: SimNode) -> tuple[int, int] | None:
+        if not node.up or node.paused or node not in self._voters:
+            return None
+        match node.core.role:
+            case Leader(check_quorum_at_ms=deadline):
+                pass
+            case Follower() as follower:
+                deadline = follower.suspect_at_ms or follower.fetch_deadline_ms
+            case other:
+                deadline = other.election_deadline_ms
+        if deadline is None:
+            return None
+        if node not in self._timers or self._timers[node][1] != deadline:
+            self._timers[node] = node.clock_ms, deadline
+        return self._timers[node]
+
+
+def _last_entry(node: SimNode) -> tuple[int, int]:
+    return node.core.log.end.epoch, node.core.log.end.offset

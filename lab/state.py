@@ -1,0 +1,85 @@
+"""Everything that determines what the page shows, and its form as one short text."""
+
+import base64
+import json
+import re
+import zlib
+from typing import Any, Final
+
+import attrs
+
+from quorate import __version__
+from quorate.lab.model import Click, LabError
+from quorate.lab.run import MAX_RUN_MS
+
+MAX_CLICKS: Final = 100
+_MAX_JSON_BYTES: Final = 100_000
+
+
+@attrs.frozen
+class State:
+    lesson: str
+    step: int = 1
+    seed: int | None = None
+    """None selects the step's own."""
+    options: dict[str, int] = attrs.Factory(dict)
+    clicks: tuple[Click, ...] = ()
+    """The reader's. The step's script ends at the first of them."""
+    at_ms: int = 0
+    version: str = __version__
+
+    def document(self) -> dict[str, Any]:
+        clicks = [[one.at_ms, one.action, list(one.nodes), one.value] for one in self.clicks]
+        return attrs.asdict(self) | {"clicks": clicks}
+
+    def text(self) -> str:
+        """Needs no quoting in a shell or an address. zlib's checksum detects a damaged copy."""
+        _, *values = self.document().values()
+        packed = zlib.compress(json.dumps(values, separators=(",", ":")).encode(), 9)
+        return f"{self.lesson}.{base64.urlsafe_b64encode(packed).decode().rstrip('=')}"
+
+
+def from_text(text: str) -> State:
+    """Also takes a lesson's name, NAME/STEP, a whole address, and a text that a mail program has wrapped."""
+    text = "".join(text.rpartition(" --open ")[2].rpartition("#")[2].split()).strip("'\"`<>.")
+    if found := re.fullmatch(r"([\w-]+)(?:/(\d{1,4}))?", text):
+        return State(found[1].lower(), int(found[2] or 1))
+    lesson, _, packed = text.partition(".")
+    unpacker = zlib.decompressobj()
+    try:
+        values = json.loads(unpacker.decompress(base64.urlsafe_b64decode(packed + "=="), _MAX_JSON_BYTES))
+    except (ValueError, RecursionError, zlib.error):
+        values = None
+    if not unpacker.eof or not isinstance(values, list):
+        raise LabError("This state text is incomplete or damaged. Copy it again from Share on the lab's page.")
+    return from_document(dict(zip(attrs.fields_dict(State), [lesson, *values], strict=False)))
+
+
+def from_document(document: dict[str, Any]) -> State:
+    match State("").document() | document:
+        case {
+            "lesson": str(lesson),
+            "step": int(step),
+            "seed": int() | None as seed,
+            "options": dict(options),
+            "clicks": list(clicks),
+            "at_ms": int(at_ms),
+            "version": str(version),
+        } if all(type(value) is int for value in options.values()):
+            state = State(lesson, step, seed, options, tuple(map(_click, clicks)), at_ms, version)
+        case _:
+            raise LabError("This is not a state of the lab. Choose a lesson from the menu.")
+    if len(state.clicks) > MAX_CLICKS:
+        raise LabError(f"A run holds at most {MAX_CLICKS} clicks. Step back, or start the step again.")
+    times = [0, *(click.at_ms for click in state.clicks), MAX_RUN_MS]
+    if times != sorted(times) or not 0 <= state.at_ms <= MAX_RUN_MS:
+        raise LabError(f"The times of a state must ascend from 0 to at most {MAX_RUN_MS} ms.")
+    return state
+
+
+def _click(document: object) -> Click:
+    match document:
+        case [int(at_ms), str(action), list(nodes), str(value)] if all(isinstance(one, str) for one in nodes):
+            return Click(at_ms, action, tuple(nodes), value)
+        case _:
+            raise LabError("A click of this state is damaged. Choose a lesson from the menu.")
