@@ -21,6 +21,7 @@ def _group(name: str, summary: str) -> Entry:
 GROUPS: Final = (
     _group("demo", "Start a cluster, kill its leader, check that no write is lost."),
     _group("dev", "Run a cluster on loopback for development until stopped."),
+    _group("lab", "Watch and break consensus in a browser: Raft, Paxos, quorums."),
     _group("storage", "Format, inspect, recover and restore metadata directories."),
     _group("controller", "Run a controller."),
     _group("broker", "Run a broker."),

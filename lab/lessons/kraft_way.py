@@ -3,7 +3,7 @@
 from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
-from quorate.lab.lessons.raft import WORDS, prepare, write
+from quorate.lab.lessons.raft import WORDS, prepare, search, write
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
 
@@ -72,7 +72,7 @@ def _confirmed_read(run: Run[Raft]) -> None:
     run.until(lambda: raft.leader() != old and raft.settled())
     new = raft.leader()
     run.click("write", new, value="new")
-    run.until(lambda: "new" in raft.acknowledged)
+    run.until(lambda: "new" in raft.acknowledged and old in raft.leaders(), within_ms=500)
     run.click("read", old)
     run.caption(f"{new} has taken over and committed new. A local read at the cut-off leader {old} returns old.")
     run.wait(1)
@@ -115,7 +115,7 @@ LESSON: Final = Lesson(
             title="A read that is confirmed",
             text="Asking the leader is not enough, because it may have been replaced without knowing. A confirmed "
             "read costs one round trip to a majority. etcd reads like this by default and calls it linearizable.",
-            model=lambda seed, options: Raft(seed, {"voters": 3}),
+            model=search(_confirmed_read, voters=3),
             script=_confirmed_read,
         ),
     ),

@@ -1,6 +1,7 @@
 """Raft: an election, replication, a failover, a split vote, a repaired log, and figure 8 of the paper."""
 
-import functools
+import contextlib
+from collections.abc import Callable
 from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
@@ -40,21 +41,33 @@ def prepare(run: Run[Raft], *values: str) -> str:
     return run.model.leader()
 
 
+def search(script: Callable[[Run[Raft]], object], voters: int = 5) -> Callable[[int, Options], Raft]:
+    """A model that moves on to the next seed until everything that the script awaits happens."""
+
+    def model(first: int, options: Options) -> Raft:
+        for seed in range(first, first + 200):
+            with contextlib.suppress(LabError):
+                script(Run(Raft(seed, {"voters": voters})))
+                return Raft(seed, {"voters": voters})
+        raise LabError(f"None of the 200 seeds from {first} shows this step. Draw another seed.")
+
+    return model
+
+
 def _election(run: Run[Raft]) -> None:
     raft = run.model
     run.until(lambda: raft.in_role("prospective"))
     first = raft.in_role("prospective")[0]
     run.wait(20)
     run.caption(f"{first}'s timer ran out first. It asks for pre-votes: would you vote for me?")
-    run.until(lambda: raft.in_role("candidate"))
-    candidate = raft.in_role("candidate")[0]
+    run.until(lambda: raft.in_role("candidate") == [first], within_ms=200)
     run.wait(15)
     run.caption(
-        f"A majority would vote for {candidate}. It becomes a candidate, starts epoch {raft.epoch(candidate)} "
+        f"A majority would vote for {first}. It becomes a candidate, starts epoch {raft.epoch(first)} "
         "and asks for real votes. Each node has one vote in an epoch."
     )
-    run.until(raft.leader)
-    run.caption(f"{raft.leader()} has 3 of 5 votes and leads. Only two votes remain, so no rival can win this epoch.")
+    run.until(lambda: raft.leader() == first, within_ms=100)
+    run.caption(f"{first} has 3 of 5 votes and leads. Only two votes remain, so no rival can win this epoch.")
     run.until(raft.settled)
     run.wait(1200)
     run.caption("The followers keep fetching from the leader. Each answer is a heartbeat that refills their timers.")
@@ -94,26 +107,11 @@ def _vote_is_split(raft: Raft) -> bool:
     return len(epochs) == 2 and epochs[0] == epochs[1]
 
 
-def _crash_until_votes(run: Run[Raft]) -> None:
-    leader = prepare(run)
+def _split_vote(run: Run[Raft]) -> None:
+    raft, leader = run.model, prepare(run)
     run.click("crash", leader)
     run.caption(f"The leader {leader} crashes. Both followers will notice at almost the same time.")
-    run.until(lambda: _vote_is_split(run.model) or run.model.leader())
-
-
-@functools.lru_cache(maxsize=16)
-def _seed_with_split_vote(first: int) -> int:
-    for seed in range(first, first + 200):
-        run = Run(_three_voters(seed, {}))
-        _crash_until_votes(run)
-        if _vote_is_split(run.model):
-            return seed
-    raise LabError(f"No vote is split in the 200 seeds from {first}. Draw another seed.")
-
-
-def _split_vote(run: Run[Raft]) -> None:
-    raft = run.model
-    _crash_until_votes(run)
+    run.until(lambda: _vote_is_split(raft), within_ms=1000)
     one, other = raft.in_role("candidate")
     epoch = raft.epoch(one)
     run.caption(f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must refuse the other.")
@@ -183,7 +181,7 @@ LESSON: Final = Lesson(
             text="Five nodes start as equals. Each waits a random time, drawn as the ring around it, and then asks "
             "the others for their votes.\n\nEvery node here runs the Raft code of a real Quorate controller. "
             "Click one at any moment to crash it.",
-            model=Raft,
+            model=search(_election),
             script=_election,
             transitions=ROLES,
         ),
@@ -206,7 +204,7 @@ LESSON: Final = Lesson(
             title="Split the vote",
             text="Two candidates can stand at once, so that neither gets a majority. Random timeouts break the tie. "
             "The lab has searched for a run of three nodes in which this happens.",
-            model=lambda seed, options: _three_voters(_seed_with_split_vote(seed), options),
+            model=search(_split_vote, voters=3),
             script=_split_vote,
             transitions=ROLES,
         ),

@@ -1,0 +1,87 @@
+"""`quorate lab`: lessons on consensus in a browser. The simulator and the web libraries are imported on use."""
+
+import pathlib
+import sys
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.output import Printer, plural
+from quorate.admin.web.options import NoBrowserOption, PortOption
+
+app = typer.Typer(rich_markup_mode=None, add_completion=False)
+
+ScenarioOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(metavar="FILE", exists=True, dir_okay=False, help="Run this Python file, a scenario of your own."),
+]
+
+
+@app.callback(invoke_without_command=True)
+def lab(
+    context: typer.Context,
+    text: Annotated[
+        str | None, typer.Option("--open", metavar="TEXT", help="A lesson's name, or a state text from Share.")
+    ] = None,
+    scenario: ScenarioOption = None,
+    port: PortOption = 0,
+    no_browser: NoBrowserOption = False,
+) -> None:
+    """Opens lessons on consensus in a browser, until Ctrl-C. Crash nodes, cut the network, and step back in time."""
+    if context.invoked_subcommand is not None:
+        context.default_map = {"export": {"scenario": scenario}}
+        return
+    import trio
+
+    from quorate.admin.lab_page.scenario_file import load_scenario
+    from quorate.admin.lab_page.site import as_usage_error, lab_site
+    from quorate.admin.web.server import show
+    from quorate.lab.lessons.menu import lessons
+    from quorate.lab.replay import find_step, version_notice
+    from quorate.lab.state import from_text
+
+    menu, fragment = lessons(), ""
+    if scenario is not None:
+        own = load_scenario(scenario)
+        menu = (own, *(lesson for lesson in menu if lesson.name != own.name))
+    if text is not None:
+        with as_usage_error():
+            state = from_text(text)
+            if notice := version_notice(state):
+                sys.stderr.write(notice + "\n")
+            find_step(menu, state)
+        fragment = state.text()
+    trio.run(partial(show, lab_site(menu), port=port, browser=not no_browser, fragment=fragment))
+
+
+@app.command("export")
+@looks_offline
+def export(
+    printer: Printer,
+    directory: Annotated[pathlib.Path, typer.Argument(metavar="DIR", help="Created if missing.")],
+    scenario: ScenarioOption = None,
+) -> None:
+    """Writes all lessons, or a scenario, as static pages."""
+    from quorate.admin.lab_page.scenario_file import load_scenario
+    from quorate.admin.lab_page.site import exported_pages
+    from quorate.lab.lessons.menu import lessons
+
+    menu = lessons() if scenario is None else (load_scenario(scenario),)
+    files = []
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        pages = {directory / name: page for name, page in exported_pages(menu)}
+        for path in pages:
+            if path.exists() and b"<title>Quorate lab</title>" not in path.read_bytes():
+                raise Refused("No page was written.", why=f"{path} is not a page of the lab", remedy="choose another DIR")
+        for path, page in pages.items():
+            path.write_text(page, encoding="utf-8")
+            files.append(str(path))
+    except OSError as error:
+        raise Refused(
+            "Cannot write the pages.", where=str(directory), why=error.strerror, remedy="choose another DIR"
+        ) from error
+    printer.show({"files": files}, f"Wrote {plural(len(menu), 'lesson')}. Open {files[0]}.")

@@ -1,0 +1,1 @@
+"""The page of `quorate lab`: its site, its export, and its scripts."""

@@ -1,0 +1,51 @@
+// The buttons with which the reader changes a run. `act(action, nodes, value)` puts a click into it.
+
+import { el } from "./base.js";
+
+const valueInput = el("input", { id: "value", maxlength: 24, size: 6, "aria-label": "Value", autocomplete: "off" });
+
+/** Offers a value that the run has not used yet. */
+export function suggestValue(clicks) {
+  let number = 1;
+  while (clicks.some((click) => click.value === `v${number}`)) number += 1;
+  valueInput.placeholder = `v${number}`;
+}
+
+function control(action, nodes, act, clicks) {
+  const id = `action-${action.name}`;
+  if (action.choices.length > 0) {
+    const last = clicks.findLast((click) => click.action === action.name && click.nodes.join() === nodes.join());
+    return el("label", { class: "hint" }, `${action.label} `,
+      el("select", { id, onchange: (event) => act(action.name, nodes, event.target.value) },
+        action.choices.map((choice) => el("option", { selected: choice === last?.value }, choice))));
+  }
+  if (!action.takes_text) return el("button", { id, onclick: () => act(action.name, nodes) }, action.label);
+  const onsubmit = (event) => {
+    event.preventDefault();
+    act(action.name, nodes, valueInput.value.trim() || valueInput.placeholder);
+    valueInput.value = "";
+  };
+  return el("form", { onsubmit }, valueInput, el("button", { id }, action.label));
+}
+
+export function canCut(actions) {
+  return actions.some((action) => action.name === "cut");
+}
+
+export function nodeActions(actions, node, frame, clicks, act) {
+  const offered = actions.filter(({ when, only }) =>
+    when.includes(node.status) && (only.length === 0 || only.includes(node.name)));
+  const side = frame.cut.includes(node.name) ? frame.cut.filter((name) => name !== node.name) : [...frame.cut, node.name];
+  const onclick = () => side.length % frame.nodes.length === 0 ? act("heal") : act("cut", side);
+  return [
+    offered.map((action) => control(action, [node.name], act, clicks)),
+    canCut(actions) && frame.nodes.length > 1
+      && el("button", { id: "action-cut", onclick }, frame.cut.length > 0 ? "Change sides" : "Cut off"),
+  ];
+}
+
+export function systemActions(actions, frame, clicks, act) {
+  return actions
+    .filter(({ name, when }) => when.length === 0 && name !== "cut" && (name !== "heal" || frame.cut.length > 0))
+    .map((action) => control(action, [], act, clicks));
+}

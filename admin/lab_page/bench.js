@@ -1,0 +1,112 @@
+// Shows one moment of a run: the picture, the logs, the captions and the buttons.
+
+import { canCut, nodeActions, suggestValue, systemActions } from "./actions.js";
+import { el, fill } from "./base.js";
+import { legend, line, logRow, table } from "./panels.js";
+import { countUntil, seconds } from "./recording.js";
+import { byId, setText, update } from "./regions.js";
+import { RoleDiagram } from "./roles.js";
+import { Stage } from "./stage.js";
+
+const MOST_LINES = 60;
+
+export class Bench {
+  #selected = null;
+  #frame = null;
+  #facts = el("span", { class: "hint facts" });
+
+  /** `live` is false on an exported page, which cannot compute another run. */
+  constructor({ live, act, seek, reseed }) {
+    Object.assign(this, { live, act, seek, reseed });
+    this.stage = new Stage(byId("stage"), { onSelect: (name) => this.#select(name), onCut: (side) => act("cut", side) });
+  }
+
+  load(run, step) {
+    if (step !== this.step) {
+      this.#selected = null;
+      this.roles = new RoleDiagram(byId("roles"), byId("reasons"), step.transitions);
+    }
+    Object.assign(this, { run, step });
+    byId("player").classList.toggle("empty", run.nodes.length === 0);
+    byId("details").hidden = run.nodes.length === 0;
+    byId("roles-card").hidden = step.transitions.length === 0;
+    byId("story-card").hidden = run.captions.length === 0;
+    byId("stage").classList.toggle("cuttable", this.live && canCut(run.actions));
+    setText("log-title", run.entries.length > 0 ? run.names.logs : "Nodes");
+    fill(byId("legend"), legend(run));
+    fill(byId("measured"), run.measured.map(table));
+    Object.assign(byId("time"), { min: run.begin_ms, max: run.end_ms });
+    const mark = (kind) => ({ at_ms }) => at_ms >= run.begin_ms && el("i", {
+      class: kind, style: { left: `${100 * (at_ms - run.begin_ms) / (run.end_ms - run.begin_ms || 1)}%` },
+    });
+    fill(byId("marks"), run.clicks.map(mark("click")), run.captions.map(mark("caption")));
+    suggestValue(run.clicks);
+  }
+
+  show(time) {
+    this.time = time;
+    const frame = this.run.frameAt(time);
+    if (frame !== this.#frame) this.#showFrame(frame);
+    this.stage.showTime(time, this.run.messagesAt(time));
+    this.#showActions(frame, this.run.clicks.slice(0, countUntil(this.run.clicks, time)));
+    this.#showCaptions(time);
+    this.#showLines(this.run.lines, countUntil(this.run.lines, time));
+    byId("time").value = Math.floor(time);
+    setText("clock", seconds(Math.floor(time)));
+  }
+
+  #select(name) {
+    this.#selected = name;
+    this.#frame = null;
+    this.show(this.time);
+    byId("node-actions").scrollIntoView({ block: "nearest" });
+  }
+
+  #showFrame(frame) {
+    this.#frame = frame;
+    this.stage.showFrame(frame, this.#selected);
+    this.roles.showFrame(frame);
+    setText("summary", frame.summary);
+    byId("summary").className = frame.tone;
+    const nodes = frame.nodes.filter((node) => node.log || node.note);
+    update(byId("logs"), [nodes.length], () => nodes.map(() => el("div")));
+    nodes.forEach((node, index) => update(byId("logs").children[index],
+      [node.name, node.log, node.note, node.status, node.look], () => logRow(node, this.run.names)));
+    update(byId("tables"), frame.tables, () => frame.tables.map(table));
+  }
+
+  #showActions(frame, clicks) {
+    const { actions, state } = this.run;
+    const node = frame.nodes.find((one) => one.name === this.#selected);
+    const inputs = [this.step, state.seed, frame.nodes.length, frame.cut.join(), clicks.length];
+    update(this.#facts, [node], () => node?.facts.map(([label, value]) => `${label}: ${value}`).join(" · "));
+    update(byId("node-actions"), [...inputs, node?.name, node?.status], () => node
+      ? [el("b", {}, node.name), this.live && nodeActions(actions, node, frame, clicks, this.act), this.#facts]
+      : this.live && el("span", {}, el("b", {}, "Break it. "), "Click a node to see what you can do to it.",
+        canCut(actions) && " Drag a line through the picture to cut the network."));
+    update(byId("actions"), inputs, () => this.live
+      ? [systemActions(actions, frame, clicks, this.act), el("span", { class: "spread" }),
+        el("span", { class: "hint" }, `seed ${state.seed}`), el("button", { onclick: this.reseed }, "Another seed")]
+      : el("span", { class: "hint" }, "This page is a recording. To change the run, start ",
+        el("code", {}, `quorate lab --open ${state.lesson}/${state.step}`)));
+  }
+
+  #showCaptions(time) {
+    const { captions, state, violation, end_ms } = this.run;
+    const past = captions.slice(0, countUntil(captions, time));
+    let text = past.filter((one) => one.at_ms === past.at(-1).at_ms).map((one) => one.text).join(" ");
+    if (time >= state.clicks[0]?.[0]) text = "You have taken over. Go back in time and click to try something else.";
+    const broken = violation !== null && time >= end_ms;
+    if (broken) text = `A law is broken: ${violation}. ${state.clicks.length === 0 ? text : ""}`;
+    else if (time >= end_ms && !this.run.can_continue) text = "This run has reached its limit. Go back, or start again.";
+    byId("narrator").classList.toggle("broken", broken);
+    setText("caption", text || this.step.title);
+    update(byId("story"), [captions, past.length], () => past.map((one) =>
+      el("li", {}, el("button", { onclick: () => this.seek(one.at_ms) }, one.text))));
+  }
+
+  // The newest line comes first.
+  #showLines(lines, count) {
+    update(byId("lines"), [lines, count], () => lines.slice(Math.max(count - MOST_LINES, 0), count).reverse().map(line));
+  }
+}

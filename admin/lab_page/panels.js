@@ -1,0 +1,56 @@
+// Logs, tables and the narration, as elements.
+
+import { el } from "./base.js";
+import { seconds } from "./recording.js";
+
+const MOST_ENTRIES = 16;
+const EPOCH_COLOURS = 5;
+const SIGNS = { good: "✓", bad: "✗" };
+
+function cell({ text, epoch, state }, names) {
+  const title = [text, epoch && `${names.epoch} ${epoch}`, stateName(state, names)].filter(Boolean).join(", ");
+  const style = { "--tone": `var(--epoch-${Math.max(epoch - 1, 0) % EPOCH_COLOURS})` };
+  return el("span", { class: `cell ${state}`, style, title, role: "img", "aria-label": title },
+    el("span", {}, text), epoch !== 0 && el("small", {}, epoch));
+}
+
+function stateName(state, names) {
+  return { memory: "in memory", disk: "on disk", committed: names.committed }[state];
+}
+
+export function logRow(node, names) {
+  const log = node.log ?? [];
+  const hidden = Math.max(log.length - MOST_ENTRIES, 0);
+  return el("div", { class: `log ${node.status} ${node.look}`, "data-log": node.name },
+    el("b", {}, node.name),
+    el("div", {},
+      node.log && el("div", { class: "cells" },
+        hidden > 0 && el("span", { class: "hint" }, `${hidden} more`),
+        log.length === 0 && el("span", { class: "hint" }, "empty"),
+        log.slice(hidden).map((entry) => cell(entry, names))),
+      el("div", { class: "hint" }, node.note)));
+}
+
+/** Explains the kinds of entries that occur in a run. */
+export function legend({ entries, names }) {
+  const states = ["memory", "disk", "committed"].filter((state) => entries.some((one) => one.state === state));
+  return [
+    states.map((state) => el("span", {}, el("i", { class: `cell ${state}` }), stateName(state, names))),
+    entries.some((one) => one.epoch) && el("span", {}, `small number: ${names.epoch}`),
+    entries.some((one) => one.text === "★") && el("span", {}, "★ a leader's first entry"),
+  ];
+}
+
+export function table({ title, columns, rows, note, tones }) {
+  return el("div", { class: "table" },
+    el("table", {},
+      el("caption", {}, title),
+      el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name))),
+      rows.map((row, index) => el("tr", { class: tones[index] },
+        row.map((text, column) => el("td", { "data-sign": column === 0 && SIGNS[tones[index]] }, text))))),
+    note && el("p", { class: "hint" }, note));
+}
+
+export function line({ at_ms, node, text, tone }) {
+  return el("p", { class: tone }, el("time", {}, seconds(at_ms)), el("span", {}, el("b", {}, node), ` ${text}`));
+}

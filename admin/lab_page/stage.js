@@ -1,0 +1,137 @@
+// The picture: nodes, their timers, messages on their way, and the cut.
+
+import { fill, svg } from "./base.js";
+import { arrow, between, border, distance, lane, segment, sideOf } from "./geometry.js";
+
+const [WIDTH, HEIGHT, RADIUS] = [520, 440, 28];
+const MOST_LABELS = 10;
+const MOST_MESSAGES = 80;
+const SHORTEST_CUT = 80;
+const CROWN = "M-9 -11l-2 -10l6 4l5 -7l5 7l6 -4l-2 10z";
+
+export function roleOf(node) {
+  return { down: "down", paused: `frozen ${node.role}` }[node.status] ?? node.role;
+}
+
+/** An SVG group that works as a button. */
+export function svgButton(attributes, onclick, ...children) {
+  const onkeydown = (event) => {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault();
+    onclick();
+  };
+  return svg("g", { ...attributes, role: "button", tabindex: 0, onclick, onkeydown }, children);
+}
+
+function placesOf(nodes) {
+  const ring = nodes.filter((node) => !node.at);
+  return new Map(nodes.map((node) => {
+    if (node.at) return [node.name, { x: 55 + node.at[0] * (WIDTH - 110), y: 42 + node.at[1] * (HEIGHT - 116) }];
+    const angle = 2 * Math.PI * ring.indexOf(node) / ring.length;
+    const middle = { 1: 360, 3: 236, 5: 216 }[ring.length] ?? 204;
+    return [node.name, { x: WIDTH / 2 + 190 * Math.sin(angle), y: middle - 164 * Math.cos(angle) }];
+  }));
+}
+
+export class Stage {
+  #links = svg("g");
+  #messages = svg("g", { class: "messages", "aria-hidden": "true" });
+  #nodes = svg("g");
+  #knife = svg("path", { class: "cut" });
+  #names = "";
+
+  constructor(root, { onSelect, onCut }) {
+    Object.assign(this, { root, onSelect, onCut });
+    fill(root, this.#links, this.#nodes, this.#messages, this.#knife);
+    root.addEventListener("pointerdown", (event) => this.#drawCut(event));
+  }
+
+  showFrame(frame, selected) {
+    this.frame = frame;
+    this.places = placesOf(frame.nodes);
+    const names = [...this.places.keys()];
+    if (this.#names !== names.join()) {
+      this.#names = names.join();
+      fill(this.#nodes, names.map((name) => this.#newNode(name)));
+    }
+    frame.nodes.forEach((node, index) => this.#updateNode(this.#nodes.children[index], node, selected));
+    const sides = [true, false].map((side) =>
+      names.filter((name) => frame.cut.includes(name) === side).map((name) => this.places.get(name)));
+    const links = sides.flatMap((side) => side.flatMap((a, index) => side.slice(0, index).map((b) => segment(a, b))));
+    fill(this.#links,
+      svg("path", { class: "link", d: links.join("") }),
+      frame.cut.length > 0 && ["gap", "cut"].map((name) => svg("path", { class: name, d: border(...sides) })),
+      frame.arrows.map((ends) => svg("path", { class: "relation", d: arrow(...this.#lane(...ends, 0)) })));
+  }
+
+  showTime(time, messages) {
+    this.frame.nodes.forEach(({ timer }, index) => {
+      const left = timer ? Math.max((timer[1] - time) / (timer[1] - timer[0] || 1), 0) : 0;
+      this.#nodes.children[index].querySelector(".timer").setAttribute("stroke-dasharray", `${left} 1`);
+    });
+    const shown = messages.slice(0, MOST_MESSAGES)
+      .filter(({ source, target }) => source !== target && this.places.has(source) && this.places.has(target));
+    const labelled = shown.filter((one) => one.kind !== "heartbeat").slice(0, MOST_LABELS);
+    fill(this.#messages, shown.map((one) => this.#message(one, time, labelled.includes(one))));
+  }
+
+  #lane(source, target, offset) {
+    return lane(this.places.get(source), this.places.get(target), RADIUS + 10, offset);
+  }
+
+  // The elements of a node stay in place while it changes, so that it keeps the focus and a click in progress.
+  #newNode(name) {
+    return svgButton({ "data-node": name }, () => this.onSelect(name),
+      svg("circle", { class: "halo", r: RADIUS + 10 }),
+      svg("circle", { class: "timer", r: RADIUS + 5, pathLength: 1, transform: "rotate(-90)" }),
+      svg("rect", { class: "body", x: -RADIUS, y: -RADIUS, width: 2 * RADIUS, height: 2 * RADIUS }),
+      svg("path", { class: "crown", d: CROWN }),
+      svg("text", { class: name.length > 4 ? "name long" : "name", y: 6 }, name),
+      svg("text", { class: "role", y: RADIUS + 23 }),
+      svg("text", { class: "badge", y: RADIUS + 38 }));
+  }
+
+  #updateNode(element, node, selected) {
+    const { x, y } = this.places.get(node.name);
+    element.setAttribute("transform", `translate(${x} ${y})`);
+    element.setAttribute("class", `node ${node.look} ${node.status}`);
+    element.setAttribute("aria-label", `${node.name}, ${roleOf(node)}, ${node.badge}`);
+    element.setAttribute("aria-pressed", node.name === selected);
+    element.querySelector(".body").setAttribute("rx", ["client", "observer"].includes(node.look) ? 12 : RADIUS);
+    element.querySelector(".role").textContent = roleOf(node);
+    element.querySelector(".badge").textContent = node.badge;
+  }
+
+  #message(message, time, labelled) {
+    const [from, to] = this.#lane(message.source, message.target, 6);
+    const part = (time - message.sent_ms) / (message.arrives_ms - message.sent_ms);
+    const dropped = message.lost && part > 0.5;
+    const at = between(from, to, dropped ? 0.5 : part);
+    const width = 14 + 7 * message.label.length;
+    let shape = svg("circle", { r: 4 });
+    if (dropped) {
+      shape = svg("path", { class: "dropped", d: "M-6 -6L6 6M-6 6L6 -6" });
+    } else if (labelled && part > 0) {
+      shape = [svg("rect", { x: -width / 2, y: -10, width, height: 20, rx: 10 }), svg("text", { y: 4 }, message.label)];
+    }
+    return svg("g", { class: `message ${message.kind}` },
+      svg("path", { class: "trail", d: segment(from, at) }),
+      svg("g", { transform: `translate(${at.x} ${at.y})` }, shape));
+  }
+
+  #drawCut(down) {
+    if (down.button !== 0 || down.target.closest(".node") || !this.root.classList.contains("cuttable")) return;
+    const pointOf = (event) =>
+      new DOMPoint(event.clientX, event.clientY).matrixTransform(this.root.getScreenCTM().inverse());
+    const start = pointOf(down);
+    this.root.setPointerCapture(down.pointerId);
+    this.root.onpointermove = (event) => this.#knife.setAttribute("d", segment(start, pointOf(event)));
+    this.root.onpointerup = this.root.onpointercancel = (event) => {
+      this.root.onpointermove = this.root.onpointerup = this.root.onpointercancel = null;
+      this.#knife.removeAttribute("d");
+      const end = pointOf(event);
+      if (event.type === "pointercancel" || distance(start, end) < SHORTEST_CUT) return;
+      this.onCut([...this.places].filter(([, place]) => sideOf(start, end, place) > 0).map(([name]) => name));
+    };
+  }
+}
