@@ -5,13 +5,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate import __version__
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import Click, LabError, Model
 from quorate.lab.run import MAX_RUN_MS, Run
 from quorate.lab.scene import Scene
 from quorate.lab.sim.recording import Pool
-from quorate.lab.state import State
+from quorate.lab.state import VERSION, State
 from quorate.metadata.errors import InvariantViolated
 
 _AHEAD_MS: Final = 8_000
@@ -77,9 +76,9 @@ def find_step(lessons: Sequence[Lesson], state: State) -> Step:
 
 
 def version_notice(state: State) -> str:
-    if state.version == __version__:
+    if state.version == VERSION:
         return ""
-    return f"This state comes from Quorate {state.version[:20]}, and this is {__version__}: the run may differ."
+    return f"This state comes from Quorate {state.version[:20]}, and this is {VERSION}: the run may differ."
 
 
 def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:

@@ -18,7 +18,7 @@ class Run(Generic[M]):
         self.model = model
         self.clicks: list[Click] = []
         self.captions: list[tuple[int, str]] = []
-        self.begin_ms = 0
+        self.begin_ms = self.now_ms
         self._after_change = after_change
 
     @property

@@ -1,6 +1,7 @@
 """Everything that determines what the page shows, and its form as one short text."""
 
 import base64
+import importlib.metadata
 import json
 import re
 import zlib
@@ -8,10 +9,10 @@ from typing import Any, Final
 
 import attrs
 
-from quorate import __version__
 from quorate.lab.model import Click, LabError
 from quorate.lab.run import MAX_RUN_MS
 
+VERSION: Final = importlib.metadata.version("quorate")
 MAX_CLICKS: Final = 100
 _MAX_JSON_BYTES: Final = 100_000
 
@@ -26,7 +27,7 @@ class State:
     clicks: tuple[Click, ...] = ()
     """The reader's. The step's script ends at the first of them."""
     at_ms: int = 0
-    version: str = __version__
+    version: str = VERSION
 
     def document(self) -> dict[str, Any]:
         clicks = [[one.at_ms, one.action, list(one.nodes), one.value] for one in self.clicks]
@@ -51,7 +52,9 @@ def from_text(text: str) -> State:
     except (ValueError, RecursionError, zlib.error):
         values = None
     if not unpacker.eof or not isinstance(values, list):
-        raise LabError("This state text is incomplete or damaged. Copy it again from Share on the lab's page.")
+        raise LabError(
+            "This state text is incomplete or damaged. Copy it again from Share on the lab's page."
+        )
     return from_document(dict(zip(attrs.fields_dict(State), [lesson, *values], strict=False)))
 
 

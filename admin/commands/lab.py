@@ -16,7 +16,9 @@ app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
 ScenarioOption = Annotated[
     pathlib.Path | None,
-    typer.Option(metavar="FILE", exists=True, dir_okay=False, help="Run this Python file, a scenario of your own."),
+    typer.Option(
+        metavar="FILE", exists=True, dir_okay=False, help="Run this Python file, a scenario of your own."
+    ),
 ]
 
 
@@ -24,7 +26,8 @@ ScenarioOption = Annotated[
 def lab(
     context: typer.Context,
     text: Annotated[
-        str | None, typer.Option("--open", metavar="TEXT", help="A lesson's name, or a state text from Share.")
+        str | None,
+        typer.Option("--open", metavar="TEXT", help="A lesson's name, or a state text from Share."),
     ] = None,
     scenario: ScenarioOption = None,
     port: PortOption = 0,
@@ -76,7 +79,11 @@ def export(
         pages = {directory / name: page for name, page in exported_pages(menu)}
         for path in pages:
             if path.exists() and b"<title>Quorate lab</title>" not in path.read_bytes():
-                raise Refused("No page was written.", why=f"{path} is not a page of the lab", remedy="choose another DIR")
+                raise Refused(
+                    "No page was written.",
+                    why=f"{path} is not a page of the lab",
+                    remedy="choose another DIR",
+                )
         for path, page in pages.items():
             path.write_text(page, encoding="utf-8")
             files.append(str(path))

@@ -49,4 +49,10 @@ def _lesson(path: pathlib.Path, names: dict[str, Any]) -> Lesson:
         seed=int(names.get("SEED", 1)),
         transitions=ROLES,
     )
-    return Lesson(name="scenario", title=path.stem, question=names["__doc__"] or "Your scenario", steps=(step,), words=WORDS)
+    return Lesson(
+        name="scenario",
+        title=path.stem,
+        question=names["__doc__"] or "Your scenario",
+        steps=(step,),
+        words=WORDS,
+    )

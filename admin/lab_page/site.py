@@ -36,14 +36,20 @@ def lab_site(lessons: Sequence[Lesson]) -> Site:
     async def run(body: dict[str, Any]) -> object:
         with as_usage_error():
             state = from_text(str(body["text"])) if "text" in body else from_document(body)
-            return await trio.to_thread.run_sync(replay, lessons, state, limiter=limiter, abandon_on_cancel=True)
+            return await trio.to_thread.run_sync(
+                replay, lessons, state, limiter=limiter, abandon_on_cancel=True
+            )
 
     async def text(body: dict[str, Any]) -> object:
         with as_usage_error():
             return from_document(body).text()
 
     return Site(
-        name="lab", folder=_FOLDER, template="lab.html", reads={"lessons": menu}, changes={"run": run, "text": text}
+        name="lab",
+        folder=_FOLDER,
+        template="lab.html",
+        reads={"lessons": menu},
+        changes={"run": run, "text": text},
     )
 
 

@@ -23,8 +23,16 @@ export function svgButton(attributes, onclick, ...children) {
   return svg("g", { ...attributes, role: "button", tabindex: 0, onclick, onkeydown }, children);
 }
 
-function placesOf(nodes) {
+/** The nodes of the ring in an order that keeps each side of a cut together. */
+function ringOf(nodes, cut) {
   const ring = nodes.filter((node) => !node.at);
+  const isAcross = (node) => cut.includes(node.name) !== cut.includes(ring[0].name);
+  const crossings = ring.filter((node, index) => isAcross(node) !== isAcross(ring.at(index - 1))).length;
+  return crossings <= 2 ? ring : ring.toSorted((a, b) => isAcross(a) - isAcross(b));
+}
+
+function placesOf({ nodes, cut }) {
+  const ring = ringOf(nodes, cut);
   return new Map(nodes.map((node) => {
     if (node.at) return [node.name, { x: 55 + node.at[0] * (WIDTH - 110), y: 42 + node.at[1] * (HEIGHT - 116) }];
     const angle = 2 * Math.PI * ring.indexOf(node) / ring.length;
@@ -48,7 +56,7 @@ export class Stage {
 
   showFrame(frame, selected) {
     this.frame = frame;
-    this.places = placesOf(frame.nodes);
+    this.places = placesOf(frame);
     const names = [...this.places.keys()];
     if (this.#names !== names.join()) {
       this.#names = names.join();
@@ -93,7 +101,7 @@ export class Stage {
 
   #updateNode(element, node, selected) {
     const { x, y } = this.places.get(node.name);
-    element.setAttribute("transform", `translate(${x} ${y})`);
+    element.style.translate = `${x}px ${y}px`;
     element.setAttribute("class", `node ${node.look} ${node.status}`);
     element.setAttribute("aria-label", `${node.name}, ${roleOf(node)}, ${node.badge}`);
     element.setAttribute("aria-pressed", node.name === selected);

@@ -15,7 +15,7 @@ LESSON: Final = Lesson(
             title="Your turn",
             text="Click a node to write a value, or to crash, freeze or restart it. Drag a line through the picture "
             "to cut the network.\n\nThe lab checks the laws of Raft after every event and stops if one is broken.",
-            model=Raft,
+            model=lambda seed, options: Raft(seed, {**options, "calm_elections": 1}),
             script=lambda run: run.wait(8000),
             sliders=(
                 Slider("voters", "Voters", tuple(range(1, 8)), 5),

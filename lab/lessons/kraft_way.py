@@ -38,7 +38,9 @@ def _observers(run: Run[Raft]) -> None:
     run.click("cut", old, "n100")
     run.click("write", old, value="X")
     run.wait(600)
-    run.caption(f"n101 freezes. {old} is cut off with n100 and cannot commit X, so it does not show X to n100.")
+    run.caption(
+        f"n101 freezes. {old} is cut off with n100 and cannot commit X, so it does not show X to n100."
+    )
     run.until(lambda: raft.leader() != old and raft.settled())
     write(run, "B")
     write(run, "C")
@@ -47,7 +49,9 @@ def _observers(run: Run[Raft]) -> None:
     run.click("heal")
     run.click("resume", "n101")
     run.until(raft.settled)
-    run.caption("Each observer fetched from where it had stopped. Both applied A, B, C: once, in order, without X.")
+    run.caption(
+        "Each observer fetched from where it had stopped. Both applied A, B, C: once, in order, without X."
+    )
 
 
 def _local_read(run: Run[Raft]) -> None:
@@ -55,10 +59,14 @@ def _local_read(run: Run[Raft]) -> None:
     behind = raft.others(leader)[0]
     run.click("cut", behind)
     write(run, "new")
-    run.caption(f"{behind} is cut off. The other two have committed the value new, and the writer has its answer.")
+    run.caption(
+        f"{behind} is cut off. The other two have committed the value new, and the writer has its answer."
+    )
     run.wait(200)
     run.click("read", behind)
-    run.caption(f"A local read at {behind} returns {raft.requests[-1].value} at once. The node cannot know better.")
+    run.caption(
+        f"A local read at {behind} returns {raft.requests[-1].value} at once. The node cannot know better."
+    )
     run.wait(200)
     run.click("heal")
     run.until(raft.settled)
@@ -74,15 +82,21 @@ def _confirmed_read(run: Run[Raft]) -> None:
     run.click("write", new, value="new")
     run.until(lambda: "new" in raft.acknowledged and old in raft.leaders(), within_ms=500)
     run.click("read", old)
-    run.caption(f"{new} has taken over and committed new. A local read at the cut-off leader {old} returns old.")
+    run.caption(
+        f"{new} has taken over and committed new. A local read at the cut-off leader {old} returns old."
+    )
     run.wait(1)
     run.click("confirmed-read", old)
     run.click("confirmed-read", new)
     at_old, at_new = raft.requests[-2:]
     run.wait(15)
-    run.caption("Both get a confirmed read. Before a leader answers it, a majority must agree that it still leads.")
+    run.caption(
+        "Both get a confirmed read. Before a leader answers it, a majority must agree that it still leads."
+    )
     run.until(lambda: at_new.value and at_old.tone == "bad")
-    run.caption(f"{new} answered after one round trip. {old} found no majority and refused: an error, not an old value.")
+    run.caption(
+        f"{new} answered after one round trip. {old} found no majority and refused: an error, not an old value."
+    )
 
 
 LESSON: Final = Lesson(

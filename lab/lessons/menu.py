@@ -5,7 +5,12 @@ from typing import Final
 
 from quorate.lab.lesson import Lesson
 
-_MODULES: Final[tuple[str, ...]] = ()
+_MODULES: Final[tuple[str, ...]] = (
+    "raft",
+    "split_brain",
+    "kraft_way",
+    "cluster",
+)
 
 
 def lessons() -> tuple[Lesson, ...]:

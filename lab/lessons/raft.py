@@ -1,6 +1,7 @@
 """Raft: an election, replication, a failover, a split vote, a repaired log, and figure 8 of the paper."""
 
 import contextlib
+import functools
 from collections.abc import Callable
 from typing import Final
 
@@ -41,17 +42,18 @@ def prepare(run: Run[Raft], *values: str) -> str:
     return run.model.leader()
 
 
-def search(script: Callable[[Run[Raft]], object], voters: int = 5) -> Callable[[int, Options], Raft]:
+def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[int, Options], Raft]:
     """A model that moves on to the next seed until everything that the script awaits happens."""
 
-    def model(first: int, options: Options) -> Raft:
+    @functools.lru_cache(maxsize=16)
+    def find(first: int) -> int:
         for seed in range(first, first + 200):
             with contextlib.suppress(LabError):
-                script(Run(Raft(seed, {"voters": voters})))
-                return Raft(seed, {"voters": voters})
+                script(Run(Raft(seed, options)))
+                return seed
         raise LabError(f"None of the 200 seeds from {first} shows this step. Draw another seed.")
 
-    return model
+    return lambda seed, _: Raft(find(seed), options)
 
 
 def _election(run: Run[Raft]) -> None:
@@ -60,7 +62,7 @@ def _election(run: Run[Raft]) -> None:
     first = raft.in_role("prospective")[0]
     run.wait(20)
     run.caption(f"{first}'s timer ran out first. It asks for pre-votes: would you vote for me?")
-    run.until(lambda: raft.in_role("candidate") == [first], within_ms=200)
+    run.until(lambda: raft.in_role("candidate") == [first] and not raft.in_role("prospective"), within_ms=80)
     run.wait(15)
     run.caption(
         f"A majority would vote for {first}. It becomes a candidate, starts epoch {raft.epoch(first)} "
@@ -70,18 +72,24 @@ def _election(run: Run[Raft]) -> None:
     run.caption(f"{first} has 3 of 5 votes and leads. Only two votes remain, so no rival can win this epoch.")
     run.until(raft.settled)
     run.wait(1200)
-    run.caption("The followers keep fetching from the leader. Each answer is a heartbeat that refills their timers.")
+    run.caption(
+        "The followers keep fetching from the leader. Each answer is a heartbeat that refills their timers."
+    )
 
 
 def _replication(run: Run[Raft]) -> None:
     raft, leader = run.model, prepare(run)
     run.click("write", leader, value="A")
     run.wait(12)
-    run.caption(f"A client writes A. {leader} appends it to its log and sends it out. The client has to wait.")
+    run.caption(
+        f"A client writes A. {leader} appends it to its log and sends it out. The client has to wait."
+    )
     run.until(lambda: len(raft.holders("A")) >= 3)
     run.caption("Each follower writes A to its disk first, and reports that with its next fetch.")
     run.until(lambda: raft.acknowledged)
-    run.caption(f"{leader} knows that a majority has A on disk. A is committed, and the client gets its answer.")
+    run.caption(
+        f"{leader} knows that a majority has A on disk. A is committed, and the client gets its answer."
+    )
     run.until(raft.settled)
     run.caption("The followers learn of the commit from the leader's next answer.")
 
@@ -95,9 +103,13 @@ def _failover(run: Run[Raft]) -> None:
     run.wait(100)
     run.click("crash", old)
     run.click("restart", behind)
-    run.caption(f"The leader {old} crashes, and {behind} returns. If {behind} became the leader, B would be lost.")
+    run.caption(
+        f"The leader {old} crashes, and {behind} returns. If {behind} became the leader, B would be lost."
+    )
     run.until(raft.leader)
-    run.caption(f"{raft.leader()} wins. {behind} could not: a node never votes for a log that is behind its own.")
+    run.caption(
+        f"{raft.leader()} wins. {behind} could not: a node never votes for a log that is behind its own."
+    )
     run.until(raft.settled)
     run.caption(f"B has survived, and {behind} has fetched it from the new leader.")
 
@@ -114,11 +126,17 @@ def _split_vote(run: Run[Raft]) -> None:
     run.until(lambda: _vote_is_split(raft), within_ms=1000)
     one, other = raft.in_role("candidate")
     epoch = raft.epoch(one)
-    run.caption(f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must refuse the other.")
+    run.caption(
+        f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must refuse the other."
+    )
     run.until(lambda: not _vote_is_split(raft))
-    run.caption(f"Epoch {epoch} will never have a leader. Each has drawn a random wait before it tries again.")
+    run.caption(
+        f"Epoch {epoch} will never have a leader. Each has drawn a random wait before it tries again."
+    )
     run.until(raft.settled)
-    run.caption(f"{raft.leader()} was quicker and leads epoch {raft.epoch(raft.leader())}. The tie cost only time.")
+    run.caption(
+        f"{raft.leader()} was quicker and leads epoch {raft.epoch(raft.leader())}. The tie cost only time."
+    )
 
 
 def _repair(run: Run[Raft]) -> None:
@@ -134,7 +152,9 @@ def _repair(run: Run[Raft]) -> None:
     run.wait(100)
     run.click("heal")
     run.until(lambda: not raft.holders("X"))
-    run.caption(f"The cut has healed. The leader tells {old} where their logs differ, and {old} deletes X and Y.")
+    run.caption(
+        f"The cut has healed. The leader tells {old} where their logs differ, and {old} deletes X and Y."
+    )
     run.until(raft.settled)
     run.caption("The logs are equal again. X and Y were never acknowledged, so no promise was broken.")
 
@@ -152,10 +172,14 @@ def _old_epoch(run: Run[Raft]) -> None:
     run.wait(28)  # longer than a flush, shorter than any message
     run.click("crash", second)
     run.click("restart", first)
-    run.caption(f"{second} won epoch {raft.epoch(second)}, wrote its ★ in the same place, and crashed. {first} is back.")
+    run.caption(
+        f"{second} won epoch {raft.epoch(second)}, wrote its ★ in the same place, and crashed. {first} is back."
+    )
     run.until(lambda: len(raft.holders("X")) == 2)
     run.wait(46)  # the follower's report has arrived
-    run.caption(f"{first} leads again and has copied X. Two of three disks have X, yet {first} does not commit it.")
+    run.caption(
+        f"{first} leads again and has copied X. Two of three disks have X, yet {first} does not commit it."
+    )
     run.wait(1)
     run.click("crash", first)
     run.click("restart", second)
@@ -164,7 +188,9 @@ def _old_epoch(run: Run[Raft]) -> None:
     run.wait(1)
     run.click("restart", first)
     run.until(raft.settled)
-    run.caption(f"X is gone from every disk. It would have been safe only once {first}'s new ★ was on a majority too.")
+    run.caption(
+        f"X is gone from every disk. It would have been safe only once {first}'s new ★ was on a majority too."
+    )
 
 
 def _three_voters(seed: int, options: Options) -> Raft:
@@ -181,7 +207,7 @@ LESSON: Final = Lesson(
             text="Five nodes start as equals. Each waits a random time, drawn as the ring around it, and then asks "
             "the others for their votes.\n\nEvery node here runs the Raft code of a real Quorate controller. "
             "Click one at any moment to crash it.",
-            model=search(_election),
+            model=search(_election, calm_elections=1),
             script=_election,
             transitions=ROLES,
         ),
@@ -196,7 +222,7 @@ LESSON: Final = Lesson(
             title="Lose the leader",
             text="A committed entry is on a majority, and a new leader needs the votes of a majority. Two majorities "
             "always share a node, and that node refuses a candidate that lacks the entry.",
-            model=Raft,
+            model=search(_failover, calm_elections=1),
             script=_failover,
             transitions=ROLES,
         ),

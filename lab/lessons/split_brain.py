@@ -8,16 +8,23 @@ from quorate.lab.models.no_majority import NoMajority
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
 
+_MINORITY: Final = ("n1", "n2")
+
 # Steps 1 to 3 are one run, and steps 4 and 5 another: a script begins by running the one before it.
 
 
 def _two_leaders(run: Run[Raft]) -> None:
     raft, old = run.model, prepare(run, "A")
-    neighbour = raft.voters[raft.voters.index(old) - 1]
-    run.click("cut", old, neighbour)
-    run.caption(f"The network breaks. The leader {old} and {neighbour} are on one side, three nodes on the other.")
+    run.until(lambda: old in _MINORITY, within_ms=0)
+    (neighbour,) = set(_MINORITY) - {old}
+    run.click("cut", *_MINORITY)
+    run.caption(
+        f"The network breaks. The leader {old} and {neighbour} are on one side, three nodes on the other."
+    )
     run.until(lambda: raft.in_role("prospective"))
-    run.caption(f"The three hear nothing from {old}. They cannot tell a cut from a crash, so they hold an election.")
+    run.caption(
+        f"The three hear nothing from {old}. They cannot tell a cut from a crash, so they hold an election."
+    )
     run.until(lambda: len(raft.leaders()) == 2 and raft.settled(), within_ms=2000)
     new = raft.leader()
     run.caption(
@@ -35,14 +42,18 @@ def _two_writes(run: Run[Raft]) -> None:
     run.click("write", old, value="X")
     run.click("write", new, value="Y")
     run.wait(12)
-    run.caption(f"One client writes X at {old}, another writes Y at {new}. Both leaders append, and both clients wait.")
+    run.caption(
+        f"One client writes X at {old}, another writes Y at {new}. Both leaders append, and both clients wait."
+    )
     run.until(lambda: raft.settled() and old in raft.leaders(), within_ms=500)
     run.caption(
         "Y is on 3 of 5 disks, a majority: it is committed and acknowledged. "
         f"X is on {len(raft.holders('X'))} of 5 and can get no further, so its client hears no success."
     )
     run.until(lambda: old not in raft.leaders())
-    run.caption(f"{old} has heard from no majority for three seconds and steps down. The writer of X gets an error.")
+    run.caption(
+        f"{old} has heard from no majority for three seconds and steps down. The writer of X gets an error."
+    )
 
 
 def _healing(run: Run[Raft]) -> None:
@@ -55,9 +66,13 @@ def _healing(run: Run[Raft]) -> None:
     run.click("heal")
     run.caption(f"The cut heals. {minority} still have X on disk, uncommitted.")
     run.until(lambda: not raft.holders("X"))
-    run.caption(f"{minority} see the higher epoch and follow {raft.leader()}. They delete X, which its log lacks.")
+    run.caption(
+        f"{minority} see the higher epoch and follow {raft.leader()}. They delete X, which its log lacks."
+    )
     run.until(raft.settled)
-    run.caption("All five logs hold A and Y. X is gone, but it was never acknowledged: no acknowledged write is lost.")
+    run.caption(
+        "All five logs hold A and Y. X is gone, but it was never acknowledged: no acknowledged write is lost."
+    )
 
 
 def _both_accept(run: Run[NoMajority]) -> None:
@@ -67,7 +82,7 @@ def _both_accept(run: Run[NoMajority]) -> None:
     run.wait(1000)
     run.begin()
     run.wait(200)
-    run.click("cut", "n1", "n2")
+    run.click("cut", *_MINORITY)
     run.caption("The same cut: the leader and one follower on one side, three nodes on the other.")
     run.until(lambda: len(system.leaders()) == 2)
     old, new = system.leaders()
@@ -88,7 +103,9 @@ def _loss(run: Run[NoMajority]) -> None:
     run.caption("The cut heals and the two leaders meet. In this system the one with the lower number stays.")
     run.until(lambda: run.model.lost)
     run.wait(700)
-    run.caption(f"{run.model.lost[0]} is gone from every log, although its client was told that the write succeeded.")
+    run.caption(
+        f"{run.model.lost[0]} is gone from every log, although its client was told that the write succeeded."
+    )
 
 
 LESSON: Final = Lesson(

@@ -19,9 +19,16 @@ from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 
 _DELAY_MS: Final = (30, 45)
+_ELECTION_JITTER_MS: Final = (50, 600)
+"""With `calm_elections`: wider than a controller's default, so that fewer nodes stand at once."""
 _FLUSH_MS: Final = (15, 25)
 _SLOW_FLUSH_MS: Final = (900, 1100)
-_LIMITS: Final = {"voters": range(1, 8), "observers": range(3), "one_entry_per_fetch": range(2)}
+_LIMITS: Final = {
+    "voters": range(1, 8),
+    "observers": range(3),
+    "one_entry_per_fetch": range(2),
+    "calm_elections": range(2),
+}
 _SHOWN_REQUESTS: Final = 6
 
 
@@ -80,8 +87,11 @@ class Raft(Model):
         self._waiting: list[Request] = []
         self._views = RaftViews([self.nodes[name] for name in self.voters])
         self._cut: tuple[str, ...] = ()
-        for node in self.world.nodes:
-            node.start()
+        if options.get("calm_elections"):
+            for node in self.world.nodes:
+                node.config = attrs.evolve(node.config, suspicion_delay_ms=_ELECTION_JITTER_MS)
+        while not all(node.up for node in self.world.nodes):
+            self.schedule.run_next()
 
     def in_role(self, role: str) -> list[str]:
         """The running voters in a role, lowest epoch first."""
@@ -105,9 +115,12 @@ class Raft(Model):
     def holders(self, value: str) -> list[str]:
         """The voters that have the value on disk."""
         logs = {name: self.nodes[name].disk.log for name in self.voters}
-        return [
-            name for name, log in logs.items() if value in map(value_of, log.read(log.start, log.flushed_end, 1 << 30))
-        ]
+        flushed = {
+            name: log.read(log.start, log.flushed_end, 1 << 30)
+            for name, log in logs.items()
+            if log.flushed_end
+        }
+        return [name for name, batches in flushed.items() if value in map(value_of, batches)]
 
     def applied(self, name: str) -> list[str]:
         node = self.nodes[name]
@@ -132,7 +145,12 @@ class Raft(Model):
                 self._cut = click.nodes if click.action == "cut" else ()
                 network.cut.clear()
                 network.split(frozenset(self.nodes[name].id for name in self._cut), inward=True, outward=True)
-                self.say("", f"A cut separates {', '.join(self._cut)} from the rest." if self._cut else "The cut heals.")
+                self.say(
+                    "",
+                    f"A cut separates {', '.join(self._cut)} from the rest."
+                    if self._cut
+                    else "The cut heals.",
+                )
             case "loss":
                 network.loss = int(click.value) / 100
                 self.say("", f"The network loses {click.value}% of all messages.")
@@ -149,7 +167,9 @@ class Raft(Model):
                 self.say(node.name, f"its disk now takes about {sum(node.flush_ms) // 2} ms for a flush")
             case action:
                 node = self.nodes[click.node]
-                {"crash": node.crash, "restart": node.start, "pause": node.pause, "resume": node.resume}[action]()
+                {"crash": node.crash, "restart": node.start, "pause": node.pause, "resume": node.resume}[
+                    action
+                ]()
 
     def _write(self, node: SimNode, value: str) -> None:
         request = self._request(node, f"write {value}")
@@ -228,7 +248,9 @@ def _world_options(options: Options) -> WorldOptions:
         if name not in _LIMITS:
             raise LabError(f"There is no option {name!r}. The options are: {', '.join(_LIMITS)}.")
         if value not in _LIMITS[name]:
-            raise LabError(f"The option {name} goes from {_LIMITS[name][0]} to {_LIMITS[name][-1]}, not {value!r}.")
+            raise LabError(
+                f"The option {name} goes from {_LIMITS[name][0]} to {_LIMITS[name][-1]}, not {value!r}."
+            )
     return WorldOptions(
         voters=options.get("voters", 5),
         observers=options.get("observers", 0),

@@ -44,7 +44,9 @@ class RaftTrace(Trace):
 
     def sent(
         self, source: NodeId, target: NodeId, message: attrs.AttrsInstance | str, arrives_ms: int | None
-    ) -> recording.Message:
+    ) -> recording.Message | None:
+        if isinstance(message, raft.VersionsRequest | raft.VersionsResponse):
+            return None  # these look for voters that have moved, and no voter moves here
         now_ms = self._schedule.now_ms
         label, kind = self._label(source, target, message)
         shown = Message(f"n{source}", f"n{target}", label, kind, now_ms, arrives_ms or now_ms + 40)

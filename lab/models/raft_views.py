@@ -52,7 +52,7 @@ class RaftViews:
         version = (end, log.flushed_end, committed)
         if node not in self._logs or self._logs[node][0] != version:
             entries = []
-            for batch in log.read(log.start, end.offset, 1 << 30):
+            for batch in log.read(log.start, end.offset, 1 << 30) if end.offset else ():
                 stored: Durability = "disk" if batch.end_offset <= log.flushed_end else "memory"
                 state: Durability = "committed" if batch.end_offset <= committed else stored
                 entries.append(Entry(self._value_of(batch), batch.epoch, state))
@@ -62,12 +62,16 @@ class RaftViews:
     def summary(self) -> tuple[str, Tone]:
         leaders = [node for node in self._voters if node.up and node.core.leads]
         if leaders:
-            parts = [f"{node.name} leads epoch {node.disk.election.epoch} and {self._power(node)}." for node in leaders]
+            parts = [
+                f"{node.name} leads epoch {node.disk.election.epoch} and {self._power(node)}."
+                for node in leaders
+            ]
             return " ".join(parts), "good" if all(map(self._can_commit, leaders)) else "plain"
-        if not any(node.life for node in self._voters):
-            return "The nodes are starting.", "plain"
         if all(len(self._reached(node)) < self._majority for node in self._voters):
-            return f"No leader: no {self._majority} voters can reach each other, so none can be elected.", "bad"
+            return (
+                f"No leader: no {self._majority} voters can reach each other, so none can be elected.",
+                "bad",
+            )
         return f"No leader. A candidate needs {self._majority} of {len(self._voters)} votes.", "plain"
 
     def _reached(self, node: SimNode) -> list[SimNode]:
