@@ -12,6 +12,7 @@ import trio
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Relay
+from quorate.broker.health import broker_checks
 from quorate.broker.heartbeat import BrokerIdentity, BrokerLife
 from quorate.broker.lifecycle import LifecycleSettings
 from quorate.broker.metrics import broker_samples
@@ -108,7 +109,7 @@ async def _live(config: BrokerConfig, stop: trio.Event, tell: Callable[[Running]
         try:
             broker = _Broker(config, directory, bound, metrics)
             async with trio.open_nursery() as nursery:
-                await broker.start(nursery)
+                await broker.start(stop, nursery)
                 tell(
                     Running(
                         cluster_id=directory.meta.cluster_id,
@@ -177,7 +178,7 @@ class _Broker:
             for one in bound
         ]
 
-    async def start(self, nursery: trio.Nursery) -> None:
+    async def start(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Starts everything but the listeners. Metrics are served already: they help when the broker cannot join."""
         await nursery.start(self._heartbeats.run)
         await nursery.start(self._forwarding.run)
@@ -193,8 +194,12 @@ class _Broker:
                     self._metrics,
                     node=self._parts.node,
                     image=lambda: self._machine.image,
-                    listeners=self._listeners,
+                    listeners=lambda: self._listeners,
                     of_the_role=lambda: broker_samples(self._life.lifecycle, now_ms()),
+                    readiness=lambda: broker_checks(
+                        self._life.lifecycle.state, self._machine.image.cluster.broker(self._config.node_id)
+                    ),
+                    stop=stop,
                 )
             )
         _log.info("bound", node=self._config.node_id, to=[str(one.advertised) for one in self._bound])

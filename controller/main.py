@@ -14,6 +14,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.health import controller_checks
 from quorate.controller.metrics import controller_samples
 from quorate.controller.migration.controller_access import MachineAccess
 from quorate.controller.migration.driver import ConnectZooKeeper, DriverSettings, MigrationDriver
@@ -168,7 +169,7 @@ async def _run(
         nursery.start_soon(keep_registered, machine, registration, rng, parts.login)
         nursery.start_soon(tell_of_other_quorums, config, parts.login, machine)
         if metrics is not None:
-            await _serve_metrics(nursery, metrics, parts, machine, listeners)
+            await _serve_metrics(nursery, metrics, parts, machine, listeners, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
         tell(running)
         await stop.wait()
@@ -228,6 +229,7 @@ async def _serve_metrics(
     parts: Assembled,
     machine: ControllerMachine,
     listeners: list[Listener],
+    stop: trio.Event,
 ) -> None:
     active = machine.active
     health = PartitionHealth(lambda: machine.image.topics)
@@ -238,8 +240,10 @@ async def _serve_metrics(
             bound,
             node=parts.node,
             image=lambda: machine.image,
-            listeners=listeners,
+            listeners=lambda: listeners,
             of_the_role=lambda: chain(controller_samples(active), health.samples()),
+            readiness=lambda: controller_checks(parts.node.core, parts.node.applied, now_ms()),
+            stop=stop,
         )
     )
 

@@ -19,6 +19,7 @@ from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import wall_ms
 from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.server.metrics.health import Checks
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.startup import (
     BoundListener,
@@ -33,7 +34,7 @@ from quorate.metadata.server.startup import (
 )
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
-from quorate.metadata.zookeeper.znodes import ZooKeeperError
+from quorate.metadata.zookeeper.znodes import SessionState, ZooKeeperError
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.broker_server import (
     ForwardingContext,
@@ -75,12 +76,54 @@ async def run_zookeeper_broker(
     """
     bound = await bind_listeners(config)
     metrics = await bind_metrics(config, bound)
+    monitoring = _Monitoring(metrics)
+    failure: Exception | None = None
     try:
-        async with connect() as zookeeper:
-            await _live(config, zookeeper, make_controller, bound, metrics, stop, task_status)
+        async with trio.open_nursery() as nursery:
+            await monitoring.start(nursery, stop)
+            try:
+                async with connect() as zookeeper:
+                    await _live(config, zookeeper, make_controller, bound, monitoring, stop, task_status)
+            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
+                failure = error
+            nursery.cancel_scope.cancel()
     finally:
         await close_listeners(bound, metrics)
+    if failure is not None:
+        raise failure
     _log.info("stopped", node=config.node_id)
+
+
+class _Monitoring:
+    """Metrics and health. They start before the broker is built, because /livez must not wait for ZooKeeper."""
+
+    def __init__(self, bound: BoundMetrics | None) -> None:
+        self.broker: _ZooKeeperBroker | None = None
+        self.address = None if bound is None else bound.address
+        self._bound = bound
+
+    async def start(self, nursery: trio.Nursery, stop: trio.Event) -> None:
+        if self._bound is not None:
+            await nursery.start(
+                partial(
+                    serve_metrics,
+                    self._bound,
+                    image=lambda: self.broker.controller.image() if self.broker else None,
+                    listeners=lambda: self.broker.listeners if self.broker else (),
+                    of_the_role=lambda: self.broker.controller.samples() if self.broker else (),
+                    readiness=self._checks,
+                    stop=stop,
+                )
+            )
+
+    def _checks(self) -> Checks:
+        broker = self.broker
+        return {
+            "state": None if broker and broker.serving else "the broker is starting",
+            "registration": None
+            if broker and broker.registered
+            else "the broker has no session or no znode in ZooKeeper",
+        }
 
 
 async def _live(
@@ -88,7 +131,7 @@ async def _live(
     zookeeper: ZooKeeper,
     make_controller: ControllerFactory,
     bound: list[BoundListener],
-    metrics: BoundMetrics | None,
+    monitoring: _Monitoring,
     stop: trio.Event,
     task_status: trio.TaskStatus[Running],
 ) -> None:
@@ -96,15 +139,16 @@ async def _live(
     cluster_id = await _found(config, zookeeper, rng)
     directory_id = claim_directory(config, cluster_id, rng)
     broker = _ZooKeeperBroker(config, zookeeper, make_controller, cluster_id, directory_id, bound, rng)
+    monitoring.broker = broker
     failure: CannotRegister | None = None
     try:
         async with trio.open_nursery() as nursery:
-            await broker.start(nursery, metrics)
+            await broker.start(nursery)
             task_status.started(
                 Running(
                     cluster_id=cluster_id,
                     endpoints={one.name: one.advertised for one in bound},
-                    metrics=None if metrics is None else metrics.address,
+                    metrics=monitoring.address,
                 )
             )
             await stop.wait()
@@ -151,16 +195,18 @@ class _ZooKeeperBroker:
         bound: list[BoundListener],
         rng: random.Random,
     ) -> None:
+        self.serving = False
         self._config = config
+        self._zookeeper = zookeeper
         self._bound = bound
-        self._controller = make_controller(zookeeper, cluster_id)
+        self.controller = make_controller(zookeeper, cluster_id)
         by_name = {one.name: one.advertised for one in bound}
         own = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
         between, to_controllers = ClientLogin(config.between_brokers), controller_login(config)
         self._links = ControllerLinks(opener(f"{client_id}-forwarding", between))
         self._quorum_links = ControllerLinks(opener(f"{client_id}-forwarding", to_controllers))
-        sender = LocalControllerFirst(self._links, self._quorum_links, self._controller, own)
+        sender = LocalControllerFirst(self._links, self._quorum_links, self.controller, own)
         self._relay = Relay(sender, ForwardingContext(config))
         self._relay.shows_nothing()
         self._quorum: QuorumFollower | None = None
@@ -183,12 +229,12 @@ class _ZooKeeperBroker:
         )
         self._registration = _registration(config, zookeeper, bound)
         server = ZooKeeperBrokerServer(
-            config=config, cluster_id=cluster_id, relay=self._relay, controller=self._controller
+            config=config, cluster_id=cluster_id, relay=self._relay, controller=self.controller
         )
         room = connection_limiter(config)
         self._users = UserFollower(zookeeper) if needs_users(config) else None
         known = known_users(config, self._known_users)
-        self._listeners = [
+        self.listeners = [
             Listener(one.name, server, security=listener_security(config, one.name, known), room=room)
             for one in bound
         ]
@@ -196,18 +242,12 @@ class _ZooKeeperBroker:
     def _known_users(self) -> MetadataImage:
         return MetadataImage.EMPTY if self._users is None else self._users.image
 
-    async def start(self, nursery: trio.Nursery, metrics: BoundMetrics | None) -> None:
+    @property
+    def registered(self) -> bool:
+        return self._zookeeper.state is SessionState.CONNECTED and self._registration.epoch >= 0
+
+    async def start(self, nursery: trio.Nursery) -> None:
         """Registers first: other brokers find a controller's endpoint in its registration."""
-        if metrics is not None:
-            await nursery.start(
-                partial(
-                    serve_metrics,
-                    metrics,
-                    image=self._controller.image,
-                    listeners=self._listeners,
-                    of_the_role=self._controller.samples,
-                )
-            )
         await nursery.start(self._links.run)
         await nursery.start(self._quorum_links.run)
         nursery.start_soon(self._relay.run)
@@ -217,23 +257,24 @@ class _ZooKeeperBroker:
         if self._membership is not None and self._quorum is not None:
             nursery.start_soon(self._membership.run)
             nursery.start_soon(self._quorum.run)
-        await nursery.start(self._controller.run)
+        await nursery.start(self.controller.run)
         if self._users is not None:
             await nursery.start(self._users.run)
-        for listener, one in zip(self._listeners, self._bound, strict=True):
+        for listener, one in zip(self.listeners, self._bound, strict=True):
             await nursery.start(listener.serve, one.sources)
+        self.serving = True
         _log.info("serving", node=self._config.node_id, on=[str(one.advertised) for one in self._bound])
 
     async def stop(self) -> None:
         """Resigns as the controller first: while another is elected, this broker still forwards requests."""
         with trio.move_on_after(self._config.shutdown_timeout_ms / 1000):
             _log.info("stopping", node=self._config.node_id)
-            await self._controller.leave()
+            await self.controller.leave()
             if self._membership is not None:
                 await self._membership.leave()
             await self._registration.leave()
             async with trio.open_nursery() as nursery:
-                for listener in self._listeners:
+                for listener in self.listeners:
                     nursery.start_soon(listener.stop, _DRAIN_MS)
 
     def _controller_changed(self, leader: LeaderAndEpoch) -> None:

@@ -1,13 +1,14 @@
-"""The metrics over HTTP: GET and HEAD of /metrics, and nothing else (shell).
+"""Metrics and health over HTTP: GET and HEAD of /metrics, /livez and /readyz, and nothing else (shell).
 
 h11 implements the protocol; this moves its bytes over trio's streams. There is no authentication, so no request changes
-anything, and a client can only lose its own connection: headers, connections and time are limited, a body is rejected
+anything, and a client cannot harm the node: headers, connections and time are limited, a body is rejected
 before it is read, and the page is created at most twice a second, however often it is requested. An error in creating
 the page returns 500 and is logged; the node continues.
 """
 
 import email.utils
 import http
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -19,8 +20,9 @@ import trio
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.listener import host_of
+from quorate.metadata.server.metrics import health
 
-PATH: Final = "/metrics"
+_TARGET: Final = re.compile(r"/(?:metrics|(?P<probe>livez|readyz)(?:/(?P<only>[^?]*))?)(?:\?(?P<query>.*))?")
 _READ_BYTES: Final = 4096
 _FRESH_S: Final = 0.5
 """A younger page is sent again."""
@@ -38,7 +40,7 @@ class HttpLimits:
     header_bytes: int = 8 * 1024
     """Of a request line with its headers."""
     connections: int = 16
-    """Further ones are closed."""
+    """A further one closes the oldest: idle clients must not make a liveness probe fail."""
     request_s: float = 10.0
     """From a connection or from a request's first byte to its last."""
     idle_s: float = 120.0
@@ -57,20 +59,16 @@ class Answer:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-def answer_to(method: bytes, target: bytes, page: Callable[[], Answer]) -> Answer:
-    """The answer to a well-formed request without a body."""
-    return refusal_of(method, target) or page()
-
-
-def refusal_of(method: bytes, target: bytes) -> Answer | None:
-    """What is said to a request for anything else; None if it asks for the page."""
-    if target.partition(b"?")[0] != PATH.encode():
-        return _refusal(http.HTTPStatus.NOT_FOUND, f"There is only {PATH} here.")
-    if method not in (b"GET", b"HEAD"):
+def _route(request: h11.Request) -> re.Match[str] | Answer:
+    """The parts of the request's target, or its refusal."""
+    target = _TARGET.fullmatch(request.target.decode("latin-1"))
+    if target is None:
+        return _refusal(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
+    if request.method not in (b"GET", b"HEAD"):
         return _refusal(
-            http.HTTPStatus.METHOD_NOT_ALLOWED, f"{PATH} can only be read.", ("Allow", "GET, HEAD")
+            http.HTTPStatus.METHOD_NOT_ALLOWED, "This path can only be read.", ("Allow", "GET, HEAD")
         )
-    return None
+    return target
 
 
 def _refusal(status: int, why: str, *headers: tuple[str, str]) -> Answer:
@@ -89,21 +87,31 @@ class Endpoint:
     """Accepts connections and serves them until cancelled. Counts as other listeners do."""
 
     def __init__(
-        self, render: Callable[[], bytes], *, content_type: str, limits: HttpLimits | None = None
+        self,
+        render: Callable[[], bytes],
+        *,
+        readiness: Callable[[], health.Checks],
+        content_type: str,
+        limits: HttpLimits | None = None,
     ) -> None:
         self.name = "METRICS"
-        self.connections = 0
-        """Open now."""
         self.refused = 0
-        """Connections closed at once because there were too many."""
+        """Connections closed because there were too many."""
         self.cut = 0
         """Connections closed because of what their client sent, or did not send in time."""
         self._render = render
+        self._readiness = readiness
+        self._open: list[trio.CancelScope] = []
+        """One for each connection, the oldest first."""
         self._content_type = content_type
         self._limits = HttpLimits() if limits is None else limits
         self._page: Answer | None = None
         self._page_at = 0.0
         self._full = False
+
+    @property
+    def connections(self) -> int:
+        return len(self._open)
 
     async def serve(
         self,
@@ -126,28 +134,28 @@ class Endpoint:
                     _log.error("cannot accept connections", listener=self.name, why=str(error))
                     await trio.sleep(_ACCEPT_PAUSE_S)
                     continue
-                if self._has_room():
-                    self.connections += 1
-                    nursery.start_soon(self._converse, stream)
-                else:
-                    self.refused += 1
-                    await trio.aclose_forcefully(stream)
+                self._make_room()
+                self._open.append(trio.CancelScope())
+                nursery.start_soon(self._converse, stream, self._open[-1])
 
-    def _has_room(self) -> bool:
+    def _make_room(self) -> None:
         full = self.connections >= self._limits.connections
         if full and not self._full:
             _log.warning(
-                "too many connections; new ones are closed",
+                "too many connections; the oldest are closed",
                 listener=self.name,
                 limit=self._limits.connections,
             )
         self._full = full
-        return not full
+        if full:
+            self.refused += 1
+            self._open.pop(0).cancel()
 
-    async def _converse(self, stream: trio.abc.Stream) -> None:
+    async def _converse(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
         client = host_of(stream)
         try:
-            await _Conversation(stream, self._current_page, self._limits).run()
+            with scope:
+                await _Conversation(stream, self._answer, self._limits).run()
         except RemoteProtocolError as error:
             self.cut += 1
             _log.warning("connection closed", listener=self.name, client=client, why=str(error))
@@ -156,8 +164,19 @@ class Endpoint:
         except Exception as error:  # noqa: BLE001  a bug here must not end the node
             _log.error("unexpected error", operation=f"serving {client}", exc_info=error)
         finally:
-            self.connections -= 1
+            if not scope.cancel_called:
+                self._open.remove(scope)
             await trio.aclose_forcefully(stream)
+
+    def _answer(self, request: h11.Request) -> Answer:
+        target = _route(request)
+        if isinstance(target, Answer):
+            return target
+        if target["probe"] is None:
+            return self._current_page()
+        checks = health.ALIVE if target["probe"] == "livez" else self._readiness()
+        status, text = health.report(target["probe"], checks, target["only"] or "", target["query"] or "")
+        return Answer(status=status, body=text.encode())
 
     def _current_page(self) -> Answer:
         now = trio.current_time()
@@ -180,9 +199,11 @@ class Endpoint:
 class _Conversation:
     """One connection's requests, one after the other."""
 
-    def __init__(self, stream: trio.abc.Stream, page: Callable[[], Answer], limits: HttpLimits) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, answer: Callable[[h11.Request], Answer], limits: HttpLimits
+    ) -> None:
         self._stream = stream
-        self._page = page
+        self._answer = answer
         self._limits = limits
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.header_bytes)
         self._method = b""
@@ -205,7 +226,7 @@ class _Conversation:
     async def _serve(self) -> None:
         patience_s = self._limits.request_s
         while (request := await self._next_request(patience_s)) is not None:
-            await self._send(answer_to(request.method, request.target, self._page))
+            await self._send(self._answer(request))
             if self._http.our_state is not h11.DONE:
                 await self._say_goodbye()
                 return
@@ -278,4 +299,5 @@ def _check_bodiless(request: h11.Request) -> None:
     for name, value in request.headers:
         if name == b"transfer-encoding" or (name == b"content-length" and value.strip(b"0")):
             too_large = _refusal(http.HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "Requests have no body here.")
-            raise _Refused(refusal_of(request.method, request.target) or too_large)
+            routed = _route(request)
+            raise _Refused(routed if isinstance(routed, Answer) else too_large)

@@ -1,4 +1,4 @@
-"""Puts a node's metrics together and serves them (shell)."""
+"""Puts a node's metrics together and serves them, with its health (shell)."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -10,6 +10,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.metrics.declared import Source
 from quorate.metadata.server.metrics.endpoint import Endpoint
+from quorate.metadata.server.metrics.health import Checks, shutdown_check
 from quorate.metadata.server.metrics.image_metrics import image_samples
 from quorate.metadata.server.metrics.node_metrics import CountedListener, listener_samples, node_samples
 from quorate.metadata.server.metrics.page import CONTENT_TYPE, registry_of, render
@@ -24,24 +25,28 @@ async def serve_metrics(
     *,
     node: RaftNode | None = None,
     image: Callable[[], MetadataImage | None],
-    listeners: Sequence[CountedListener],
+    listeners: Callable[[], Sequence[CountedListener]],
     of_the_role: Source,
+    readiness: Callable[[], Checks],
+    stop: trio.Event,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Until cancelled. `node`: None in ZooKeeper mode; `image`: None where there is none at the moment."""
     lag = LoopLag()
-    counted: list[CountedListener] = list(listeners)
     registry = registry_of(
         [
             ProcessMetrics(lag).samples,
             *(() if node is None else (partial(node_samples, node),)),
             lambda: () if (now := image()) is None else image_samples(now),
             of_the_role,
-            partial(listener_samples, counted),
+            lambda: listener_samples([*listeners(), endpoint]),
         ]
     )
-    endpoint = Endpoint(partial(render, registry), content_type=CONTENT_TYPE)
-    counted.append(endpoint)
+    endpoint: Endpoint = Endpoint(
+        partial(render, registry),
+        readiness=lambda: {**readiness(), **shutdown_check(stopping=stop.is_set())},
+        content_type=CONTENT_TYPE,
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lag.run)
         await nursery.start(endpoint.serve, bound.sources)

@@ -14,6 +14,7 @@ from tests.metadata.network.streams import Client, MemorySource
 
 Clock = trio.testing.MockClock
 GET = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"
+CHECKS = {"disk": None, "quorum": "no leader"}
 TYPE = "text/plain; version=0.0.4"
 
 
@@ -108,7 +109,7 @@ async def serving(
     render: Callable[[], bytes] | None = None, limits: HttpLimits | None = None
 ) -> AsyncIterator[Served]:
     pages, source = Pages(), MemorySource()
-    endpoint = Endpoint(render or pages, content_type=TYPE, limits=limits)
+    endpoint = Endpoint(render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits)
     async with trio.open_nursery() as nursery:
         await nursery.start(endpoint.serve, [source])
         yield Served(endpoint, source, pages)
@@ -149,15 +150,24 @@ async def test_head_says_how_long_the_page_is_and_sends_none_of_it(autojump_cloc
         (b"GET /metrics%00", 404),
         (b"HEAD /favicon.ico", 404),
         (b"GET /metrics?name=x", 200),
+        (b"GET /livez", 200),
+        (b"GET /livez?verbose", 200),
+        (b"GET /livezz", 404),
+        (b"GET /readyz", 503),
+        (b"HEAD /readyz/", 503),
+        (b"GET /readyz/disk", 200),
+        (b"GET /readyz/quorum", 503),
+        (b"GET /readyz/qourum", 404),
+        (b"GET /readyz?exclude=disk&exclude=quorum", 200),
+        (b"GET /readyz?exclude=%ff&&=", 503),
+        (b"PUT /readyz", 405),
         (b"PUT /metrics", 405),
         (b"DELETE /metrics", 405),
         (b"OPTIONS /metrics", 405),
         (b"CONNECT /metrics", 405),
     ],
 )
-async def test_there_is_one_path_and_it_can_only_be_read(
-    line: bytes, status: int, autojump_clock: Clock
-) -> None:
+async def test_status_of_each_path_and_method(line: bytes, status: int, autojump_clock: Clock) -> None:
     async with serving() as served:
         method = line.split()[0].decode()
 
@@ -165,6 +175,13 @@ async def test_there_is_one_path_and_it_can_only_be_read(
 
         assert found == status
         assert served.endpoint.cut == 0
+
+
+async def test_a_probe_lists_its_checks_with_reasons(autojump_clock: Clock) -> None:
+    async with serving() as served:
+        found = await served.answers(GET.replace(b"metrics", b"readyz"))
+
+    assert found == [(503, b"[+]disk ok\n[-]quorum failed: no leader\nreadyz check failed\n")]
 
 
 async def test_who_may_not_is_told_what_one_may(autojump_clock: Clock) -> None:
@@ -364,7 +381,7 @@ async def test_a_client_that_leaves_in_the_middle_is_no_news(autojump_clock: Clo
         assert (served.endpoint.connections, served.endpoint.cut, logs) == (0, 0, [])
 
 
-async def test_too_many_connections_are_closed_and_counted(autojump_clock: Clock) -> None:
+async def test_idle_connections_make_room_for_a_probe(autojump_clock: Clock) -> None:
     async with serving(limits=HttpLimits(connections=2)) as served:
         first, reader = served.connect(), h11.Connection(h11.CLIENT)
         await ask(first, reader)
@@ -372,15 +389,13 @@ async def test_too_many_connections_are_closed_and_counted(autojump_clock: Clock
         await ask(second, other)
 
         with structlog.testing.capture_logs() as logs:
-            for _ in range(3):
-                assert await everything(served.connect()) == b""
+            assert (await served.answers(GET.replace(b"metrics", b"livez")))[0][0] == 200
 
-        assert served.endpoint.refused == 3
-        assert [line["event"] for line in logs] == ["too many connections; new ones are closed"]
-        assert (await ask(first, reader))[0] == 200
-        await second.stream.aclose()
-        await trio.testing.wait_all_tasks_blocked()
-        assert (await served.answers(GET))[0][0] == 200
+        assert served.endpoint.refused == 1
+        assert [line["event"] for line in logs] == ["too many connections; the oldest are closed"]
+        with trio.fail_after(1):
+            assert await everything(first) == b""
+        assert (await ask(second, other))[0] == 200
 
 
 async def test_a_bug_in_the_page_is_a_500_and_the_node_goes_on(autojump_clock: Clock) -> None:

@@ -1,0 +1,23 @@
+"""The checks of a broker's /readyz (pure).
+
+A running broker stays ready without a quorum: it still answers from its image, and a load balancer would otherwise drop
+all brokers at once.
+"""
+
+from quorate.broker.lifecycle import BrokerState
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.server.metrics.health import Checks
+
+
+def broker_checks(state: BrokerState, registration: BrokerRegistration | None) -> Checks:
+    """`registration`: that of this broker in its own image."""
+    return {
+        "state": None if state is BrokerState.RUNNING else f"the broker's state is {state.name.lower()}",
+        "registration": _registration(registration),
+    }
+
+
+def _registration(registration: BrokerRegistration | None) -> str | None:
+    if registration is None:
+        return "the broker is not registered with the controllers"
+    return "the broker is fenced" if registration.fenced else None

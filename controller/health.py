@@ -1,0 +1,49 @@
+"""The checks of a controller's /readyz (pure).
+
+A ready controller counts towards the majority, so a rolling restart may go on to the next one.
+"""
+
+from typing import Final
+
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.roles import Follower, Leader
+from quorate.metadata.server.metrics.health import Checks
+
+MAX_LAG_RECORDS: Final = 10_000
+"""One request may write so many records, so a smaller limit would fail under ordinary load."""
+
+
+def controller_checks(core: RaftCore, applied: int, now_ms: int) -> Checks:
+    """`applied`: the offset after the last applied record."""
+    return {
+        "quorum": _quorum(core, now_ms),
+        "voter": None if core.is_voter else "this controller is an observer",
+        "metadata": _metadata(core, applied),
+        "disk": "free space is below quorate.free.space.floor.bytes" if core.disk_low else None,
+    }
+
+
+def _quorum(core: RaftCore, now_ms: int) -> str | None:
+    """A leader that loses its majority resigns (check quorum), so the role tells enough."""
+    role, epoch = core.role, core.election.epoch
+    if isinstance(role, Leader):
+        return None if role.high_watermark_known else f"no majority has acknowledged epoch {epoch} yet"
+    if not isinstance(role, Follower):
+        return f"no leader in epoch {epoch}; this controller is {role.name.value}"
+    if not role.has_fetched or now_ms >= role.fetch_deadline_ms:
+        return f"no response from controller {role.leader_id}, the leader of epoch {epoch}"
+    return None
+
+
+def _metadata(core: RaftCore, applied: int) -> str | None:
+    role, committed = core.role, core.high_watermark
+    if isinstance(role, Follower):
+        if role.snapshot is not None:
+            return "fetching a snapshot from the leader"
+        if core.log.end.epoch < core.election.epoch:
+            return f"the log has not reached epoch {core.election.epoch}"
+    if not committed or not applied:
+        return "no committed metadata is loaded yet"
+    if committed - applied > MAX_LAG_RECORDS:
+        return f"{committed - applied} committed records are not applied yet"
+    return None
