@@ -15,6 +15,7 @@ launcher is killed, the pipe closes and the node shuts itself down.
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -190,7 +191,9 @@ class Cluster(Generic[NodeOfCluster]):
 
 def ended(node: Node, code: int) -> Refused:
     """The message for a node that ended by itself."""
-    start = f"quorate {node.files.role} start {node.files.config}"
+    start = f"quorate {node.files.role} start {shlex.quote(str(node.files.config))}"
+    if code == 0:
+        return Refused(f"{node.name} has shut down cleanly. To restart it: {start}")
     if code < 0:
         name = signal.Signals(-code).name
         return Refused(f"{node.name} was killed by {name}.", remedy=f"restart it with: {start}")

@@ -5,6 +5,7 @@
     controller-1/           that node's metadata directory
     controller-1.log        that node's log
     client.properties       for --command-config, if the nodes require authentication
+    security/               certificates, passwords and client files of `quorate dev --secure`
 
 Ports are chosen once and stay in the configurations. A controller is formatted once, before any node has run: a voter
 that is wiped and formatted with its old directory id could vote twice (KIP-853). So an incomplete layout is removed and
@@ -15,7 +16,7 @@ import json
 import pathlib
 import random
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal
 
 import attrs
@@ -24,12 +25,15 @@ from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.clusters import security_files
+from quorate.admin.clusters.security_files import SecurityFiles, write_private
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, format_directory
 from quorate.metadata.raft.log.layout import occupants
+from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features
 from quorate.metadata.server.config.files import read
 
@@ -93,8 +97,16 @@ class ClusterFiles:
         return ",".join(node.address for node in self.controllers)
 
     @property
+    def security(self) -> SecurityFiles | None:
+        """None: the cluster was not created with `Wanted.secure`."""
+        files = SecurityFiles(self.directory / security_files.FOLDER)
+        return files if files.passwords.exists() else None
+
+    @property
     def client_config(self) -> pathlib.Path | None:
         """The client settings for authentication; None: not required."""
+        if self.security is not None:
+            return self.security.command_config(security_files.ADMIN)
         path = self.directory / _CLIENT
         return path if path.exists() else None
 
@@ -117,6 +129,8 @@ class Wanted:
     broker_settings: Mapping[str, str] = attrs.field(factory=dict)
     client_settings: Mapping[str, str] = attrs.field(factory=dict)
     """The administrator's client settings, if the nodes require authentication."""
+    secure: bool = False
+    """TLS, SASL and ACLs, with generated certificates and users. An existing secure cluster stays secure."""
     metadata_version: int = DEFAULT_METADATA_VERSION
     """Of a new cluster, with the features that go with it."""
     cluster_id: str | None = None
@@ -139,11 +153,16 @@ def lay_out(
     if (directory / _SUMMARY).exists():
         files = _read(directory)
         _check_controllers(files, wanted)
+        _check_security(files, wanted)
         for node in files.nodes:
             ports.hold(node.port, node.name)
-        return _with_brokers(files, ports, rng, wanted)
-    _sweep_unfinished(directory)
-    return _begin(directory, ports, rng, wanted)
+        files = _with_brokers(files, ports, rng, wanted)
+    else:
+        _sweep_unfinished(directory)
+        files = _begin(directory, ports, rng, wanted)
+    if files.security is not None:
+        files.security.write_client_files(files.bootstrap)
+    return files
 
 
 def _make(directory: pathlib.Path) -> None:
@@ -212,6 +231,16 @@ def _check_controllers(files: ClusterFiles, wanted: Wanted) -> None:
         )
 
 
+def _check_security(files: ClusterFiles, wanted: Wanted) -> None:
+    if wanted.secure and files.security is None:
+        raise Refused(
+            "This cluster was created without --secure.",
+            where=str(files.directory),
+            why="its listeners and users were set when it was created",
+            remedy="omit --secure, or use another --dir",
+        )
+
+
 def _with_brokers(files: ClusterFiles, ports: HeldPorts, rng: random.Random, wanted: Wanted) -> ClusterFiles:
     """Adds missing brokers; surplus ones are not started."""
     brokers = list(files.brokers)
@@ -220,9 +249,7 @@ def _with_brokers(files: ClusterFiles, ports: HeldPorts, rng: random.Random, wan
     while len(brokers) < wanted.brokers:
         id = NodeId(max((node.id for node in brokers), default=FIRST_BROKER_ID - 1) + 1)
         added = _plan(files.directory, "broker", id, ports, rng)
-        _write_config(
-            added, files.bootstrap_controllers, {**_settings_like(files.brokers), **wanted.broker_settings}
-        )
+        _write_config(added, files, {**_settings_like(files.brokers), **wanted.broker_settings})
         _format(added, files.cluster_id, (), rng)
         brokers.append(added)
     return attrs.evolve(files, brokers=tuple(brokers[: wanted.brokers]))
@@ -233,7 +260,7 @@ def with_spare_controller(
 ) -> tuple[ClusterFiles, NodeFiles]:
     """One more controller. It is an observer until `quorate quorum add-controller`."""
     spare = _plan(files.directory, "controller", NodeId(files.controllers[-1].id + 1), ports, rng)
-    _write_config(spare, files.bootstrap_controllers, _settings_like(files.controllers))
+    _write_config(spare, files, _settings_like(files.controllers))
     format_spare(spare, files.cluster_id, rng)
     return attrs.evolve(files, controllers=(*files.controllers, spare)), spare
 
@@ -268,7 +295,7 @@ def _sweep_unfinished(directory: pathlib.Path) -> None:
     """Removes the files of an incomplete layout, and nothing else: no node has ever run on them."""
     unfinished = directory / _UNFINISHED
     if unfinished.exists():
-        for pattern in ("controller-*", "broker-*"):
+        for pattern in ("controller-*", "broker-*", security_files.FOLDER, _CLIENT):
             for left in directory.glob(pattern):
                 if left.is_dir():
                     shutil.rmtree(left)
@@ -305,15 +332,15 @@ def _begin(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted
         InitialVoter(id=node.id, host=LOOPBACK, port=node.port, directory_id=random_uuid(rng))
         for node in files.controllers
     )
+    users = SecurityFiles(directory / security_files.FOLDER).create() if wanted.secure else []
     for node in files.nodes:
         extra = wanted.controller_settings if node.role == "controller" else wanted.broker_settings
-        _write_config(node, files.bootstrap_controllers, extra)
+        _write_config(node, files, extra)
     for node in files.nodes:
-        _format(node, files.cluster_id, voters, rng, wanted.metadata_version)
+        _format(node, files.cluster_id, voters, rng, wanted.metadata_version, users)
     if wanted.client_settings:
         lines = (f"{key}={value}\n" for key, value in wanted.client_settings.items())
-        (directory / _CLIENT).touch(mode=0o600)  # contains passwords
-        (directory / _CLIENT).write_text("".join(lines))
+        write_private(directory / _CLIENT, "".join(lines))
     summary = json.dumps({"cluster_id": files.cluster_id}) + "\n"
     (directory / _UNFINISHED).write_text(summary)
     (directory / _UNFINISHED).rename(directory / _SUMMARY)
@@ -332,18 +359,23 @@ def _plan(directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng
     )
 
 
-def _write_config(node: NodeFiles, controllers: str, extra: Mapping[str, str]) -> None:
-    listener = _CONTROLLER_LISTENER if node.role == "controller" else _BROKER_LISTENER
+def _write_config(node: NodeFiles, files: ClusterFiles, extra: Mapping[str, str]) -> None:
+    security = files.security
+    for_clients = _BROKER_LISTENER if security is None else security_files.PROTOCOL
+    listener = _CONTROLLER_LISTENER if node.role == "controller" else for_clients
     values = {
         "node.id": str(node.id),
         "process.roles": node.role,
         "listeners": f"{listener}://{node.address}",
         "controller.listener.names": _CONTROLLER_LISTENER,
-        "controller.quorum.bootstrap.servers": controllers,
+        "controller.quorum.bootstrap.servers": files.bootstrap_controllers,
         "metadata.log.dir": str(node.data),
     }
     if node.role == "broker":
         values["quorate.controlled.shutdown.grace.ms"] = str(_BROKER_GRACE_MS)
+    if security is not None:
+        values |= security.node_settings()
+        node.config.touch(mode=0o600)
     values |= extra
     lines = [
         f"# {node.name} of the cluster in this directory, written by `quorate dev`.",
@@ -359,6 +391,7 @@ def _format(
     voters: tuple[InitialVoter, ...],
     rng: random.Random,
     metadata_version: int = DEFAULT_METADATA_VERSION,
+    credentials: Sequence[UserScramCredentialRecord] = (),
 ) -> None:
     """`quorate storage format`, with the initial voters for controllers and without voters for brokers."""
     is_controller = node.role == "controller"
@@ -372,5 +405,6 @@ def _format(
         initial=voters,
         metadata_version=metadata_version,
         other_features=tuple(default_features(metadata_version).items()),
+        credentials=credentials,
     )
     format_directory(plan, rng)

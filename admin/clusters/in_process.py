@@ -21,6 +21,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
+from quorate.metadata.server.config.node import NodeConfig
 
 LOG: Final = "nodes.log"
 
@@ -30,7 +31,8 @@ _log = structlog.get_logger("process")
 class NodeTask:
     """One node and, while it runs, its tasks. See `cluster.Node`."""
 
-    def __init__(self, files: NodeFiles, nursery: trio.Nursery, log: TextIO) -> None:
+    def __init__(self, files: NodeFiles, nursery: trio.Nursery, log: TextIO | None = None) -> None:
+        """`log`: None leaves the logging of the process as it is."""
         self.files = files
         self._log = log
         self._nursery = nursery
@@ -103,13 +105,19 @@ class NodeTask:
 
     async def _run(self, stop: trio.Event) -> None:
         if self.files.role == "controller":
-            controller, _ = ControllerConfig.load(self.files.config, {})
-            configure_logs(controller, self._log)
+            controller, warnings = ControllerConfig.load(self.files.config, {})
+            self._begin_log(controller, warnings)
             await run_controller(controller, stop=stop)
         else:
-            broker, _ = BrokerConfig.load(self.files.config, {})
-            configure_logs(broker, self._log)
+            broker, warnings = BrokerConfig.load(self.files.config, {})
+            self._begin_log(broker, warnings)
             await run_broker(broker, stop=stop)
+
+    def _begin_log(self, config: NodeConfig, warnings: tuple[object, ...]) -> None:
+        if self._log is not None:
+            configure_logs(config, self._log)
+        for warning in warnings:
+            _log.warning(str(warning))
 
 
 @contextlib.asynccontextmanager

@@ -5,21 +5,33 @@ its epoch is committed. A ready broker has itself and the other brokers in its i
 clients can use any node.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
 from quorate.admin.cli.node_client import RequestOptions, ask, failed
 from quorate.admin.cli.ports import LOOPBACK
-from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
 
 _PER_NODE_MS: Final = 2_000
+
+
+class Target(Protocol):
+    """A node on loopback, Quorate's or Kafka's."""
+
+    @property
+    def id(self) -> int: ...
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def port(self) -> int: ...
 
 
 @attrs.frozen(kw_only=True)
@@ -31,24 +43,30 @@ class Readiness:
 
 
 async def look(
-    controllers: Sequence[NodeFiles], brokers: Sequence[NodeFiles], security: ClientSecurity | None = None
+    controllers: Sequence[Target],
+    brokers: Sequence[Target],
+    security: ClientSecurity | None = None,
+    down: Collection[int] = (),
 ) -> Readiness:
-    """Asks all of them at once."""
+    """Asks all of them at once. `down`: nodes that must be neither the active controller nor unfenced."""
     request_options = RequestOptions(timeout_ms=_PER_NODE_MS, security=security)
-    answers: dict[NodeId, Any] = {}
+    answers: dict[int, Any] = {}
 
-    async def ask_one(node: NodeFiles) -> None:
+    async def ask_one(node: Target) -> None:
         request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
         answers[node.id] = await ask(Address(LOOPBACK, node.port), request, request_options)
 
     async with trio.open_nursery() as nursery:
         for node in (*controllers, *brokers):
             nursery.start_soon(ask_one, node)
-    return judge(controllers, brokers, answers)
+    return judge(controllers, brokers, answers, down)
 
 
 def judge(
-    controllers: Sequence[NodeFiles], brokers: Sequence[NodeFiles], answers: Mapping[NodeId, Any]
+    controllers: Sequence[Target],
+    brokers: Sequence[Target],
+    answers: Mapping[int, Any],
+    down: Collection[int] = (),
 ) -> Readiness:
     """Evaluates the answers and errors."""
     for node in (*controllers, *brokers):
@@ -62,9 +80,14 @@ def judge(
     if len(set(named.values())) > 1:
         return Readiness(missing=f"the controllers report different active controllers: {named}")
     active = NodeId(next(iter(named.values()))) if named else None
+    if active in down:
+        return Readiness(missing=f"controller {active} is down and has no successor yet")
     wanted = {node.id for node in brokers}
     for node in brokers:
-        absent = wanted - {NodeId(one.node_id) for one in _metadata(answers[node.id]).brokers}
+        unfenced = {one.node_id for one in _metadata(answers[node.id]).brokers}
+        if stale := unfenced.intersection(down):
+            return Readiness(active=active, missing=f"{node.name} does not see {sorted(stale)} fenced yet")
+        absent = wanted - unfenced
         if absent:
             return Readiness(
                 active=active, missing=f"{node.name} does not see {sorted(absent)} among the unfenced brokers"

@@ -2,10 +2,11 @@
 
 import pathlib
 import random
+import shlex
 import signal
 import sys
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import Annotated, Any, Final
@@ -28,10 +29,19 @@ from quorate.admin.clusters.cluster_files import (
     lay_out,
 )
 from quorate.admin.clusters.readiness import Readiness
+from quorate.admin.clusters.security_files import ADMIN, APP
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
 _READY_WITHIN_S: Final = 60.0
+
+SecureOption = Annotated[
+    bool,
+    typer.Option(
+        "--secure",
+        help="Create the cluster with TLS, SASL logins and ACLs. Client files are written to DIR/security.",
+    ),
+]
 
 
 @app.command("dev")
@@ -67,6 +77,7 @@ def dev(
     in_process: Annotated[
         bool, typer.Option("--in-process", help="Run all nodes in this process instead of one process each.")
     ] = False,
+    secure: SecureOption = False,
     zookeeper: Annotated[
         bool,
         typer.Option(
@@ -82,28 +93,31 @@ def dev(
     or `quorate broker start CONFIG`.
     """
     if zookeeper:
-        _without_quorum(controllers, in_process=in_process)
+        _without_quorum(controllers, in_process=in_process, secure=secure)
         with HeldPorts() as ports:
             on_zookeeper = zookeeper_cluster.lay_out(dir, ports, random.SystemRandom(), brokers=brokers)
             start = partial(_starting_on_zookeeper, on_zookeeper)
             trio.run(_run, on_zookeeper.brokers, printer, start, on_zookeeper.zookeeper)
         return
+    wanted = Wanted(controllers=controllers, brokers=brokers, secure=secure)
     with HeldPorts() as ports:
-        files = lay_out(dir, ports, random.SystemRandom(), Wanted(controllers=controllers, brokers=brokers))
+        files = lay_out(dir, ports, random.SystemRandom(), wanted)
         trio.run(_run, files, printer, _starter(in_process=in_process))
 
 
-def _without_quorum(controllers: int | None, *, in_process: bool) -> None:
+def _without_quorum(controllers: int | None, *, in_process: bool, secure: bool) -> None:
     """
     Raises:
         WrongUsage: an option that does not apply to ZooKeeper mode.
     """
-    for asked, option in ((controllers is not None, "--controllers"), (in_process, "--in-process")):
+    for asked, option, why in (
+        (controllers is not None, "--controllers", "a cluster in ZooKeeper mode has no separate controllers"),
+        (in_process, "--in-process", "each broker in ZooKeeper mode is a process"),
+        (secure, "--secure", "--secure writes its users to the metadata log of a quorum"),
+    ):
         if asked:
             raise WrongUsage(
-                f"--zookeeper and {option} exclude each other.",
-                why="a cluster in ZooKeeper mode has no separate controllers, and each broker is a process",
-                remedy=f"omit {option}",
+                f"--zookeeper and {option} exclude each other.", why=why, remedy=f"omit {option}"
             )
 
 
@@ -198,6 +212,22 @@ def ready_document(
     }
 
 
+def _first_steps(files: ClusterFiles) -> Iterator[str]:
+    security, login = files.security, ""
+    if security is not None:
+        yield f"  users        {ADMIN} (super user), {APP} (needs ACLs); client files in {security.directory}"
+    yield "Try, in another terminal:"
+    yield f"  export QUORATE_BOOTSTRAP={files.bootstrap.partition(',')[0]}"
+    if files.client_config is not None:
+        yield f"  ADMIN={shlex.quote(str(files.client_config))}"
+        login = ' --command-config "$ADMIN"'
+    yield f"  quorate topics create --topic orders --partitions 6{login}"
+    yield f"  quorate quorum status{login}"
+    if security is not None:
+        yield f"  quorate acls add --allow-principal User:{APP} --operation Describe --topic orders{login}"
+        yield f"  kcat -L -F {shlex.quote(str(security.librdkafka_config(APP)))}"
+
+
 def _ready_text(files: ClusterFiles, found: Readiness, took_s: float, zookeeper: str | None) -> str:
     first = files.bootstrap.partition(",")[0]
     if zookeeper is not None:
@@ -221,15 +251,7 @@ def _ready_text(files: ClusterFiles, found: Readiness, took_s: float, zookeeper:
             f"  clients      {files.bootstrap}",
             f"  controllers  {files.bootstrap_controllers}",
             f"  files        {files.directory} (logs: *.log)",
-            *(
-                ()
-                if files.client_config is None
-                else (f"  to log in    --command-config {files.client_config}",)
-            ),
-            "Try, in another terminal:",
-            f"  export QUORATE_BOOTSTRAP={first}",
-            "  quorate topics create --topic orders --partitions 6",
-            "  quorate quorum status",
+            *_first_steps(files),
             "Ctrl-C stops it. To restart it, use the same --dir.",
         ]
     )

@@ -290,6 +290,8 @@ async def _stop(processes: Sequence[KafkaProcess]) -> None:
 
 
 def _ended(one: KafkaProcess, code: int) -> Refused:
+    if code in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM):  # how a JVM exits after its shutdown hooks
+        return Refused(f"Broker {one.files.id} has shut down cleanly.")
     how = f"exit code {code}" if code >= 0 else f"by {signal.Signals(-code).name}"
     return Refused(
         f"Broker {one.files.id} has ended ({how}).",

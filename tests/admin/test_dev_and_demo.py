@@ -13,6 +13,7 @@ import trio
 from quorate.admin.cli.errors import NoAnswer
 from quorate.admin.commands.demo import unexpected
 from tests.admin.command import Ran, environment, quorate
+from tests.e2e.conftest import needs
 
 pytestmark = pytest.mark.e2e
 
@@ -46,6 +47,9 @@ class Dev:
     @property
     def pids(self):
         return [node["pid"] for node in (*self.ready["controllers"], *self.ready["brokers"])]
+
+    def next_notice(self):
+        return self._process.stderr.readline()
 
     def end(self, number):
         """Sends a signal, and gives how it ended."""
@@ -105,7 +109,7 @@ def test_in_zookeeper_mode_the_same_directory_starts_the_same_cluster(tmp_path):
     assert json.loads(json.loads(seat.out)["data"])["brokerid"] in (1, 2)
 
 
-@pytest.mark.parametrize("option", ["--controllers=3", "--in-process"])
+@pytest.mark.parametrize("option", ["--controllers=3", "--in-process", "--secure"])
 def test_zookeeper_mode_has_no_controllers_and_no_single_process(tmp_path, option):
     ran = quorate("dev", "--zookeeper", "--dir", str(tmp_path / "c"), option)
 
@@ -174,6 +178,39 @@ def test_a_killed_node_is_told_of_and_can_be_started_by_hand(tmp_path):
 
     assert ended.code == 0
     assert f"controller-{leader['id']} was killed by SIGKILL." in ended.err
+
+
+def test_a_clean_stop_is_no_failure_and_a_plain_cluster_stays_plain(tmp_path, run):
+    with Dev("--dir", str(tmp_path), "--controllers", "1", "--brokers", "0") as dev:
+        os.kill(dev.pids[0], signal.SIGTERM)
+        assert dev.next_notice().startswith("controller-1 has shut down cleanly. To restart it: quorate ")
+
+    assert "created without --secure" in run("dev", "--secure", "--dir", str(tmp_path)).err
+
+
+def test_a_secure_cluster_stays_secure_and_its_client_files_work(tmp_path, run):
+    needs("kcat")
+    directory = tmp_path / "café 1"
+    with Dev("--dir", str(directory), "--secure", "--controllers", "1", "--brokers", "0", "--in-process"):
+        pass
+    with Dev("--dir", str(directory), "--brokers", "1", "--in-process") as dev:
+        admin = ("--command-config", dev.ready["client_config"])
+        app = ("--command-config", str(directory / "security/app.properties"))
+        create = ("topics", "create", "--topic", "orders")
+        assert run(*create, "--bootstrap", dev.ready["bootstrap"], "--timeout", "1").code in (1, 3)
+        assert "AUTHORIZATION_FAILED" in run(*create, *app).err
+        assert (
+            run(
+                "acls", "add", "--allow-principal", "User:app", "--producer", "--topic", "orders", *admin
+            ).code
+            == 0
+        )
+        assert run(*create, *app).code == 0
+        kcat = ["kcat", "-L", "-m", "60", "-F", directory / "security/app.librdkafka.conf"]
+        assert "broker 101 at" in subprocess.check_output(kcat, text=True)
+
+    private = [directory / "security", *directory.glob("*.toml")]
+    assert {path.stat().st_mode & 0o077 for path in private} == {0}
 
 
 def test_no_node_outlives_its_launcher(tmp_path):

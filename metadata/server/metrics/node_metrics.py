@@ -58,7 +58,7 @@ CONNECTIONS: Final = gauge(
 )
 REFUSED: Final = counter(
     "listener_connections_refused",
-    "Connections closed at once because there were too many.",
+    "Connections closed because there were too many.",
     labels=("listener",),
 )
 CUT: Final = counter(

@@ -18,25 +18,7 @@ A node with `quorate.metrics.listener = "127.0.0.1:9464"` serves its metrics at 
 Prometheus' text format. There is no authentication: bind the listener to an address that only your monitoring reaches.
 Kafka's names stand in brackets.
 
-```yaml
-scrape_configs:
-  - job_name: quorate
-    static_configs:
-      - targets: ["controller-1:9464", "controller-2:9464", "controller-3:9464", "broker-1:9464"]
-```
-
-## Suggested alerts
-
-| alert | because |
-|---|---|
-| `sum(quorate_controller_active) != 1` for a minute | no active controller, or more than one |
-| `quorate_controller_offline_partitions > 0` | clients cannot use these partitions |
-| `quorate_metadata_brokers{state="fenced"} > 0` | a broker is down |
-| `quorate_quorum_replica_lag_records{kind="voter"} > 1000` for a minute | one more failure may stop all writes |
-| `increase(quorate_quorum_elections_started_total[10m]) > 3` | leadership is unstable |
-| `quorate_controller_faults_total > 0` | a bug; the log has it |
-| `quorate_disk_low == 1` | this node refuses writes |
-| `rate(quorate_log_slow_flushes_total[5m]) > 1` | the disk delays every write |
+[deploy.md](deploy.md) has health probes, a scrape configuration, alert rules and a dashboard.
 
 The tables below are written from the declarations by `python -m tests.metadata.server.metrics.page --rewrite`.
 """

@@ -1,0 +1,151 @@
+"""The folder `security/` of a local cluster with TLS, SASL and ACLs. Only its owner can read it.
+
+    ca.pem                  the authority that clients trust
+    node.pem                certificate and key of all nodes
+    passwords.properties    the generated passwords
+    USER.properties         for --command-config, of quorate and of Kafka's tools
+    USER.librdkafka.conf    for kcat -F and confluent-kafka
+
+Users log in with SCRAM. Nodes use PLAIN, because SCRAM credentials are in the log that they need a login to read.
+librdkafka uses PLAIN too: the SCRAM login of old releases, such as the 2.0 in Debian 12's kcat, is rejected.
+"""
+
+import json
+import pathlib
+import secrets
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.metadata.records import UserScramCredentialRecord
+from quorate.metadata.server.config.files import read_properties
+
+FOLDER: Final = "security"
+PROTOCOL: Final = "SASL_SSL"
+"""Also the name of the brokers' listener."""
+MECHANISM: Final = "SCRAM-SHA-256"
+ADMIN: Final = "admin"
+"""A super user."""
+APP: Final = "app"
+"""A user who may do only what ACLs allow."""
+_NODE: Final = "node"
+_PLAIN_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
+_SCRAM_MODULE: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
+
+
+@attrs.frozen
+class SecurityFiles:
+    """The folder, and the settings that refer to it."""
+
+    directory: pathlib.Path
+
+    @property
+    def authority(self) -> pathlib.Path:
+        return self.directory / "ca.pem"
+
+    @property
+    def passwords(self) -> pathlib.Path:
+        return self.directory / "passwords.properties"
+
+    def command_config(self, user: str) -> pathlib.Path:
+        return self.directory / f"{user}.properties"
+
+    def librdkafka_config(self, user: str) -> pathlib.Path:
+        return self.directory / f"{user}.librdkafka.conf"
+
+    def password(self, user: str) -> str:
+        return read_properties(self.passwords)[user].value
+
+    def create(self) -> list[UserScramCredentialRecord]:
+        """Writes certificates and passwords. Returns the credentials that the controllers are formatted with."""
+        # Clusters without security need none of these imports.
+        from quorate.admin.cli.scram_text import salted_by, scram_text
+        from quorate.admin.clusters.certificates import issue
+        from quorate.controller.handlers.credentials import scram_record
+
+        self.directory.mkdir(mode=0o700)
+        authority, node = issue()
+        self.authority.write_text(authority)
+        write_private(self.directory / "node.pem", node)
+        passwords = {user: secrets.token_hex(16) for user in (_NODE, ADMIN, APP)}
+        write_private(self.passwords, _lines(passwords))
+        records = []
+        for user in (ADMIN, APP):
+            text = scram_text("--secure", f"{MECHANISM}=[password={passwords[user]}]")
+            salt, salted = salted_by(text)
+            records.append(
+                scram_record(
+                    user, text.mechanism, salt=salt, salted_password=salted, iterations=text.iterations
+                )
+            )
+        return records
+
+    def write_client_files(self, bootstrap: str) -> None:
+        """At each start, because the brokers may have changed."""
+        servers = {"bootstrap.servers": bootstrap}
+        for user in (ADMIN, APP):
+            write_private(self.command_config(user), _properties(servers | self._java_settings(user)))
+            write_private(self.librdkafka_config(user), _lines(servers | self.librdkafka_settings(user)))
+
+    def librdkafka_settings(self, user: str) -> dict[str, str]:
+        return {
+            "security.protocol": PROTOCOL,
+            "ssl.ca.location": str(self.authority),
+            "sasl.mechanism": "PLAIN",
+            "sasl.username": user,
+            "sasl.password": self.password(user),
+        }
+
+    def node_settings(self) -> dict[str, str]:
+        """For controllers and brokers, Kafka's too. They contain passwords."""
+        users = " ".join(f'user_{user}="{self.password(user)}"' for user in (_NODE, ADMIN, APP))
+        login = f'{_PLAIN_MODULE} required username="{_NODE}" password="{self.password(_NODE)}" {users};'
+        return {
+            "listener.security.protocol.map": f"CONTROLLER:{PROTOCOL},{PROTOCOL}:{PROTOCOL}",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": str(self.directory / "node.pem"),
+            **self._truststore(),
+            "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            "listener.name.controller.plain.sasl.jaas.config": login,
+            "listener.name.sasl_ssl.plain.sasl.jaas.config": login,
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": f"User:{_NODE};User:{ADMIN}",
+        }
+
+    def kafka_broker_settings(self, address: str) -> dict[str, str]:
+        """For one of Apache Kafka's brokers, which also connect to each other."""
+        return self.node_settings() | {
+            "listeners": f"{PROTOCOL}://{address}",
+            "inter.broker.listener.name": PROTOCOL,
+            "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config": f"{_SCRAM_MODULE} required;",
+            "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": f"{_SCRAM_MODULE} required;",
+        }
+
+    def _java_settings(self, user: str) -> dict[str, str]:
+        return {
+            "security.protocol": PROTOCOL,
+            **self._truststore(),
+            "sasl.mechanism": MECHANISM,
+            "sasl.jaas.config": f'{_SCRAM_MODULE} required username="{user}" password="{self.password(user)}";',
+        }
+
+    def _truststore(self) -> dict[str, str]:
+        return {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(self.authority)}
+
+
+def write_private(path: pathlib.Path, text: str) -> None:
+    """Writes a file that only its owner can read."""
+    path.touch(mode=0o600)
+    path.write_text(text, encoding="utf-8")
+
+
+def _properties(settings: Mapping[str, str]) -> str:
+    """Java reads these files as Latin-1, with the escapes of JSON."""
+    return _lines({key: json.dumps(value)[1:-1].replace('\\"', '"') for key, value in settings.items()})
+
+
+def _lines(settings: Mapping[str, str]) -> str:
+    return "".join(f"{key}={value}\n" for key, value in settings.items())

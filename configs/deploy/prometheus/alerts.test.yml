@@ -1,0 +1,166 @@
+# promtool test rules alerts.test.yml
+# Each alert is silent at minute 9 and fires at minute 18.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x9 0x9
+    alert_rule_test:
+      - {alertname: QuorateNodeDown, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateNodeDown
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: The node does not answer. Check its process and its log.
+
+  - interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x9 0x9
+      - series: quorate_controller_active{job="quorate", instance="a"}
+        values: 1x9 stale
+    alert_rule_test:
+      - {alertname: QuorateNoActiveController, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateNoActiveController
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Metadata cannot change. Start a majority of the controllers.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_active{job="quorate", instance="a"}
+        values: 1x19
+      - series: quorate_controller_active{job="quorate", instance="b"}
+        values: 0x9 1x9
+    alert_rule_test:
+      - {alertname: QuorateSeveralActiveControllers, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateSeveralActiveControllers
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: The controllers form several quorums. Run `quorate quorum status`.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_active{job="quorate", instance="a"}
+        values: 1x19
+      - series: quorate_quorum_voters{job="quorate", instance="a"}
+        values: 3x19
+      - series: quorate_quorum_replica_fetch_age_seconds{job="quorate", instance="a", kind="voter", replica="2"}
+        values: 0x19
+      - series: quorate_quorum_replica_fetch_age_seconds{job="quorate", instance="a", kind="voter", replica="3"}
+        values: 0x9 stale
+    alert_rule_test:
+      - {alertname: QuorateVoterMissing, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVoterMissing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_quorum_replica_lag_records{job="quorate", instance="a", kind="voter", replica="2"}
+        values: 5x9 2000x9
+      - series: quorate_quorum_replica_lag_records{job="quorate", instance="a", kind="observer", replica="101"}
+        values: 2000x19
+    alert_rule_test:
+      - {alertname: QuorateVoterLagging, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVoterLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, replica: "2"}
+            exp_annotations:
+              summary: One more failure may stop all writes. Check the disk and network of this voter.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_quorum_elections_won_total{job="quorate", instance="a"}
+        values: 1x9 2+1x9
+    alert_rule_test:
+      - {alertname: QuorateFrequentElections, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateFrequentElections
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: Leadership is unstable. The controllers' logs give the reason for each election.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_active{job="quorate", instance="a"}
+        values: 1x19
+      - series: quorate_controller_offline_partitions{job="quorate", instance="a"}
+        values: 0x9 2x9
+      - series: quorate_controller_offline_partitions{job="quorate", instance="stale"}
+        values: 7x19
+    alert_rule_test:
+      - {alertname: QuorateOfflinePartitions, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateOfflinePartitions
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Partitions have no leader. Start the brokers that hold them.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_active{job="quorate", instance="a"}
+        values: 1x19
+      - series: quorate_metadata_brokers{job="quorate", instance="a", state="fenced"}
+        values: 0x9 1x9
+      - series: quorate_metadata_brokers{job="quorate", instance="a", state="active"}
+        values: 2x19
+    alert_rule_test:
+      - {alertname: QuorateBrokerFenced, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateBrokerFenced
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: A broker is down. Run `quorate brokers list`.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_faults_total{job="quorate", instance="a"}
+        values: 0x9 1x9
+    alert_rule_test:
+      - {alertname: QuorateControllerFault, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateControllerFault
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: The controller met a bug. Its log has the details.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_disk_low{job="quorate", instance="a"}
+        values: 0x9 1x9
+    alert_rule_test:
+      - {alertname: QuorateDiskLow, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateDiskLow
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical, instance: a}
+            exp_annotations:
+              summary: The node refuses writes. Free some space or enlarge the volume.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_disk_slow{job="quorate", instance="a"}
+        values: 0x6 1x2 1x9
+    alert_rule_test:
+      - {alertname: QuorateDiskSlow, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateDiskSlow
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.

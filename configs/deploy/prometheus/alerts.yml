@@ -1,0 +1,78 @@
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateNodeDown
+        expr: up{job=~"quorate.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The node does not answer. Check its process and its log.
+
+      - alert: QuorateNoActiveController
+        expr: count by (job) (up{job=~"quorate.*"}) unless on (job) quorate_controller_active == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Metadata cannot change. Start a majority of the controllers.
+
+      - alert: QuorateSeveralActiveControllers
+        expr: sum by (job) (quorate_controller_active) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The controllers form several quorums. Run `quorate quorum status`.
+
+      - alert: QuorateVoterMissing
+        expr: |
+          max by (job) (quorate_quorum_voters and on (job, instance) quorate_controller_active == 1) - 1
+          > sum by (job) (quorate_quorum_replica_fetch_age_seconds{kind="voter"} < bool 10)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+
+      - alert: QuorateVoterLagging
+        expr: max by (job, replica) (quorate_quorum_replica_lag_records{kind="voter"}) > 1000
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: One more failure may stop all writes. Check the disk and network of this voter.
+
+      - alert: QuorateFrequentElections
+        expr: sum by (job) (increase(quorate_quorum_elections_won_total[10m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: Leadership is unstable. The controllers' logs give the reason for each election.
+
+      - alert: QuorateOfflinePartitions
+        expr: max by (job) (quorate_controller_offline_partitions and on (job, instance) quorate_controller_active == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions have no leader. Start the brokers that hold them.
+
+      - alert: QuorateBrokerFenced
+        expr: max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) quorate_controller_active == 1) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker is down. Run `quorate brokers list`.
+
+      - alert: QuorateControllerFault
+        expr: quorate_controller_faults_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The controller met a bug. Its log has the details.
+
+      - alert: QuorateDiskLow
+        expr: quorate_disk_low == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The node refuses writes. Free some space or enlarge the volume.
+
+      - alert: QuorateDiskSlow
+        expr: quorate_disk_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.

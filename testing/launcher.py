@@ -1,0 +1,155 @@
+"""The trio side of a test cluster: lays it out, starts its nodes, and waits until they agree."""
+
+import contextlib
+import pathlib
+import random
+from collections.abc import AsyncIterator, Iterator
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.clusters.cluster import NodeProcess
+from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.in_process import LOG, NodeTask
+from quorate.admin.clusters.kafka_process import KafkaProcess
+from quorate.admin.clusters.readiness import Readiness, look
+from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.testing.isolation import collectable_afterwards, logging_to
+
+Node = NodeTask | NodeProcess | KafkaProcess
+
+_POLL_S: Final = 0.05
+_MOST_REPLICAS: Final = 3
+
+
+@attrs.frozen(kw_only=True)
+class KafkaBrokers:
+    """Apache Kafka's brokers, in place of Quorate's."""
+
+    count: int
+    java: str
+    class_path: str
+
+
+class Nodes:
+    """The nodes of a running cluster."""
+
+    def __init__(self, files: ClusterFiles, nodes: list[Node]) -> None:
+        self.files = files
+        self.by_id: dict[int, Node] = {node.files.id: node for node in nodes}
+        self.controllers: tuple[int, ...] = tuple(node.id for node in files.controllers)
+        self.brokers = tuple(id for id in self.by_id if id not in self.controllers)
+        self.paused: set[int] = set()
+        self._login = files.login()
+
+    def responsive(self, ids: tuple[int, ...]) -> list[Node]:
+        return [self.by_id[id] for id in ids if self.by_id[id].running and id not in self.paused]
+
+    def has_majority(self) -> bool:
+        return 2 * len(self.responsive(self.controllers)) > len(self.controllers)
+
+    async def start(self, timeout: float) -> None:
+        """A broker that finds no leader backs off, so tasks wait for the election. Processes start slowly enough."""
+        later = [id for id in self.brokers if isinstance(self.by_id[id], NodeTask)]
+        for id, node in self.by_id.items():
+            if id not in later:
+                await node.start()
+        await self.settled((), timeout)
+        for id in later:
+            await self.by_id[id].start()
+        await self.settled(self.brokers, timeout)
+
+    async def kill(self, node: Node) -> None:
+        if node.running:
+            node.kill()
+            await node.wait()
+        self.paused.discard(node.files.id)
+
+    async def settled(self, brokers: tuple[int, ...], timeout: float) -> int:
+        """Waits until the controllers and these brokers have noticed every fault. Returns the active controller.
+
+        Raises:
+            Refused: a node has failed, or no majority runs. NoAnswer: timeout.
+        """
+        missing: str | None = "no node has answered"
+        with trio.move_on_after(timeout):
+            while True:
+                self._check_running()
+                found = await self._look(brokers)
+                missing = found.missing
+                if missing is None and found.active is not None:
+                    return found.active
+                await trio.sleep(_POLL_S)
+        raise NoAnswer(
+            f"The cluster was not ready within {timeout:g} s.", where=str(self.files.directory), why=missing
+        )
+
+    async def _look(self, brokers: tuple[int, ...]) -> Readiness:
+        """Asks one node before all of them: each request takes time from the nodes of this thread."""
+        down = [id for id in self.by_id if not self.responsive((id,))]
+        voters = [node.files for node in self.responsive(self.controllers)]
+        others = [node.files for node in self.responsive(brokers)]
+        found = await look([] if others else voters[:1], others[-1:], self._login, down)
+        return found if found.missing else await look(voters, others, self._login, down)
+
+    def _check_running(self) -> None:
+        for node in self.by_id.values():
+            if node.ended_by_itself:
+                raise Refused(f"{node.name} has ended.", why=node.last_words())
+        if not self.has_majority():
+            raise Refused(
+                "The cluster has no leader.",
+                why="no majority of the controllers is running",
+                remedy="call start() or resume() for a controller",
+            )
+
+
+@contextlib.asynccontextmanager
+async def launch(
+    directory: pathlib.Path, wanted: Wanted, kafka: KafkaBrokers | None, *, processes: bool, timeout: float
+) -> AsyncIterator[Nodes]:
+    """A ready cluster. At the end its nodes are killed: a test has no use for a controlled shutdown."""
+    with HeldPorts() as ports, contextlib.ExitStack() as stack:
+        files = lay_out(directory, ports, random.SystemRandom(), wanted)
+        if not processes:
+            stack.enter_context(logging_to(directory / LOG))
+            stack.enter_context(collectable_afterwards())
+        async with trio.open_nursery() as nursery:
+            nodes: list[Node] = [
+                NodeProcess(one) if processes else NodeTask(one, nursery) for one in files.nodes
+            ]
+            if kafka is not None:
+                nodes += _kafka_brokers(kafka, files, wanted, ports)
+            try:
+                running = Nodes(files, nodes)
+                await running.start(timeout)
+                yield running
+            finally:
+                for node in nodes:
+                    node.kill()
+                with trio.CancelScope(shield=True):
+                    for node in nodes:
+                        await node.stop(0)
+
+
+def _kafka_brokers(
+    kafka: KafkaBrokers, files: ClusterFiles, wanted: Wanted, ports: HeldPorts
+) -> Iterator[KafkaProcess]:
+    rng = random.SystemRandom()
+    for id in range(FIRST_BROKER_ID, FIRST_BROKER_ID + kafka.count):
+        port = ports.claim(rng)
+        security = files.security.kafka_broker_settings(f"{LOOPBACK}:{port}") if files.security else {}
+        plan = KafkaBrokerPlan(
+            id=id,
+            port=port,
+            directory=files.directory / f"kafka-{id}",
+            cluster_id=files.cluster_id,
+            controllers=files.bootstrap_controllers,
+            replication=min(kafka.count, _MOST_REPLICAS),
+            settings={**security, **wanted.broker_settings},
+        )
+        plan.directory.mkdir(mode=0o700, exist_ok=True)
+        yield KafkaProcess(lay_out_broker(plan, rng), java=kafka.java, class_path=kafka.class_path)

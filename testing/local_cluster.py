@@ -1,0 +1,218 @@
+"""`cluster()`, and the object that a test gets from it. Every call blocks; the nodes run in another thread."""
+
+import contextlib
+import os
+import pathlib
+import ssl
+import tempfile
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any, Final, TypeVar
+
+import trio
+
+from quorate.admin.cli.errors import CommandError
+from quorate.admin.clusters import kafka_distribution
+from quorate.admin.clusters.child_process import ChildProcess
+from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
+from quorate.testing.isolation import call, in_thread
+from quorate.testing.launcher import KafkaBrokers, Node, Nodes, launch
+
+T = TypeVar("T")
+Config = Mapping[str, str | int | float | bool]
+
+_MOST_CONTROLLERS: Final = 9
+
+
+class ClusterError(Exception):
+    """The cluster could not do what the test asked for; the text says why."""
+
+
+class LocalCluster:
+    """A running cluster. Controllers have the ids 1, 2, …, and brokers 101, 102, …."""
+
+    def __init__(self, nodes: Nodes, token: trio.lowlevel.TrioToken, timeout: float) -> None:
+        self._nodes = nodes
+        self._token = token
+        self._timeout = timeout
+        self.cluster_id = nodes.files.cluster_id
+        self.directory = nodes.files.directory
+        """Has the nodes' configurations, data and logs."""
+        self.controllers = nodes.controllers
+        self.brokers = nodes.brokers
+        self.bootstrap_controllers = nodes.files.bootstrap_controllers
+        self.bootstrap_servers = ",".join(self.address(id) for id in self.brokers or self.controllers)
+
+    def address(self, node_id: int) -> str:
+        """HOST:PORT of a node; a restart does not change it."""
+        return self._node(node_id).files.address
+
+    def client_options(self, user: str = ADMIN) -> dict[str, Any]:
+        """Keyword arguments for the clients of kafka-python and aiokafka."""
+        options: dict[str, Any] = {"bootstrap_servers": self.bootstrap_servers}
+        if security := self._security(user):
+            options.update(
+                security_protocol=PROTOCOL,
+                ssl_context=ssl.create_default_context(cafile=security.authority),
+                sasl_mechanism=MECHANISM,
+                sasl_plain_username=user,
+                sasl_plain_password=security.password(user),
+            )
+        return options
+
+    def librdkafka_config(self, user: str = ADMIN) -> dict[str, Any]:
+        """The configuration for the clients of confluent-kafka."""
+        security = self._security(user)
+        login = security.librdkafka_settings(user) if security else {}
+        return {"bootstrap.servers": self.bootstrap_servers, **login}
+
+    def leader(self) -> int:
+        """The id of the active controller. Waits for an election that is under way."""
+        return self._call(self._nodes.settled, (), self._timeout)
+
+    def wait_until_ready(self) -> None:
+        """Waits until there is a leader, running brokers are unfenced, and killed or paused ones are fenced."""
+        self._call(self._nodes.settled, self.brokers, self._timeout)
+
+    def kill_leader(self) -> int:
+        """Kills the active controller and returns its id. Does not wait for the election."""
+        leader = self.leader()
+        self.kill(leader)
+        return leader
+
+    def kill(self, node_id: int) -> None:
+        """Ends a node like a crash."""
+        self._call(self._nodes.kill, self._node(node_id))
+
+    def stop(self, node_id: int) -> None:
+        """Ends a node with a controlled shutdown."""
+        if node_id in self._nodes.paused:
+            self.resume(node_id)
+        self._call(self._node(node_id).stop, self._timeout)
+
+    def start(self, node_id: int) -> None:
+        """Restarts a node with its data. Waits until the cluster is ready, if a majority of controllers runs."""
+        self._call(self._node(node_id).start)
+        if self._nodes.has_majority():
+            self.wait_until_ready()
+
+    def pause(self, node_id: int) -> None:
+        """Freezes a node's process; its connections stay open."""
+        process = self._process(node_id)
+        if not process.running:
+            raise ClusterError(f"{process.name} is not running, so it cannot be paused.")
+        process.suspend()
+        self._nodes.paused.add(node_id)
+
+    def resume(self, node_id: int) -> None:
+        """Lets a paused node continue."""
+        self._process(node_id).resume()
+        self._nodes.paused.discard(node_id)
+
+    def _node(self, node_id: int) -> Node:
+        if node_id not in self._nodes.by_id:
+            raise ValueError(f"There is no node {node_id!r}; the ids are {list(self._nodes.by_id)}.")
+        return self._nodes.by_id[node_id]
+
+    def _process(self, node_id: int) -> ChildProcess[Any]:
+        node = self._node(node_id)
+        if not isinstance(node, ChildProcess):
+            raise ClusterError("Only a process can be paused: create the cluster with processes=True.")
+        return node
+
+    def _security(self, user: str) -> SecurityFiles | None:
+        security = self._nodes.files.security
+        if user not in (ADMIN, APP):
+            raise ValueError(f"There is no user {user!r}; the users are {ADMIN!r} and {APP!r}.")
+        if security is None and user != ADMIN:
+            raise ClusterError("This cluster has no users: create it with secure=True.")
+        return security
+
+    def _call(self, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
+        with _as_cluster_error():
+            try:
+                return call(self._token, function, *arguments)
+            except trio.RunFinishedError:
+                raise ClusterError("The cluster has ended: use it inside its `with` block.") from None
+
+
+@contextlib.contextmanager
+def cluster(
+    *,
+    controllers: int = 3,
+    brokers: int | None = None,
+    processes: bool = False,
+    secure: bool = False,
+    kafka: str | os.PathLike[str] | None = None,
+    controller_config: Config | None = None,
+    broker_config: Config | None = None,
+    directory: str | os.PathLike[str] | None = None,
+    timeout: float = 120.0,
+) -> Iterator[LocalCluster]:
+    """Runs a cluster on loopback for the length of the block. It is ready when the block begins.
+
+    Args:
+        brokers: by default 3, or 1 with `kafka`.
+        processes: each node is a process, instead of a task in a thread of this process.
+        secure: TLS, SASL and ACLs, with the super user "admin" and the ordinary user "app".
+        kafka: the brokers are Apache Kafka's, and store messages. A release such as "4.4.0", which Maven
+            downloads once, or the path of an unpacked distribution.
+        controller_config, broker_config: further keys for the nodes' configurations.
+        directory: a new or empty one, which is kept; by default a temporary one.
+        timeout: of every wait, in seconds.
+
+    Raises:
+        ClusterError: it did not start.
+    """
+    if brokers is None:
+        brokers = 3 if kafka is None else 1
+    if not 1 <= controllers <= _MOST_CONTROLLERS or brokers < 0:
+        raise ValueError(f"A cluster has 1 to {_MOST_CONTROLLERS} controllers, and 0 or more brokers.")
+    wanted = Wanted(
+        controllers=controllers,
+        brokers=brokers if kafka is None else 0,
+        secure=secure,
+        controller_settings=_texts(controller_config or {}),
+        broker_settings=_texts(broker_config or {}),
+    )
+    with contextlib.ExitStack() as stack:
+        path = pathlib.Path(directory or stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-")))
+        if path.exists() and (path.is_file() or any(path.iterdir())):
+            raise ValueError(f"{path} is in use: `directory` must be new or empty.")
+        with _as_cluster_error():
+            kafka_brokers = None if kafka is None else _find_kafka(kafka, brokers)
+            nodes, token = stack.enter_context(
+                in_thread(launch(path, wanted, kafka_brokers, processes=processes, timeout=timeout))
+            )
+        yield LocalCluster(nodes, token, timeout)
+
+
+def _texts(config: Config) -> dict[str, str]:
+    return {
+        key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in config.items()
+    }
+
+
+def _find_kafka(kafka: str | os.PathLike[str], count: int) -> KafkaBrokers:
+    if not isinstance(kafka, str | os.PathLike):
+        raise TypeError(f'kafka is a release such as "4.4.0", or a directory; not {kafka!r}.')
+    java = kafka_distribution.java()
+    if not isinstance(kafka, str) or os.sep in kafka:
+        class_path = kafka_distribution.from_home(pathlib.Path(kafka).expanduser())
+    else:
+        try:
+            class_path = kafka_distribution.from_maven(kafka)
+        except CommandError as error:
+            error.remedy = (
+                'kafka= takes a release such as "4.4.0", which needs Maven, or an unpacked distribution'
+            )
+            raise
+    return KafkaBrokers(count=count, java=java, class_path=class_path)
+
+
+@contextlib.contextmanager
+def _as_cluster_error() -> Iterator[None]:
+    try:
+        yield
+    except CommandError as error:
+        raise ClusterError(error.text()) from None

@@ -1,0 +1,33 @@
+"""The pytest plugin. It imports pytest only when pytest calls it, so `cluster()` works without pytest."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from quorate.testing.local_cluster import LocalCluster, cluster
+
+if TYPE_CHECKING:
+    from pytest import Config  # noqa: PT013
+
+
+def pytest_configure(config: "Config") -> None:
+    """Registers the fixture and its marker."""
+    import pytest
+
+    class Fixtures:
+        @pytest.fixture
+        def quorate_cluster(
+            self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+        ) -> Iterator[LocalCluster]:
+            """A new cluster for this test. `@pytest.mark.quorate(...)` takes the options of `cluster()`."""
+            options: dict[str, Any] = {"directory": tmp_path_factory.mktemp("quorate")}
+            for marker in reversed(list(request.node.iter_markers("quorate"))):
+                if marker.args:
+                    raise TypeError("pytest.mark.quorate takes keyword arguments only, such as brokers=1")
+                options |= marker.kwargs
+            # pytest shows this line if the test fails.
+            print(f"The cluster's logs are in {options['directory']}")  # noqa: T201
+            with cluster(**options) as running:
+                yield running
+
+    config.addinivalue_line("markers", "quorate(**options): the options of the fixture quorate_cluster")
+    config.pluginmanager.register(Fixtures(), "quorate-fixtures")

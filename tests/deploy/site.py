@@ -1,0 +1,136 @@
+"""Runs the commands, variables and configurations of the deploy files as local processes.
+
+Only paths and addresses are replaced: by a temporary directory, and by reserved ports on loopback.
+"""
+
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import subprocess
+import sys
+import time
+import urllib.parse
+from collections.abc import Callable
+from typing import Any, Final
+
+import yaml
+
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.metadata.network.addresses import Address
+from tests.deploy.files import DEPLOY, MANIFESTS, POD, STATEFUL_SET, instruction, prometheus_file
+from tests.e2e.test_metrics import ask
+
+PODS: Final = range(STATEFUL_SET["replicas"])
+WITHIN_S: Final = 180
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WITHIN_S
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            if condition():
+                return
+        time.sleep(0.1)
+    assert condition()
+
+
+class Site:
+    """The pods of the StatefulSet, and a Prometheus that scrapes them."""
+
+    def __init__(self, directory: pathlib.Path, stack: contextlib.ExitStack) -> None:
+        ports, rng = stack.enter_context(HeldPorts()), random.Random()
+        self._directory = directory
+        self._stack = stack
+        self._listeners = [f"{LOOPBACK}:{ports.claim(rng)}" for _ in PODS]
+        self._metrics = [Address(LOOPBACK, ports.claim(rng)) for _ in PODS]
+        self._prometheus = Address(LOOPBACK, ports.claim(rng))
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        cluster_id, *directory_ids = (uuid_to_text(random_uuid(rng)) for _ in range(4))
+        self.config_maps = {
+            ("quorate-cluster", "id"): cluster_id,
+            ("quorate-first-start", "directory-ids"): " ".join(directory_ids),
+        }
+
+    def volume(self, pod: int) -> pathlib.Path:
+        return self._directory / f"data-{pod}"
+
+    def start(self, *pods: int) -> None:
+        for pod in pods:
+            config = pathlib.Path(self._local("/etc/quorate", pod))
+            config.mkdir(exist_ok=True)
+            for name, text in MANIFESTS["ConfigMap", "quorate"]["data"].items():
+                (config / name).write_text(self._local(text, pod))
+        inits = [self._in_pod(pod, POD["initContainers"][0]["command"]) for pod in pods]
+        assert not any(init.wait(WITHIN_S) for init in inits)
+        for pod in pods:
+            self.processes[pod] = self._in_pod(pod, ["quorate", *POD["containers"][0]["args"]])
+
+    def kill(self, pod: int) -> None:
+        self.processes[pod].kill()
+        self.processes[pod].wait()
+
+    def passes(self, pod: int, probe: str) -> bool:
+        return ask(self._metrics[pod], path=POD["containers"][0][probe]["httpGet"]["path"])[0] == 200
+
+    def health_check(self, pod: int) -> int:
+        return self._in_pod(pod, json.loads(instruction("HEALTHCHECK").partition("CMD")[2])).wait(WITHIN_S)
+
+    def start_prometheus(self) -> None:
+        config = prometheus_file("prometheus.yml")
+        config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
+        (job,) = config["scrape_configs"]
+        job["static_configs"] = [{"targets": [str(address) for address in self._metrics]}]
+        (self._directory / "prometheus.yml").write_text(yaml.safe_dump(config))
+        shutil.copy(DEPLOY / "prometheus" / "alerts.yml", self._directory)
+        files = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]
+        self._spawn(["prometheus", *files, f"--web.listen-address={self._prometheus}"])
+
+    def query(self, expression: str) -> list[dict[str, Any]]:
+        """The series of an expression, which may have the dashboard's variables."""
+        until(lambda: ask(self._prometheus, path="/-/ready")[0] == 200)
+        expression = expression.replace("$job", "quorate").replace("$__rate_interval", "5m")
+        status, _, body = ask(self._prometheus, path=f"/api/v1/query?query={urllib.parse.quote(expression)}")
+        assert status == 200, body
+        return json.loads(body)["data"]["result"]
+
+    def _local(self, text: str, pod: int) -> str:
+        peer = rf"quorate-(\d)\.(?:\$DOMAIN|{STATEFUL_SET['serviceName']}\.kafka\.svc):9093"
+        text = (
+            re.sub(peer, lambda found: self._listeners[int(found[1])], text)
+            .replace("quorate:9093", ",".join(self._listeners))
+            .replace("//:9093", f"//{self._listeners[pod]}")
+            .replace("/etc/quorate", str(self._directory / f"config-{pod}"))
+            .replace("/var/lib/quorate", str(self.volume(pod)))
+        )
+        assert ":9093" not in text, "an address that no Service provides"
+        return str(self._metrics[pod]) if text.endswith(":9464") else text
+
+    def _in_pod(self, pod: int, command: list[str]) -> subprocess.Popen[bytes]:
+        fields = {"metadata.namespace": "kafka", "metadata.labels['apps.kubernetes.io/pod-index']": str(pod)}
+        variables = {"PATH": f"{sys.prefix}/bin:{os.defpath}"}
+        for entry in POD["containers"][0]["env"]:
+            match entry.get("valueFrom"):
+                case None:
+                    variables[entry["name"]] = re.sub(
+                        r"\$\((\w+)\)", lambda name: variables[name[1]], entry["value"]
+                    )
+                case {"fieldRef": {"fieldPath": path}}:
+                    variables[entry["name"]] = fields[path]
+                case {"configMapKeyRef": {"name": name, "key": key} as reference}:
+                    if (name, key) in self.config_maps or not reference.get("optional"):
+                        variables[entry["name"]] = self.config_maps[name, key]
+        environment = {name: self._local(value, pod) for name, value in variables.items()}
+        return self._spawn([self._local(word, pod) for word in command], environment)
+
+    def _spawn(
+        self, command: list[str], environment: dict[str, str] | None = None
+    ) -> subprocess.Popen[bytes]:
+        process = self._stack.enter_context(subprocess.Popen(command, cwd=self._directory, env=environment))
+        self._stack.callback(process.kill)
+        return process

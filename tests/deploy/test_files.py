@@ -1,0 +1,89 @@
+"""The deploy files pass the checkers of their own tools, and agree with each other."""
+
+import json
+import pathlib
+import subprocess
+import sys
+
+import pytest
+
+import quorate
+from tests.deploy.files import (
+    DEPLOY,
+    MANIFESTS,
+    POD,
+    STATEFUL_SET,
+    UNIT,
+    alerts,
+    instruction,
+    prometheus_file,
+)
+from tests.e2e.conftest import needs
+
+
+def output(program: str, *words: str | pathlib.Path) -> str:
+    needs(program)
+    done = subprocess.run([program, *words], cwd=DEPLOY, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("role", ["controller", "broker"])
+def test_the_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
+    unit = tmp_path / f"quorate@{role}.service"
+    unit.write_text(UNIT.replace("/opt/quorate", sys.prefix))
+
+    # An unknown key is only a warning, which names the unit.
+    assert unit.name not in output("systemd-analyze", "verify", unit)
+    assert "exposure level" in output("systemd-analyze", "security", "--offline=true", "--threshold=15", unit)
+
+
+def test_the_manifests_fit_the_schemas() -> None:
+    said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", "kubernetes.yaml")
+
+    assert said.count("passed for resource") == len(MANIFESTS), said
+
+
+def test_a_quorum_without_a_majority_can_start_again() -> None:
+    peers = MANIFESTS["Service", STATEFUL_SET["serviceName"]]["spec"]
+    (container,) = POD["containers"]
+
+    assert STATEFUL_SET["podManagementPolicy"] == "Parallel"
+    assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
+    assert peers["selector"] == STATEFUL_SET["template"]["metadata"]["labels"]
+    assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
+
+
+def test_clients_and_evictions_follow_readiness() -> None:
+    labels = STATEFUL_SET["template"]["metadata"]["labels"]
+    clients = MANIFESTS["Service", "quorate"]["spec"]
+    spread = POD["topologySpreadConstraints"][0]
+
+    assert (clients["selector"], clients.get("publishNotReadyAddresses")) == (labels, None)
+    assert MANIFESTS["PodDisruptionBudget", "quorate"]["spec"] == {
+        "maxUnavailable": 1,
+        "selector": {"matchLabels": labels},
+    }
+    assert (spread["minDomains"], spread["labelSelector"]["matchLabels"]) == (
+        STATEFUL_SET["replicas"],
+        labels,
+    )
+
+
+def test_the_pod_fits_the_image() -> None:
+    (container,) = POD["containers"]
+    claim = STATEFUL_SET["volumeClaimTemplates"][0]["metadata"]["name"]
+
+    assert instruction("USER") == "{runAsUser}:{runAsGroup}".format(**POD["securityContext"]) != "0:0"
+    assert json.loads(instruction("CMD")) == container["args"]
+    assert {"name": claim, "mountPath": instruction("VOLUME")} in container["volumeMounts"]
+    assert container["image"] == f"quorate:{quorate.__version__}"
+
+
+def test_promtool_accepts_the_configuration_and_every_alert_has_a_test() -> None:
+    assert f"{len(alerts())} rules found" in output(
+        "promtool", "check", "config", "prometheus/prometheus.yml"
+    )
+    assert "SUCCESS" in output("promtool", "test", "rules", "prometheus/alerts.test.yml")
+    cases = [case for test in prometheus_file("alerts.test.yml")["tests"] for case in test["alert_rule_test"]]
+    assert {case["alertname"] for case in cases if case["exp_alerts"]} == alerts().keys()

@@ -1,0 +1,85 @@
+"""The deploy files at work: the manifests' controllers under faults, watched by a real Prometheus."""
+
+import contextlib
+import pathlib
+import re
+import shutil
+from collections.abc import Iterator
+
+import pytest
+
+from tests.deploy.files import DASHBOARD, alerts
+from tests.deploy.site import PODS, WITHIN_S, Site, until
+from tests.e2e.conftest import full, needs
+
+pytestmark = pytest.mark.e2e
+
+PANELS = {panel["title"]: [target["expr"] for target in panel["targets"]] for panel in DASHBOARD["panels"]}
+
+
+@pytest.fixture
+def site(tmp_path: pathlib.Path) -> Iterator[Site]:
+    with contextlib.ExitStack() as stack:
+        yield Site(tmp_path, stack)
+
+
+def start_ready(site: Site, *pods: int) -> None:
+    site.start(*pods)
+    until(lambda: all(site.passes(pod, "readinessProbe") for pod in pods))
+
+
+def shown(site: Site, title: str) -> list[str]:
+    return [series["value"][1] for series in site.query(PANELS[title][0])]
+
+
+def raised(site: Site) -> set[str]:
+    """Alerts that are pending or firing."""
+    return {series["metric"]["alertname"].removeprefix("Quorate") for series in site.query("ALERTS")}
+
+
+def check_every_query_has_data(site: Site) -> None:
+    variable = DASHBOARD["templating"]["list"][1]["query"]
+    selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
+    for query in [*(query for queries in PANELS.values() for query in queries), *selectors]:
+        until(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
+
+
+def check_a_new_volume_joins_as_a_new_voter(site: Site, pod: int) -> None:
+    site.kill(pod)
+    meta = site.volume(pod) / "controller" / "meta.properties"
+    (old_id,) = re.findall("directory.id=.*", meta.read_text())
+    shutil.rmtree(site.volume(pod))
+    start_ready(site, pod)
+    assert old_id not in meta.read_text()
+
+
+def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> None:
+    needs("prometheus")
+    site.start_prometheus()
+    start_ready(site, *PODS)
+    first_start = dict(site.config_maps)
+    del site.config_maps["quorate-first-start", "directory-ids"]
+    until(lambda: shown(site, "Nodes down") == ["0"] and shown(site, "Active controllers") == ["1"])
+    until(lambda: not raised(site) & {"NodeDown", "NoActiveController", "VoterMissing"})
+
+    site.kill(0)
+    until(lambda: shown(site, "Nodes down") == ["1"] and shown(site, "Leader") in (["1"], ["2"]))
+    check_every_query_has_data(site)
+    if full():
+        until(lambda: "VoterMissing" in raised(site))
+
+    site.kill(1)
+    until(lambda: not site.passes(2, "readinessProbe"))
+    assert site.passes(2, "livenessProbe")
+    assert (site.health_check(2), site.health_check(1)) == (0, 1)
+    until(lambda: {"NodeDown", "NoActiveController"} <= raised(site))
+    until(lambda: shown(site, "Active controllers") == ["0"])
+
+    start_ready(site, 1)
+    check_a_new_volume_joins_as_a_new_voter(site, 0)
+    if full():
+        site.config_maps = first_start  # the operator forgot to delete it
+        check_a_new_volume_joins_as_a_new_voter(site, 1)
+
+    site.processes[2].terminate()
+    assert site.processes[2].wait(WITHIN_S) == 0

@@ -1,0 +1,35 @@
+"""examples/ runs as its readers run it: in a pytest of its own."""
+
+import pathlib
+import subprocess
+import sys
+
+import pytest
+
+from tests.e2e.conftest import needs
+
+pytestmark = pytest.mark.e2e
+
+ROOT = pathlib.Path(__file__).parents[2]
+
+
+def python(*words: str) -> None:
+    done = subprocess.run(
+        [sys.executable, *words], cwd=ROOT, capture_output=True, text=True, timeout=1200, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_examples_pass(tmp_path: pathlib.Path) -> None:
+    needs("java")
+    needs("mvn")
+    python("-m", "pytest", "examples", "-p", "no:cacheprovider", f"--basetemp={tmp_path}")
+
+
+def test_the_package_does_not_need_pytest() -> None:
+    python("-c", "import sys; sys.modules['pytest'] = None; from quorate.testing import cluster")
+
+
+def test_the_fixture_is_not_enabled_by_the_installation(request: pytest.FixtureRequest) -> None:
+    with pytest.raises(pytest.FixtureLookupError):
+        request.getfixturevalue("quorate_cluster")
