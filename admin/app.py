@@ -26,6 +26,7 @@ GROUPS: Final = (
     _group("controller", "Run a controller."),
     _group("broker", "Run a broker."),
     _group("kafka", "Run Apache Kafka's own brokers on this quorum."),
+    Entry("console", "Show a cluster and its history in the browser.", "console:console"),
     _group("quorum", "Show quorum status; add, remove and replace voters."),
     _group("topics", "List, create, describe, alter and delete topics."),
     _group("brokers", "List, describe and unregister brokers."),

@@ -5,6 +5,7 @@ Fields that a record does not change are omitted. Secrets are never printed: acc
 
 import base64
 import datetime
+import hashlib
 import json
 import re
 import uuid
@@ -22,6 +23,7 @@ from quorate.metadata.records import (
     ConfigRecord,
     DelegationTokenRecord,
     Record,
+    RemoveDelegationTokenRecord,
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
@@ -99,6 +101,19 @@ def _data(record: Record) -> dict[str, Any]:
         for field in record.fields_at(record.version)
         if (value := getattr(record, field.name)) is not UNCHANGED
     }
+
+
+def without_secrets(record: AnyRecord, placeholder: str) -> AnyRecord:
+    """The record with a placeholder for each secret. It can still be replayed."""
+    if isinstance(record, DelegationTokenRecord | RemoveDelegationTokenRecord):
+        # The id is the token's key in the image. It is random, so its hash reveals nothing.
+        digest = hashlib.sha256(record.token_id.encode()).hexdigest()[:12]
+        return attrs.evolve(record, token_id=f"{REDACTED} {digest}")
+    replaced: dict[str, Any] = {
+        name: placeholder.encode() if isinstance(getattr(record, name), bytes) else placeholder
+        for name in _secret_fields(record)
+    }
+    return attrs.evolve(record, **replaced) if replaced else record
 
 
 def _secret_fields(record: Record) -> frozenset[str]:

@@ -48,8 +48,10 @@ def dev_cluster(directory: pathlib.Path, wanted: Wanted) -> Iterator[dict[str, A
         assert process.stderr is not None
         line = process.stdout.readline()
         assert line, process.stderr.read()
-        yield json.loads(line)
-        process.send_signal(signal.SIGTERM)
+        try:
+            yield json.loads(line)
+        finally:
+            process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=30) == 0, process.stderr.read()
 
 

@@ -1,0 +1,79 @@
+"""`quorate console`: a cluster and its history in the browser."""
+
+import pathlib
+from collections.abc import Sequence
+from typing import Annotated
+
+import trio
+import typer
+
+from quorate.admin.cli import options
+from quorate.admin.cli.command import open_session
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.output import Form, Printer
+from quorate.admin.console.actions import Actions
+from quorate.admin.console.site import console_site
+from quorate.admin.console.sources import LiveSource, Source, StoredSource
+from quorate.admin.web.options import NoBrowserOption, PortOption
+from quorate.admin.web.server import show
+
+Directories = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--directory",
+        "-d",
+        metavar="DIRECTORY…",
+        help="Open metadata directories or backups instead of a running cluster.",
+    ),
+]
+MoreDirectories = Annotated[list[pathlib.Path] | None, typer.Argument(metavar="DIRECTORY…", hidden=True)]
+AllowChanges = Annotated[
+    bool, typer.Option("--allow-changes", help="Let the page change topics, configs, leaders and replicas.")
+]
+HistoryMb = Annotated[
+    int,
+    typer.Option(
+        metavar="MB", min=1, help="Memory for the history of each log. The oldest changes go first."
+    ),
+]
+
+
+def console(
+    more: MoreDirectories = None,
+    bootstrap: options.BootstrapOption = None,
+    directory: Directories = None,
+    allow_changes: AllowChanges = False,
+    history_mb: HistoryMb = 256,
+    port: PortOption = 0,
+    no_browser: NoBrowserOption = False,
+    timeout: options.TimeoutOption = options.DEFAULT_TIMEOUT_S,
+    command_config: options.CommandConfigOption = None,
+) -> None:
+    """Show a cluster and its history in the browser.
+
+    Reads the metadata log of Quorate's or Kafka's controllers, running or stopped.
+    """
+    paths = [*(directory or ()), *(more or ())]
+    if paths and allow_changes:
+        raise WrongUsage("A directory cannot be changed.", remedy="omit --allow-changes, or use --bootstrap")
+
+    async def serve(sources: Sequence[Source], actions: Actions | None) -> None:
+        async with trio.open_nursery() as nursery:
+            for source in sources:
+                nursery.start_soon(source.run)
+            await show(console_site(sources, actions), port=port, browser=not no_browser)
+            nursery.cancel_scope.cancel()
+
+    async def serve_cluster() -> None:
+        common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
+        given = {
+            name: value for name, value in common.items() if value not in (None, options.DEFAULT_TIMEOUT_S)
+        }
+        actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
+        async with open_session(Printer(Form.TABLE), common) as session:
+            await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
+
+    if paths:
+        trio.run(serve, [StoredSource(path, history_mb << 20) for path in paths], None)
+    else:
+        trio.run(serve_cluster)

@@ -1,0 +1,147 @@
+"""Changes from the page. Each runs a `quorate` command, so its checks, dry run and messages are the command line's."""
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import attrs
+import trio
+
+from quorate.admin.cli import parsing
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.partition_files import assignments_document
+from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.image.configs import BROKER, TOPIC
+
+
+@attrs.frozen
+class Plan:
+    words: Sequence[str]
+    effect: str = ""
+    """What the command will do. Empty if it has --validate-only, which says so itself."""
+    confirmation: str = "yes"
+    """What confirms it: the topic's name where messages may be lost."""
+    stdin: str = ""
+
+
+@attrs.frozen
+class _Form:
+    values: Mapping[str, Any]
+
+    def text(self, name: str, pattern: str = r"[^\0]{0,10000}") -> str:
+        text = str(self.values.get(name, "")).strip()
+        if not re.fullmatch(pattern, text, re.ASCII):
+            raise WrongUsage(f"The {name} field is {'not valid' if text else 'empty'}.")
+        return text
+
+    def options(self, *names: str) -> list[str]:
+        """With `=`, no value can be read as another option."""
+        return [f"--{name}={self.text(name)}" for name in names if self.text(name)]
+
+    @property
+    def topic(self) -> str:
+        """One name: the commands would read a comma as a list."""
+        if not re.fullmatch(r"[\w.-]+", self.text("topic"), re.ASCII):
+            raise WrongUsage("The topic's name is not valid.", remedy="use letters, digits, '.', '_' and '-'")
+        return self.text("topic")
+
+    @property
+    def partition(self) -> int:
+        return int(self.text("partition", r"\d{1,9}"))
+
+
+def plan(values: Mapping[str, Any]) -> Plan:
+    """The command for a form of the page."""
+    form = _Form(values)
+    match action := form.text("action"):
+        case "create" | "alter":
+            return Plan(
+                ["topics", action, f"--topic={form.topic}", *form.options("partitions", "replication-factor")]
+            )
+        case "delete":
+            effect = f"This deletes topic {form.topic} and all its messages."
+            return Plan(["topics", "delete", f"--topic={form.topic}"], effect, form.topic)
+        case "config":
+            return _config(form)
+        case "elect":
+            kind = form.text("election-type", "preferred|unclean")
+            words = ["partitions", "elect-leaders", *form.options("election-type", "topic", "partition")]
+            effect = f"This elects the {kind} leader of {form.topic}-{form.partition}."
+            return (
+                Plan(words, f"{effect} Messages may be lost.", form.topic)
+                if kind == "unclean"
+                else Plan(words, effect)
+            )
+        case "reassign" | "cancel":
+            return _reassignment(form, cancel=action == "cancel")
+        case _:
+            raise WrongUsage(f"There is no action named {action!r}.")
+
+
+def _config(form: _Form) -> Plan:
+    key, value = form.text("key", r"[\w.-]+"), form.text("value", r"[^\[\]\0]{0,10000}")
+    of_topic = "topic" in form.values
+    if value and is_sensitive(TOPIC if of_topic else BROKER, key):
+        raise Refused(
+            f"The console does not set {key}.",
+            why="the key is sensitive or unknown, and the console handles no secrets",
+            remedy="check its spelling, or use `quorate configs alter --add-config-file`",
+        )
+    entity = [f"--topic={form.topic}"] if of_topic else form.options("broker") or ["--broker-defaults"]
+    value = f"[{value}]" if "," in value else value
+    return Plan(
+        ["configs", "alter", *entity, f"--add-config={key}={value}" if value else f"--delete-config={key}"]
+    )
+
+
+def _reassignment(form: _Form, *, cancel: bool) -> Plan:
+    replicas = tuple(
+        parsing.broker_ids("replicas", form.text("replicas", r"\d[\d, ]*").replace(",", " ").split())
+    )
+    name = f"{form.topic}-{form.partition}"
+    verb = ["cancel"] if cancel else ["execute", *["--additional"] * bool(form.text("additional"))]
+    return Plan(
+        ["partitions", "reassign", *verb, "--reassignment-json-file=/dev/stdin"],
+        f"This cancels the reassignment of {name}."
+        if cancel
+        else f"This moves {name} to brokers {list(replicas)}.",
+        stdin=json.dumps(assignments_document({(form.topic, form.partition): replicas})),
+    )
+
+
+@attrs.frozen
+class Actions:
+    cluster_options: Sequence[str]
+
+    async def preview(self, values: dict[str, Any]) -> object:
+        planned = plan(values)
+        pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
+        return {
+            "command": pipe + shlex.join(["quorate", *planned.words, *self.cluster_options]),
+            "output": planned.effect or await self._run(planned, "--validate-only"),
+            "validated": not planned.effect,
+            "confirmation": planned.confirmation,
+        }
+
+    async def apply(self, values: dict[str, Any]) -> object:
+        planned = plan(values)
+        if values.get("confirmation") != planned.confirmation:
+            raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
+        return {"output": await self._run(planned)}
+
+    async def _run(self, planned: Plan, *more: str) -> str:
+        done = await trio.run_process(
+            [sys.executable, "-P", "-m", "quorate.admin", *planned.words, *self.cluster_options, *more],
+            stdin=planned.stdin.encode(),
+            capture_stdout=True,
+            stderr=subprocess.STDOUT,
+            check=False,
+        )
+        output = done.stdout.decode(errors="replace").strip()
+        if done.returncode != 0:
+            raise Refused(output)
+        return output

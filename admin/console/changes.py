@@ -1,0 +1,177 @@
+"""What differs between two states: found once as a small `Change`, and described when the page shows it (pure)."""
+
+import functools
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from quorate.admin.console.state import HEALTHY, State, changed_partitions, min_isr, partition_health
+from quorate.admin.console.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
+from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.rows import PartitionRegistration
+
+_VERBS: Final = {
+    "topic": ("created", "deleted"),
+    "broker": ("registered", "unregistered"),
+    "controller": ("registered", "unregistered"),
+    "config": ("changed", "changed"),
+}
+_BROKER_TONES: Final = {
+    "fenced": "warn",
+    "shutting down": "warn",
+    "unfenced": "good",
+    "lost a directory": "bad",
+}
+
+
+class Change(NamedTuple):
+    kind: str
+    key: Any
+    verb: str
+    tone: str
+    """Empty, or "bad": something stopped working; "warn": it may have; "good": it recovered."""
+    brokers: frozenset[int]
+    """The brokers that the change is about."""
+
+    @property
+    def topic(self) -> str | None:
+        return topic_of(self.kind, self.key)
+
+
+def topic_of(kind: str, key: Any) -> str | None:
+    if kind in ("topic", "partition"):
+        return str(key)
+    return key[1] if kind == "config" and key[0] == TOPIC else None
+
+
+def changes_between(before: State, after: State, subjects: Iterable[Subject]) -> list[Change]:
+    """Those of the subjects that differ: by kind, then the worst first."""
+    found = (
+        _partitions_change(before, after, key) if kind == "partition" else _change(before, after, kind, key)
+        for kind, key in subjects
+    )
+    return sorted(
+        filter(None, found),
+        key=lambda one: (KINDS.index(one.kind), one.tone != "bad", name_of(one.kind, one.key)),
+    )
+
+
+@functools.lru_cache(maxsize=4096)
+def _shared(*brokers: int) -> frozenset[int]:
+    return frozenset(brokers)
+
+
+def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
+    old, new = FIELDS[kind](before, key), FIELDS[kind](after, key)
+    if old == new:
+        return None
+    added, removed = _VERBS.get(kind, ("added", "removed"))
+    verb, tone, brokers = "changed" if old and new else added if new else removed, "", _shared()
+    match kind:
+        case "broker":
+            verb = _broker_verb(old, new) if old and new else verb
+            tone, brokers = _BROKER_TONES.get(verb, ""), _shared(key)
+        case "topic" if old and old["id"] != new.get("id"):
+            verb, tone = "deleted and created again" if new else verb, "warn"
+        case "config" if key == (BROKER, ""):
+            tone = "bad" if after.health.below_min_isr > before.health.below_min_isr else ""
+        case "config" if key[0] == BROKER and key[1].isdecimal():
+            brokers = _shared(int(key[1]))
+        case "config" if key[0] == TOPIC and after.image.topics.by_name(key[1]):
+            tone = _health_tone(before, after, key[1])
+        case "acl" if bool(new) == (key.permission_type == Permission.DENY):
+            tone = "warn"
+        case "user" if old:
+            tone = "warn"
+        case "quorum" if old["epoch"] != new["epoch"]:
+            verb = f"elected controller {new['leader']}"
+    return Change(kind, key, verb, tone, brokers)
+
+
+def _broker_verb(old: Fields, new: Fields) -> str:
+    if old["epoch"] != new["epoch"]:
+        return "registered again"
+    if old["state"] != new["state"]:
+        return "unfenced" if new["state"] == "active" else new["state"]
+    return (
+        "lost a directory" if len(new["online directories"]) < len(old["online directories"]) else "changed"
+    )
+
+
+def _health_tone(before: State, after: State, topic: str) -> str:
+    old, new = before.health_of(topic), after.health_of(topic)
+    if new[:3] <= old[:3]:
+        return "" if new[:3] == old[:3] else "good"
+    return "bad" if new[:2] > old[:2] else "warn"
+
+
+def _partitions_change(before: State, after: State, name: str) -> Change | None:
+    old, new = before.image.topics.by_name(name), after.image.topics.by_name(name)
+    if old is None or new is None or old.id != new.id or old == new:
+        return None
+    brokers: set[int] = set()
+    verb, tone = "changed", _health_tone(before, after, name)
+    for _, a, b in changed_partitions(old, new):
+        brokers |= _moved_brokers(a, b)
+        if a and b and b.leader_recovery_state > a.leader_recovery_state:
+            verb, tone = "had an unclean election", "bad"
+        elif a and b and tone != "bad" and len(b.replicas) < len(a.replicas) - len(a.adding_replicas):
+            verb, tone = "now have fewer replicas", "warn"
+    return Change("partition", name, verb, tone, _shared(*sorted(brokers)))
+
+
+def _moved_brokers(old: PartitionRegistration | None, new: PartitionRegistration | None) -> set[int]:
+    if old is None or new is None:
+        return set(new.replicas if new else ())
+    return ({*old.isr} ^ {*new.isr}) | ({*old.replicas} ^ {*new.replicas}) | ({old.leader} ^ {new.leader})
+
+
+def describe(change: Change, before: State, after: State, limit: int) -> dict[str, Any]:
+    """With the values before and after, of the worst `limit` partitions."""
+    kind, key, topic = change.kind, change.key, change.topic
+    if kind == "partition":
+        changed = list(changed_partitions(before.image.topics.by_name(key), after.image.topics.by_name(key)))
+        required = min_isr(after.image, key)
+        changed.sort(key=lambda one: partition_health(one[2], required) if one[2] else HEALTHY, reverse=True)
+        lines = [
+            {"label": f"{key}-{index}", "fields": _partition_differences(old, new)}
+            for index, old, new in changed[:limit]
+        ]
+        more = len(changed) - len(lines)
+    else:
+        lines, more = [{"fields": _differences(FIELDS[kind](before, key), FIELDS[kind](after, key))}], 0
+    affected = topic is not None and before.health_of(topic) != after.health_of(topic)
+    return {
+        "kind": kind,
+        "name": name_of(kind, key),
+        "topic": topic,
+        "verb": change.verb,
+        "tone": change.tone,
+        "health": after.health_of(topic)
+        if topic and affected and after.image.topics.by_name(topic)
+        else None,
+        "lines": lines,
+        "more": more,
+    }
+
+
+def _differences(old: Fields, new: Fields) -> list[tuple[str, str, str]]:
+    values = ((name, old.get(name, ""), new.get(name, "")) for name in old | new)
+    return [(name, a, b) for name, a, b in values if a != b]
+
+
+def _partition_differences(
+    old: PartitionRegistration | None, new: PartitionRegistration | None
+) -> list[tuple[str, str, str]]:
+    """Epochs and directories are shown only if nothing else differs."""
+    found = _differences(partition_fields(old), partition_fields(new))
+    return found if found or not old or not new else _differences(_minor_fields(old), _minor_fields(new))
+
+
+def _minor_fields(partition: PartitionRegistration) -> Fields:
+    return {
+        "leader epoch": str(partition.leader_epoch),
+        "partition epoch": str(partition.partition_epoch),
+        "directories": listed(map(uuid_to_text, partition.directories)),
+    }

@@ -1,0 +1,249 @@
+"""Replays a metadata log and keeps the state after each change, within a memory budget (pure).
+
+States share all that did not change, so no question about the past needs a replay.
+One thread may add batches while others read a `Window`.
+"""
+
+import bisect
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.record_text import REDACTED, time_text, without_secrets
+from quorate.admin.console.changes import Change, changes_between, topic_of
+from quorate.admin.console.state import Quorum, State, advance, changed_chunks
+from quorate.admin.console.subjects import FIELDS, Subject
+from quorate.metadata import records as r
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.transactions import TransactionGate
+from quorate.metadata.records.batch import RecordBatch
+
+_Run = Sequence[tuple[int, r.AnyRecord]]
+"""Records with their offsets."""
+
+_STEP_BYTES: Final = 1_500
+_CHANGE_BYTES: Final = 600
+_MAP_PATH_BYTES: Final = 2_000
+"""What a persistent map copies for one key. The keys of a large batch share their paths."""
+_UNSHARED_PATHS: Final = 200
+
+
+@attrs.frozen(kw_only=True)
+class Step:
+    """The records of one batch, and the state after them."""
+
+    first: int
+    last: int
+    time_ms: int
+    """Never less than that of the step before, although the clocks of two leaders may differ."""
+    state: State
+    changes: Sequence[Change] = ()
+    size: int = 0
+    election: r.LeaderChangeRecord | None = None
+    silence_ms: int = 0
+    """The time since the batch before, which may have changed nothing."""
+
+
+@attrs.frozen
+class Window:
+    """The history at one moment. The first step is only a state: its changes are no longer known."""
+
+    steps: Sequence[Step]
+    end_offset: int
+    end_ms: int
+
+    @property
+    def start_ms(self) -> int:
+        return next((step.time_ms for step in self.steps if step.time_ms > 0), 0)
+
+    def index_at(self, moment: str) -> int:
+        """The step in force at an offset ("120"), at a time ("t" and ms), or at the end ("")."""
+        if not moment:
+            return len(self.steps) - 1
+        is_time = moment.startswith("t")
+        try:
+            number = int(moment.removeprefix("t"))
+        except ValueError:
+            raise WrongUsage(f"{moment!r} is neither an offset nor a time.") from None
+        if not is_time and number > self.end_offset:
+            raise Refused(f"The log has no offset {number}.", why=f"it ends at offset {self.end_offset}")
+        index = bisect.bisect_right(self.steps, number, key=lambda one: one.time_ms if is_time else one.first)
+        if index == 0:
+            raise Refused(
+                "The history does not reach back that far.",
+                why=f"it begins at offset {max(0, self.steps[0].last)}, {time_text(self.start_ms)}",
+                remedy="choose a later moment, or see the note at the end of the page",
+            )
+        return index - 1
+
+
+class History:
+    def __init__(self, budget_bytes: int) -> None:
+        self.budget_bytes = budget_bytes
+        self._restart(State(), -1, 0)
+
+    def _restart(self, state: State, offset: int, time_ms: int) -> None:
+        self._state = state
+        self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
+        self._gate = TransactionGate()
+        self._size = 0
+        self.end_offset, self._end_ms = offset, time_ms
+        self.trimmed = False
+
+    def window(self) -> Window:
+        steps = self._steps.copy()
+        return Window(steps, max(self.end_offset, steps[-1].last), max(self._end_ms, steps[-1].time_ms))
+
+    @property
+    def last_change(self) -> int:
+        return self._steps[-1].last
+
+    def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
+        """Begins again at a snapshot."""
+        image, quorum, time_ms = MetadataImage.EMPTY, Quorum(epoch=id.epoch), 0
+        for batch in batches:
+            delta = MetadataDelta(image)
+            for record in batch.records():
+                if isinstance(record, r.SnapshotHeaderRecord):
+                    time_ms = record.last_contained_log_timestamp
+                elif batch.is_control:
+                    quorum = _after_control(quorum, record, id.epoch)
+                else:
+                    delta.replay(without_secrets(record, REDACTED))
+            image = delta.apply(Provenance(offset=id.offset - 1, epoch=id.epoch, append_time_ms=time_ms))
+        self._restart(advance(State(quorum=quorum), image, image.topics.names()), id.offset - 1, time_ms)
+
+    def add(self, batch: RecordBatch) -> None:
+        """Replays the next batch.
+
+        Raises:
+            ReplayError, MalformedRecord: the history stays readable up to this batch.
+        """
+        records = [
+            without_secrets(record, f"{REDACTED} set at offset {offset}")
+            for offset, record in enumerate(batch.records(), batch.base_offset)
+        ]
+        if batch.is_control:
+            quorum = self._state.quorum
+            for record in records:
+                quorum = _after_control(quorum, record, batch.epoch)
+            numbered = list(enumerate(records, batch.base_offset))
+            self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
+        elif release := self._gate.offer(batch.base_offset, records):
+            for run in _runs(release.records):
+                self._replay(batch, run)
+        self.end_offset, self._end_ms = batch.end_offset - 1, max(self._end_ms, batch.append_time_ms)
+
+    def _replay(self, batch: RecordBatch, run: _Run) -> None:
+        delta = MetadataDelta(self._state.image)
+        for offset, record in run:
+            delta.replay(record, offset)
+        image = delta.apply(
+            Provenance(offset=run[-1][0], epoch=batch.epoch, append_time_ms=batch.append_time_ms)
+        )
+        subjects = set(_subjects(delta, image))
+        topics = {name for subject in subjects if (name := topic_of(*subject))}
+        self._append(batch, run, advance(self._state, image, topics), subjects)
+
+    def _append(self, batch: RecordBatch, run: _Run, state: State, subjects: Iterable[Subject]) -> None:
+        before, self._state = self._state, state
+        changes = changes_between(before, state, subjects)
+        if not changes:
+            return
+        time_ms = max(self._end_ms, batch.append_time_ms)
+        step = Step(
+            first=max(run[0][0], self.last_change + 1),  # a transaction may span an election
+            last=max(run[-1][0], self.last_change + 1),
+            time_ms=time_ms,
+            state=state,
+            changes=changes,
+            size=_size(before, state, changes),
+            election=next((one for _, one in run if isinstance(one, r.LeaderChangeRecord)), None),
+            silence_ms=time_ms - (self._end_ms or time_ms),
+        )
+        self._steps.append(step)
+        self._size += step.size
+        while self._size > self.budget_bytes:
+            del self._steps[0]
+            self._size -= self._steps[0].size
+            self.trimmed = True
+
+
+def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
+    if isinstance(record, r.LeaderChangeRecord):
+        quorum = attrs.evolve(quorum, leader=record.leader_id, epoch=epoch)
+    if isinstance(record, r.LeaderChangeRecord | r.VotersRecord):
+        quorum = attrs.evolve(quorum, voters=tuple(sorted(one.voter_id for one in record.voters)))
+    if isinstance(record, r.KRaftVersionRecord):
+        quorum = attrs.evolve(quorum, kraft_version=record.k_raft_version)
+    return quorum
+
+
+def _runs(records: _Run) -> Iterator[_Run]:
+    """Splits a batch where it writes a value for the second time: one step would hide the first value."""
+    run: dict[Hashable, tuple[int, r.AnyRecord]] = {}
+    for offset, record in records:
+        if isinstance(record, r.NoOpRecord):
+            continue
+        target = _target(record)
+        if target in run:
+            yield list(run.values())
+            run = {}
+        run[target] = offset, record
+    if run:
+        yield list(run.values())
+
+
+def _target(record: r.AnyRecord) -> Hashable:
+    match record:
+        case r.PartitionRecord() | r.PartitionChangeRecord():
+            return record.topic_id, record.partition_id
+        case r.TopicRecord() | r.RemoveTopicRecord():
+            return record.topic_id
+        case r.ConfigRecord():
+            return record.resource_type, record.resource_name, record.name
+        case r.RegisterBrokerRecord() | r.BrokerRegistrationChangeRecord() | r.UnregisterBrokerRecord():
+            return record.broker_id
+        case r.AccessControlEntryRecord() | r.RemoveAccessControlEntryRecord():
+            return record.id
+        case r.UserScramCredentialRecord() | r.RemoveUserScramCredentialRecord():
+            return record.name, record.mechanism
+        case r.ClientQuotaRecord():
+            return record.entity, record.key
+        case r.FeatureLevelRecord():
+            return record.name
+        case _:
+            return None
+
+
+def _subjects(delta: MetadataDelta, image: MetadataImage) -> Iterator[Subject]:
+    written = delta.changes()
+    for topic in (*written.deleted_topics.values(), *map(image.topics.by_id, written.changed_topics)):
+        if topic is not None:
+            yield from (("topic", topic.name), ("partition", topic.name))
+    yield from (("broker", id) for id in written.changed_brokers)
+    yield from (("controller", id) for id in written.changed_controllers)
+    yield from (("config", resource) for resource in written.changed_configs)
+    yield from (("feature", name) for name in written.changed_features)
+    yield from (("quota", entity) for entity in written.changed_quotas)
+    yield from (("acl", acl or delta.image.acls.by_id[id]) for id, acl in written.changed_acls.items())
+    yield from (("user", name) for name, _ in written.changed_credentials)
+    yield from (("token", id) for id in written.changed_tokens)
+    if written.producer_ids_changed or written.migration_changed or written.recoveries_changed:
+        yield "cluster", ""
+
+
+def _size(before: State, after: State, changes: Sequence[Change]) -> int:
+    """An estimate of the bytes that are freed when the state before these changes is dropped."""
+    size = _STEP_BYTES + _CHANGE_BYTES * len(changes) + _MAP_PATH_BYTES * min(len(changes), _UNSHARED_PATHS)
+    for kind, key, *_ in changes:
+        if kind not in ("topic", "partition"):
+            size += len(str(key)) + sum(map(len, FIELDS[kind](before, key).values()))
+        elif old := before.image.topics.by_name(key):
+            replaced = changed_chunks(old, after.image.topics.by_name(key))
+            size += 8 * len(old.chunks) + sum(len(chunk) for _, chunk, _ in replaced)
+    return size

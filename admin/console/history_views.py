@@ -1,0 +1,167 @@
+"""The answers about time: the list of changes, two moments compared, the timeline, the elections (pure)."""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.output import plural
+from quorate.admin.console.changes import Change, changes_between, describe
+from quorate.admin.console.history import Step
+from quorate.admin.console.query import Document, Query
+from quorate.admin.console.subjects import acl_covers
+from quorate.metadata.image.configs import BROKER
+
+_STEPS_OF_A_PAGE: Final = 30
+_CHANGES_OF_A_STEP: Final = 4
+_BUCKETS: Final = 120
+_ELECTIONS: Final = 50
+
+
+@attrs.frozen
+class Filter:
+    topic: str = ""
+    exact: bool = True
+    broker: int | None = None
+    kind: str = ""
+    problems: bool = False
+
+    @classmethod
+    def of(cls, query: Query) -> "Filter":
+        """A name that a topic has or had selects that topic. Any other text selects the names that contain it."""
+        topic = query.text("topic")
+        exact = not topic or any(
+            step.state.image.topics.by_name(topic) for step in reversed(query.window.steps)
+        )
+        return cls(topic, exact, query.number("broker"), query.text("kind"), bool(query.text("problems")))
+
+    def accepts(self, change: Change) -> bool:
+        if (self.kind and change.kind != self.kind) or (self.problems and change.tone not in ("bad", "warn")):
+            return False
+        if change.key == (BROKER, ""):
+            return self.exact  # every topic and every broker inherits these configs
+        if self.broker is not None and self.broker not in change.brokers:
+            return False
+        if not self.topic:
+            return True
+        if change.kind == "acl":
+            return acl_covers(change.key, self.topic)
+        return (
+            change.topic == self.topic if self.exact else self.topic.lower() in (change.topic or "").lower()
+        )
+
+    def select(self, changes: Sequence[Change]) -> list[Change]:
+        """The accepted changes of a batch, after the changes of brokers that explain them."""
+        found = list(filter(self.accepts, changes))
+        if not found or not self.topic or self.kind:
+            return found
+        brokers = {broker for change in found for broker in change.brokers}
+        return [one for one in changes if one.kind == "broker" and one.key in brokers] + found
+
+
+def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) -> Document:
+    step, before = steps[index], steps[index - 1].state
+    shown = changes[:_CHANGES_OF_A_STEP]
+    return {
+        "first": step.first,
+        "last": step.last,
+        "time": step.time_ms,
+        "changes": [describe(change, before, step.state, 6 // len(shown)) for change in shown],
+        "more": len(changes) - len(shown),
+    }
+
+
+def newest_steps(steps: Sequence[Step], last: int, wanted: Filter) -> Iterator[Document]:
+    for index in range(last, 0, -1):
+        if changes := wanted.select(steps[index].changes):
+            yield step_document(steps, index, changes)
+
+
+def history(query: Query) -> Document:
+    last = min(query.index, query.window.index_at(query.text("until")))
+    found = newest_steps(query.window.steps, last, Filter.of(query))
+    steps = list(itertools.islice(found, _STEPS_OF_A_PAGE))
+    return {"steps": steps, "older": next((one["last"] for one in found), None)}
+
+
+def compare(query: Query) -> Document:
+    window, wanted = query.window, Filter.of(query)
+    first, last = sorted((window.index_at(query.text("from")) if query.text("from") else 0, query.index))
+    before, after = window.steps[first], window.steps[last]
+    about_topic = Filter(wanted.topic, wanted.exact).accepts
+    between = window.steps[first + 1 : last + 1]
+    subjects = {(one.kind, one.key) for step in between for one in step.changes if about_topic(one)}
+    found = wanted.select(changes_between(before.state, after.state, subjects))
+    shown, page = query.page(found)
+    return {
+        "moments": [{"offset": step.last, "time": step.time_ms} for step in (before, after)],
+        "changes": [
+            describe(one, before.state, after.state, 1_000 if wanted.topic and wanted.exact else 6)
+            for one in shown
+        ],
+        "page": page,
+    }
+
+
+def timeline(query: Query) -> Document:
+    """For equal spans of time: the number of batches, and the worst health of the cluster or of one topic."""
+    window, topic = query.window, query.text("topic")
+    topic = topic if Filter.of(query).exact else ""
+    start, span = window.start_ms, window.end_ms - window.start_ms
+    buckets, first = [], 0
+    for number in range(1, _BUCKETS + 1):
+        end = start + span * number // _BUCKETS
+        last = window.index_at(f"t{end}")
+        worst, offset = max(
+            (step.state.health_of(topic) if topic else step.state.health, step.last)
+            for step in window.steps[first : last + 1]
+        )
+        final = window.steps[last]
+        absent = topic and not any(worst) and not final.state.image.topics.by_name(topic)
+        moment = f"t{end}" if offset == final.last else str(offset)  # a click must not miss a short outage
+        tone = "" if absent else worst.tone
+        buckets.append({"end": end, "batches": last - first, "tone": tone, "moment": moment})
+        first = last
+    step = window.steps[query.index]
+    return {"start": start, "topic": topic, "buckets": buckets, "offset": step.last, "time": step.time_ms}
+
+
+def quorum(query: Query) -> Document:
+    steps = query.window.steps
+    starts = [index for index in range(1, len(steps)) if steps[index].election]
+    epochs = [(a, b) for a, b in itertools.pairwise([*starts, len(steps)]) if a <= query.index]
+    return {
+        **attrs.asdict(query.state.quorum),
+        "first_leader": steps[0].state.quorum.leader if len(epochs) <= _ELECTIONS else None,
+        "next_election": next((steps[index].time_ms for index in starts if index > query.index), None),
+        "elections": [_election(steps[a - 1], steps[a:b]) for a, b in epochs[-_ELECTIONS:]],
+    }
+
+
+def _election(before: Step, epoch: Sequence[Step]) -> Document:
+    """The log does not record why an election began. The reason is what the records around it show."""
+    step = epoch[0]
+    old, new = before.state.quorum, step.state.quorum
+    votes = sorted(one.voter_id for one in step.election.granting_voters) if step.election else []
+    restart = ("controller", old.leader, "changed")
+    if old.leader is None:
+        reason = "The cluster started." if before.last < 0 else "The previous leader is not in the history."
+    elif old.leader not in new.voters:
+        reason = f"Leader {old.leader} was removed from the voters."
+    elif any(change[:3] == restart for one in epoch for change in one.changes):
+        reason = f"Leader {old.leader} probably stopped: it registered as a new process in this epoch."
+    elif old.leader in votes:
+        reason = f"Leader {old.leader} was running and voted: it had resigned or lost its majority."
+    else:
+        reason = f"Leader {old.leader} is not among the votes: it had stopped, resigned or was cut off."
+    if old.epoch and new.epoch and new.epoch > old.epoch + 1:
+        reason += f" {plural(new.epoch - old.epoch - 1, 'epoch')} before this one left no record."
+    return {
+        **attrs.asdict(new),
+        "offset": step.first,
+        "time": step.time_ms,
+        "silence_ms": step.silence_ms,
+        "votes": votes,
+        "reason": reason,
+    }

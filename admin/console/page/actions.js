@@ -1,0 +1,85 @@
+// The dialog of a change: fill in the form, see the command and its dry run, confirm.
+
+import { el, errorBox, fill, post } from "./base.js";
+import { hint } from "./parts.js";
+
+const CONFIG_FIELDS = { key: "Key", value: "Value (empty removes it)" };
+const ACTIONS = {
+  create: {
+    title: "Create topic",
+    fields: { topic: "Name", partitions: "Partitions (optional)", "replication-factor": "Replicas (optional)" },
+  },
+  alter: { title: "Add partitions", fields: { partitions: "New number of partitions" } },
+  config: { title: "Set config", fields: CONFIG_FIELDS },
+  brokerConfig: {
+    title: "Set broker config", action: "config", fields: { broker: "Broker (empty for all)", ...CONFIG_FIELDS },
+  },
+  delete: { title: "Delete topic", fields: {} },
+  elect: { title: "Elect leader", fields: { "election-type": "Election" } },
+  reassign: {
+    title: "Reassign",
+    fields: { replicas: "Brokers, the preferred leader first", additional: "Also while other reassignments run" },
+  },
+  cancel: { title: "Cancel reassignment", fields: {} },
+};
+
+export function actionButton(name, given = {}) {
+  return el("button", { onclick: () => openDialog({ action: name, ...ACTIONS[name] }, given) }, ACTIONS[name].title);
+}
+
+function control(name, value) {
+  if (name === "election-type") {
+    return el("select", { name }, el("option", {}, "preferred"), el("option", {}, "unclean"));
+  }
+  return el("input", { name, value, type: name === "additional" ? "checkbox" : "text", autocomplete: "off" });
+}
+
+function openDialog({ action, title, fields }, given) {
+  let previewed = null;
+  const result = el("div", { class: "stack", role: "status" });
+  const submit = el("button", { class: "main" }, "Preview");
+  const inputs = el("fieldset", { class: "stack", oninput: reset },
+    Object.entries(fields).map(([name, label]) => el("label", {}, label, control(name, given[name]))));
+  const subject = [given.topic, given.partition].filter((part) => part !== undefined).join("-");
+  const form = el("form", { class: "stack", onsubmit },
+    el("h1", {}, title, subject && `: ${subject}`), inputs, result,
+    el("div", { class: "row" }, submit, el("button", { type: "button", onclick: () => dialog.close() }, "Close")));
+  const dialog = el("dialog", { onclose: () => dialog.remove() }, form);
+
+  function reset() {
+    previewed = null;
+    submit.textContent = "Preview";
+    fill(result);
+  }
+
+  async function preview(values) {
+    const { command, output, validated, confirmation } = await post("preview", values);
+    previewed = values;
+    submit.textContent = "Apply";
+    fill(result, el("pre", {}, command), el("b", {}, output),
+      hint(validated ? "The controller accepted the dry run." : "This command has no dry run.", " Nothing has changed."),
+      confirmation !== "yes" && el("label", {}, `Type ${confirmation} to confirm`, control("confirmation")));
+  }
+
+  async function apply(confirmation = "yes") {
+    const { output } = await post("apply", { ...previewed, confirmation });
+    inputs.hidden = submit.hidden = true;
+    fill(result, el("pre", { class: "done" }, output));
+  }
+
+  async function onsubmit(event) {
+    event.preventDefault();
+    const values = { action, ...given, ...Object.fromEntries(new FormData(form)) };
+    inputs.disabled = submit.disabled = true;
+    try {
+      await (previewed ? apply(values.confirmation) : preview(values));
+    } catch (error) {
+      reset();
+      fill(result, errorBox(error));
+    }
+    inputs.disabled = submit.disabled = false;
+  }
+
+  document.body.append(dialog);
+  dialog.showModal();
+}

@@ -1,0 +1,226 @@
+// The frame of the console: it follows the server's status and draws the view that the address names.
+
+import { el, errorBox, fill, get, themeButton } from "./base.js";
+import { overviewView, tableView, topicView, topicsView } from "./cluster.js";
+import { compareView, historyView, timeline } from "./history.js";
+import { card, code, empty, hint, pill } from "./parts.js";
+import { quorumView } from "./quorum.js";
+import { address, go, link, route } from "./route.js";
+import { ZONE, dateTime, momentText, parseMoment } from "./time.js";
+
+const VIEWS = new Map(Object.entries({
+  overview: { title: "Overview", draw: overviewView, showsQuorum: true },
+  history: { title: "History", draw: historyView, filters: true },
+  compare: { title: "Compare", draw: compareView, filters: true },
+  quorum: { title: "Quorum", draw: quorumView, showsQuorum: true },
+  topics: { title: "Topics", draw: topicsView, search: true },
+  topic: { draw: topicView },
+  brokers: { title: "Brokers", draw: tableView, search: true },
+  configs: { title: "Configs", draw: tableView, search: true },
+  acls: { title: "ACLs", draw: tableView, search: true },
+  users: { title: "Users", draw: tableView, search: true },
+  quotas: { title: "Quotas", draw: tableView, search: true },
+  features: { title: "Features", draw: tableView, search: true },
+}));
+
+const byId = (id) => document.getElementById(id);
+const currentView = () => VIEWS.get(route().view) ?? VIEWS.get("overview");
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+let status = null;
+let shown = route();
+let polling = new AbortController();
+let pointerIsDown = false;
+const postponed = new Map();
+
+/** Replaces a part of the page if it differs. A click, the keyboard's focus and scrolled tables survive it. */
+function update(id, ...children) {
+  if (pointerIsDown) {
+    postponed.set(id, children);
+    return;
+  }
+  const [node, next] = [byId(id), fill(el("div"), children)];
+  if (node.innerHTML === next.innerHTML) return;
+  const all = (selector) => [...node.querySelectorAll(selector)];
+  const focus = all("a, button").indexOf(document.activeElement);
+  const scrolled = all(".scroll").map((table) => table.scrollLeft);
+  fill(node, [...next.childNodes]);
+  all("a, button")[focus]?.focus({ preventScroll: true });
+  all(".scroll").forEach((table, index) => scrolled[index] && table.scrollTo(scrolled[index], 0));
+}
+
+function releasePointer() {
+  pointerIsDown = false;
+  for (const [id, children] of postponed) update(id, children);
+  postponed.clear();
+}
+
+/** A function that draws one part. It drops an answer that a later request has overtaken. */
+function painter(id, draw) {
+  let newest = 0;
+  return async () => {
+    const request = ++newest;
+    const children = await draw(route()).catch(errorBox);
+    if (request === newest) update(id, children);
+  };
+}
+
+const drawContent = painter("content", async (query) => {
+  if (status.loading && query.view !== "quorum") return status.error ? null : progressCard();
+  if (status.end.offset < 0 && query.view !== "quorum") return empty("No record was read from this log.");
+  return currentView().draw(query, { ...status, canChange: status.allow_changes && !query.at });
+});
+
+const drawTimeline = painter("timeline", async ({ source, at, topic }) => {
+  byId("time").hidden = status.loading || status.end.offset < 0;
+  if (byId("time").hidden) return null;
+  // The content explains a moment that does not exist.
+  const data = await get("timeline", { source, at, topic }).catch(() => null);
+  if (at !== route().at) return null;
+  const time = at?.startsWith("t") ? Number(at.slice(1)) : data?.time;
+  update("moment", at
+    ? [data && el("b", {}, data.offset < 0 ? "Before the first record" : `${dateTime(time)}, offset ${data.offset}`),
+      link({ at: null }, status.live ? "Back to now" : "Back to the end")]
+    : [el("b", {}, status.live && !status.error ? "Now" : "End of the log"),
+      el("span", { class: "hint" }, `offset ${status.end.offset} · click the timeline to go back`)]);
+  return data && timeline(data, at ? time : null);
+});
+
+function progressCard() {
+  return card("Reading the metadata log", null,
+    el("progress", { value: status.progress || null, "aria-label": "Progress" }),
+    hint(`${(status.bytes_read / 2 ** 20).toFixed(1)} MB read`));
+}
+
+function drawStatus() {
+  const { live, error, quorum, sources } = status;
+  const { at, source = "0" } = route();
+  update("mode",
+    at ? pill("in the past", "warn") : live && (error ? pill("not up to date", "bad") : pill("● live", "good")),
+    !live && pill("from disk"),
+    status.allow_changes ? pill("changes allowed", "warn") : pill("read only"));
+  update("source",
+    sources.map((name, index) => el("a", {
+      class: "mono", href: address({ source: index || null }), "aria-current": String(index === Number(source)),
+    }, name.replaceAll(",", ", "))),
+    status.cluster_id && hint(status.kafka ? "Kafka cluster " : "Cluster ", status.cluster_id));
+  update("alerts",
+    error && errorBox(error),
+    error?.kind === "no-answer" &&
+      hint("Without a leader, open a controller's directory: ", code("quorate console -d DIRECTORY")),
+    quorum?.problems.length > 0 && el("div", { class: "card notice warn" },
+      link({ view: "quorum", at: null }, el("b", {}, "The quorum needs attention")),
+      [...quorum.problems, quorum.remedy].map((text) => el("div", {}, text))));
+  update("reach", !status.loading && reach(status));
+}
+
+function reach({ start, trimmed, live, history_mb }) {
+  const begins = `The history begins at offset ${Math.max(0, start.offset)}, ${dateTime(start.time)}`;
+  let further = ", with the first record of the cluster. ";
+  if (trimmed) {
+    further = [". Older changes were dropped; to see them, raise ", code("--history-mb"), ". "];
+  } else if (start.offset >= 0) {
+    further = [`, the oldest state that ${live ? "the controllers serve" : "these files have"}. `,
+      "To see further back, open an older directory or a backup with ", code("quorate console -d"), ". "];
+  }
+  return [begins, further, `It is limited to about ${history_mb} MB. Times are in ${ZONE}. `,
+    !live && "The last records of a node's log may never have been committed."];
+}
+
+function drawFrame(typedInto) {
+  const [query, view] = [route(), currentView()];
+  const title = view.title ?? query.topic;
+  document.title = `${title} · Quorate console`;
+  update("title", title);
+  update("menu", [...VIEWS].map(([name, entry]) => entry.title && el("a", {
+    href: address({ view: name }), "aria-current": entry.title === (view.title ?? "Topics") && "page",
+  }, entry.title)));
+  byId("filters").hidden = !view.filters;
+  byId("from").hidden = query.view !== "compare";
+  byId("time").classList.toggle("past", Boolean(query.at));
+  byId("search").placeholder = `Search ${view.search ? view.title : "Topics"}  ( / )`;
+  for (const input of document.querySelectorAll("main [name]")) {
+    const value = query[input.name] ?? "";
+    if (input.type === "checkbox") input.checked = Boolean(value);
+    else if (input !== typedInto) input.value = input.matches(".moment") ? momentText(value) : value;
+  }
+}
+
+function navigate(typedInto) {
+  const before = shown;
+  shown = route();
+  const differs = (...keys) => keys.some((key) => before[key] !== shown[key]);
+  drawFrame(typedInto);
+  if (differs("view", "topic", "at", "until", "start")) scrollTo(0, 0);
+  if (differs("source")) {
+    status = null;
+    polling.abort();
+  }
+  if (!status) return;
+  drawStatus();
+  drawContent();
+  if (differs("at", "topic") || shown.at) drawTimeline();
+}
+
+function onFilter({ target }) {
+  const value = target.type === "checkbox" ? (target.checked ? 1 : null) : target.value;
+  if (target.name === "q" && !currentView().search) {
+    history.pushState(null, "", address({ view: "topics", q: value }));
+  } else {
+    history.replaceState(null, "", address({ [target.name]: value, start: null, until: null }));
+  }
+  navigate(target);
+}
+
+function onMoment({ target }) {
+  const moment = parseMoment(target.value, status?.end.time ?? Date.now());
+  target.setCustomValidity(moment === null ? "Write an offset, 9:00, yesterday 9:00 or 2026-03-01 09:00." : "");
+  if (target.reportValidity()) go({ [target.name]: moment, until: null });
+}
+
+/** Waits for news and draws it. A hidden tab rests, since a browser has only six connections to one server. */
+async function follow() {
+  let drawn = null;
+  for (;;) {
+    await pause(status ? 100 : 0);
+    if (status && document.hidden) continue;
+    polling = new AbortController();
+    try {
+      if (!status) drawn = null;
+      status = await get("status", { source: route().source, seen: status?.version }, polling.signal);
+    } catch (error) {
+      status = null;
+      if (error.name === "AbortError") continue;
+      update("mode", pill("disconnected", "bad"));
+      update("alerts", errorBox(error));
+      await pause(1000);
+      continue;
+    }
+    drawStatus();
+    const hasNews = !route().at && (drawn?.last_change !== status.last_change || currentView().showsQuorum);
+    const isCopying = !getSelection().isCollapsed && byId("content").contains(getSelection().anchorNode);
+    if (isCopying) update("mode", pill("paused while text is selected", "warn"));
+    if (!drawn || drawn.loading || (hasNews && !isCopying)) {
+      drawn = status;
+      await drawContent();
+    }
+    await drawTimeline();
+  }
+}
+
+byId("theme").append(themeButton());
+byId("search").addEventListener("input", onFilter);
+byId("filters").addEventListener("input", onFilter);
+byId("time").addEventListener("change", onMoment);
+addEventListener("hashchange", () => navigate());
+addEventListener("pointerdown", ({ button, target }) => {
+  pointerIsDown = button === 0 && Boolean(target.closest("a, button, .bucket"));
+});
+for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => setTimeout(releasePointer));
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.target.matches("input")) return;
+  event.preventDefault();
+  byId("search").focus();
+});
+drawFrame();
+follow();

@@ -1,0 +1,92 @@
+// Changes with their values before and after: the history, two moments compared, and the timeline.
+
+import { el, get } from "./base.js";
+import { card, empty, healthPills, hint, pager, plural, topicLink } from "./parts.js";
+import { go, link, route } from "./route.js";
+import { dateTime } from "./time.js";
+
+const NOUNS = { acl: "ACL", config: "Config of", partition: "Partitions of", quota: "Quota of" };
+const MARKS = { bad: "✕", warn: "!", good: "✓", "": "•" };
+const TONES = { good: "healthy", warn: "under-replicated", bad: "leaderless or below min ISR" };
+
+function field([name, before, after]) {
+  return el("span", { class: "field" },
+    el("span", { class: "name" }, name), " ",
+    before && [el("del", {}, before), " "], "→ ",
+    after ? el("ins", {}, after) : el("i", {}, "none"), " ");
+}
+
+/** `span` is the pair of moments between which the change lies. */
+function changeItem({ kind, name, topic, verb, tone, health, lines, more }, span) {
+  const showsAll = route().view === "compare" && route().topic === topic;
+  return el("div", { class: `change ${tone}` },
+    el("span", { class: "mark" }, MARKS[tone]),
+    el("div", {},
+      el("div", { class: "summary" },
+        NOUNS[kind] ?? kind, " ", el("b", {}, topic ? topicLink(topic, name) : name), ` ${verb} `,
+        health && healthPills(health)),
+      lines.map(({ label, fields }) =>
+        el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field))),
+      more > 0 && hint(showsAll
+        ? "More partitions changed. The topic's page lists them all."
+        : link({ view: "compare", topic, ...span }, `${plural(more, "more partition")}…`))));
+}
+
+export function stepItem({ first, last, time, changes, more }) {
+  const span = { from: first - 1, at: last };
+  const topics = [...new Set(changes.map((change) => change.topic).filter(Boolean))];
+  const topic = route().view === "topic" ? route().topic : topics.length === 1 && topics[0];
+  const place = topic ? { view: "topic", topic } : { view: "overview" };
+  return el("article", { class: "step" },
+    el("div", { class: "when" },
+      el("time", {}, dateTime(time)),
+      el("span", { class: "hint" }, first === last ? `offset ${first}` : `offsets ${first}–${last}`)),
+    el("div", {},
+      changes.map((change) => changeItem(change, span)),
+      more > 0 && hint(link({ view: "compare", ...span }, `${plural(more, "more change")} in this batch…`))),
+    el("div", { class: "hint" },
+      "State ", link({ ...place, at: first - 1 }, "before"), " · ", link({ ...place, at: last }, "after")));
+}
+
+export function stepList(steps) {
+  return steps.length ? steps.map(stepItem) : empty("The history has no such change.");
+}
+
+export async function historyView(query) {
+  const { steps, older } = await get("history", query);
+  return card("Changes, newest first", query.until && link({ until: null }, "Newest"),
+    query.topic && hint("A topic's history includes the ACLs that cover it and the configs of all brokers."),
+    stepList(steps),
+    older !== null && el("div", { class: "pager" }, link({ until: older }, "Older changes")));
+}
+
+export async function compareView(query) {
+  const { moments, changes, page } = await get("compare", query);
+  const [from, to] = moments.map(({ offset, time }) =>
+    offset < 0 ? "the empty log" : `offset ${offset} (${dateTime(time)})`);
+  return card(`${plural(page.total, "difference")} from ${from} to ${to}`, null,
+    changes.map((change) => changeItem(change, { from: query.from })),
+    !changes.length && empty("Choose two moments above, or change the filters."),
+    pager(page));
+}
+
+/** Bars for the number of changes over a band for the health. A click goes to that time. */
+export function timeline({ start, topic, buckets }, shownMs) {
+  const most = Math.max(1, ...buckets.map((bucket) => bucket.batches));
+  const chosen = shownMs !== null && buckets.find((bucket) => bucket.end >= shownMs);
+  const bar = (bucket) => el("div", {
+    class: `bucket ${bucket === chosen ? "chosen" : ""}`,
+    title: `${dateTime(bucket.end)}: ${plural(bucket.batches, "batch", "batches")}, ${TONES[bucket.tone] ?? "absent"}`,
+    style: { "--share": Math.sqrt(bucket.batches / most) },
+    onclick: () => go({ at: bucket.moment, until: null }),
+  }, el("i", { class: `band ${bucket.tone}` }));
+  return [
+    el("div", { class: "buckets", role: "img", "aria-label": "Changes and health over time" }, buckets.map(bar)),
+    axis(start, buckets.at(-1).end, el("span", { class: "legend" }, `${topic || "Partitions"}:`,
+      Object.entries(TONES).map(([tone, text]) => el("span", {}, el("i", { class: `band ${tone}` }), text)))),
+  ];
+}
+
+export function axis(start, end, middle) {
+  return el("div", { class: "axis hint" }, el("span", {}, dateTime(start)), middle, el("span", {}, dateTime(end)));
+}

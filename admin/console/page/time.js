@@ -1,0 +1,39 @@
+// Times in the reader's zone, and moments: an offset ("120") or a time ("t" and milliseconds).
+
+export const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+export function dateTime(ms) {
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return local.toJSON()?.slice(0, 19).replace("T", " ") ?? "";
+}
+
+export function duration(ms) {
+  if (ms === null) return "";
+  if (ms < 1000) return `${ms} ms`;
+  if (ms < 120_000) return `${(ms / 1000).toFixed(1)} s`;
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
+}
+
+export function momentText(moment) {
+  return moment.startsWith("t") ? dateTime(Number(moment.slice(1))) : moment;
+}
+
+/** The moment that a person typed, or null. A time without a day is on the last day of the log. */
+export function parseMoment(typed, logEndMs) {
+  const text = typed.trim().toLowerCase();
+  if (text === "" || text === "now") return "";
+  if (/^\d[\d,]*$/.test(text)) return text.replaceAll(",", "");
+  if (/^\d{4}-.*:.*(z|[+-]\d\d:?\d\d)$/.test(text)) return timeMoment(Date.parse(text.toUpperCase()));
+  const found = text.match(
+    /^(today|yesterday|\d{4}-\d\d-\d\d)?(?:t|\s+at)?\s*(?:(\d\d?)(?::([0-5]\d))?(?::([0-5]\d))?\s*(am|pm)?)?$/);
+  if (!found) return null;
+  const [, day, hours = 0, minutes = 0, seconds = 0, half] = found;
+  if (hours > 23) return null;
+  const date = new Date(day?.includes("-") ? `${day}T00:00` : day ? Date.now() : logEndMs);
+  if (day === "yesterday") date.setDate(date.getDate() - 1);
+  return timeMoment(date.setHours(half ? hours % 12 + (half === "pm" ? 12 : 0) : hours, minutes, seconds, 999));
+}
+
+function timeMoment(ms) {
+  return Number.isNaN(ms) ? null : `t${ms}`;
+}

@@ -1,0 +1,66 @@
+"""Connects the console's page to its sources."""
+
+import pathlib
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import trio
+
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.console import history_views, state_views
+from quorate.admin.console.actions import Actions
+from quorate.admin.console.query import Document, Query
+from quorate.admin.console.sources import Source
+from quorate.admin.console.subjects import KINDS
+from quorate.admin.web.site import Handler, Site
+
+
+def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
+    """Without `actions`, the site has no route that changes anything."""
+    by_number = {str(number): source for number, source in enumerate(sources)}
+    constants = {"sources": [source.name for source in sources], "allow_changes": actions is not None}
+
+    def source_of(parameters: dict[str, Any]) -> Source:
+        if source := by_number.get(parameters.get("source", "0")):
+            return source
+        raise WrongUsage("The address names a directory that this console has not opened.")
+
+    async def status(parameters: dict[str, Any]) -> Document:
+        source = source_of(parameters)
+        if parameters.get("seen") == str(source.version):
+            await source.wait_for_news()
+        return source.status() | constants
+
+    async def samples(parameters: dict[str, Any]) -> object:
+        return list(source_of(parameters).samples)
+
+    def in_thread(view: Callable[[Query], Document]) -> Handler:
+        async def handler(parameters: dict[str, Any]) -> Document:
+            query = Query(source_of(parameters).history.window(), parameters)
+            return await trio.to_thread.run_sync(view, query, abandon_on_cancel=True)
+
+        return handler
+
+    search = state_views.Search()
+    views: dict[str, Callable[[Query], Document]] = {
+        "overview": state_views.overview,
+        "topic": state_views.topic,
+        "topics": search.topics,
+        "table": search.table,
+        "history": history_views.history,
+        "compare": history_views.compare,
+        "timeline": history_views.timeline,
+        "quorum": history_views.quorum,
+    }
+    return Site(
+        name="console",
+        folder=pathlib.Path(__file__).parent / "page",
+        template="console.html",
+        context={"kinds": sorted(KINDS)},
+        reads={
+            "status": status,
+            "samples": samples,
+            **{name: in_thread(view) for name, view in views.items()},
+        },
+        changes={"preview": actions.preview, "apply": actions.apply} if actions else {},
+    )

@@ -1,0 +1,199 @@
+"""Feeds a history from a running cluster or from a directory. Replay runs in a thread, so the page stays live."""
+
+import abc
+import pathlib
+import sys
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.errors import CommandError, Refused
+from quorate.admin.cli.explain import translate
+from quorate.admin.cli.quorum_view import quorum_view
+from quorate.admin.console.history import History
+from quorate.admin.console.query import Document
+from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
+from quorate.admin.directories.stored_log import StoredLog
+from quorate.metadata.image import ReplayError
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+_FETCH_INTERVAL_S: Final = 0.1
+_SAMPLE_INTERVAL_S: Final = 2.0
+_SAMPLE_TIMEOUT_MS: Final = 4_000
+_SAMPLES: Final = 150
+_BYTES_OF_A_REPLAY: Final = 256 * 1024
+
+
+class Source(abc.ABC):
+    """A history and the status of its reader. After an error, what was read stays on the page."""
+
+    def __init__(self, name: str, budget_bytes: int) -> None:
+        self.name = name
+        self.history = History(budget_bytes)
+        self.loading = True
+        self.version = 0
+        self.samples: deque[Document] = deque(maxlen=_SAMPLES)
+        self._changed = trio.Event()
+        self._error: CommandError | None = None
+        self._bytes_read = 0
+
+    @abc.abstractmethod
+    async def _read(self) -> None: ...
+
+    @abc.abstractmethod
+    def _details(self) -> Document: ...
+
+    async def run(self) -> None:
+        try:
+            await self._read()
+        except Exception as error:  # noqa: BLE001 - the page shows it
+            self._report(error)
+        self.loading = False
+        self._announce()
+
+    async def wait_for_news(self) -> None:
+        with trio.move_on_after(0.2 if self.loading else 5):
+            await self._changed.wait()
+
+    def status(self) -> Document:
+        window = self.history.window()
+        return {
+            "version": self.version,
+            "loading": self.loading,
+            "bytes_read": self._bytes_read,
+            "error": self._error.document() if self._error else None,
+            "start": {"offset": window.steps[0].last, "time": window.start_ms},
+            "end": {"offset": window.end_offset, "time": window.end_ms},
+            "last_change": window.steps[-1].last,
+            "trimmed": self.history.trimmed,
+            "history_mb": self.history.budget_bytes >> 20,
+            **self._details(),
+        }
+
+    def _announce(self) -> None:
+        self.version += 1
+        self._changed.set()
+        self._changed = trio.Event()
+
+    def _report(self, error: Exception) -> None:
+        known, self._error = self._error, translate(error)
+        if known is None:
+            sys.stderr.write(f"warning: {self._error.text()}\n")
+        self._announce()
+
+    def _replay(self, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
+        try:
+            for piece in pieces:
+                if isinstance(piece, LoadedSnapshot):
+                    self.history.load_snapshot(piece.id, self._counted(piece.batches))
+                else:
+                    self.history.add(*self._counted([piece]))
+        except (MalformedRecord, ReplayError) as error:
+            raise Refused(
+                f"The log cannot be read beyond offset {self.history.end_offset}.",
+                # The text about a malformed record may quote a secret.
+                why=str(error)
+                if isinstance(error, ReplayError)
+                else "a record is damaged, or of a newer release",
+                remedy="run `quorate log verify` on a node's directory",
+            ) from error
+
+    def _counted(self, batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
+        for batch in batches:
+            trio.from_thread.check_cancelled()
+            self._bytes_read += len(batch.data)
+            yield batch
+
+
+class StoredSource(Source):
+    def __init__(self, path: pathlib.Path, budget_bytes: int) -> None:
+        super().__init__(str(path), budget_bytes)
+        self._log = StoredLog.at(path)
+        self._facts = {"live": False, "kafka": self._log.is_kafka, "cluster_id": self._log.cluster_id}
+        self._size = max(1, self._log.size)
+
+    async def _read(self) -> None:
+        await trio.to_thread.run_sync(self._replay, self._log.history())
+
+    def _details(self) -> Document:
+        return {**self._facts, "progress": self._bytes_read / self._size}
+
+
+class LiveSource(Source):
+    def __init__(self, session: Session, budget_bytes: int) -> None:
+        super().__init__(",".join(map(str, session.servers)), budget_bytes)
+        self._session = session
+        self._log = LiveLog(session, oldest=True)
+        self._quorum: Document = {}
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._sample_quorum)
+            await super().run()
+
+    def _details(self) -> Document:
+        start, end = self.history.window().steps[0].last, self._log.high_watermark
+        return {
+            "live": True,
+            "kafka": self._log.is_kafka,
+            "cluster_id": self._quorum.get("cluster_id"),
+            "progress": (self.history.end_offset - start) / max(1, end - start) if end else 0,
+            "quorum": self._quorum or None,
+        }
+
+    async def _read(self) -> None:
+        while True:
+            shown = self.history.last_change, self.loading
+            pieces, at_end = await self._fetch()
+            if pieces:
+                await trio.to_thread.run_sync(self._replay, pieces)
+                pieces.clear()  # their bytes hold secrets
+            self.loading = self.loading and not at_end
+            if shown != (self.history.last_change, self.loading):
+                self._announce()
+            if at_end or self._error:
+                await trio.sleep(1 if self._error else _FETCH_INTERVAL_S)
+
+    async def _fetch(self) -> tuple[list[LoadedSnapshot | RecordBatch], bool]:
+        """The next pieces, and whether they reach the high watermark."""
+        pieces: list[LoadedSnapshot | RecordBatch] = []
+        size = 0
+        while size < _BYTES_OF_A_REPLAY:
+            try:
+                piece = await self._log.next(wait=False)
+            except Exception as error:  # noqa: BLE001 - a leader or an ACL may come later
+                self._report(error)
+                break
+            self._error = None
+            if piece is None:
+                return pieces, True
+            pieces.append(piece)
+            if isinstance(piece, LoadedSnapshot):
+                break
+            if piece.end_offset == self._log.high_watermark:
+                return pieces, True
+            size += len(piece.data)
+        return pieces, False
+
+    async def _sample_quorum(self) -> None:
+        session = attrs.evolve(self._session, timeout_ms=min(self._session.timeout_ms, _SAMPLE_TIMEOUT_MS))
+        while True:
+            try:
+                view = await quorum_view(session)
+                self._quorum = {**view.document(), "remedy": view.remedy}
+            except Exception as error:  # noqa: BLE001 - the page shows it
+                self._quorum = {"nodes": [], "problems": [translate(error).text()]}
+            voters = {
+                node["id"]: {key: node[key] for key in ("state", "lag", "flush_median_ms")}
+                for node in self._quorum["nodes"]
+                if node["role"] == "voter"
+            }
+            self.samples.append({"time": int(time.time() * 1000), "voters": voters})
+            self._announce()
+            await trio.sleep(_SAMPLE_INTERVAL_S)

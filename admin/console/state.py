@@ -1,0 +1,149 @@
+"""The cluster at one offset: its image, and health counts that are updated with each change (pure)."""
+
+import itertools
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+import attrs
+from immutables import Map
+
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.patch import patched
+from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, row_at, rows_of, unpack_row
+from quorate.metadata.image.topics import TopicImage
+
+_MIN_ISR: Final = "min.insync.replicas"
+
+
+class Health(NamedTuple):
+    """Numbers of partitions. The worst condition is first, so a worse health is the greater tuple."""
+
+    leaderless: int = 0
+    below_min_isr: int = 0
+    under_replicated: int = 0
+    reassigning: int = 0
+
+    def plus(self, other: "Health", sign: int = 1) -> "Health":
+        return Health(*(a + sign * b for a, b in zip(self, other, strict=True))) if any(other) else self
+
+    @property
+    def unavailable(self) -> int:
+        """The partitions that refuse writes with acks=all."""
+        return self.leaderless + self.below_min_isr
+
+    @property
+    def tone(self) -> str:
+        return "bad" if self.unavailable else "warn" if self.under_replicated else "good"
+
+
+HEALTHY: Final = Health()
+
+
+@attrs.frozen
+class Quorum:
+    """What the control records say."""
+
+    leader: int | None = None
+    epoch: int | None = None
+    voters: tuple[int, ...] = ()
+    kraft_version: int = 0
+
+
+@attrs.frozen
+class State:
+    image: MetadataImage = MetadataImage.EMPTY
+    quorum: Quorum = attrs.field(factory=Quorum)
+    health: Health = HEALTHY
+    unhealthy: Map[str, Health] = attrs.field(factory=Map)
+    """By topic name."""
+    load: Map[tuple[int, str], int] = attrs.field(factory=Map)
+    """(broker, "leaders" or "replicas" or "in sync") -> partitions."""
+    topic_set: object = None
+    """States that share this object have the same topic names."""
+
+    def health_of(self, topic: str) -> Health:
+        return self.unhealthy.get(topic, HEALTHY)
+
+
+def min_isr(image: MetadataImage, topic: str) -> int:
+    """As far as the log knows it: a broker's file may set a higher default."""
+    text = image.configs.of(TOPIC, topic).get(_MIN_ISR) or image.configs.of(BROKER, "").get(_MIN_ISR) or ""
+    return int(text) if text.strip().isdecimal() else 1
+
+
+def partition_health(partition: PartitionRegistration, required: int) -> Health:
+    """A partition counts under its worst condition only. Like Kafka, this never requires more than all replicas."""
+    in_sync, moving = len(partition.isr), int(partition.is_reassigning)
+    if partition.leader < 0:
+        return Health(leaderless=1, reassigning=moving)
+    if in_sync < min(required, len(partition.replicas)):
+        return Health(below_min_isr=1, reassigning=moving)
+    if in_sync < len(partition.replicas) - len(partition.adding_replicas):
+        return Health(under_replicated=1, reassigning=moving)
+    return Health(reassigning=1) if moving else HEALTHY
+
+
+def changed_chunks(old: TopicImage | None, new: TopicImage | None) -> Iterator[tuple[int, bytes, bytes]]:
+    """(first partition, before, after)."""
+    pairs = itertools.zip_longest(old.chunks if old else (), new.chunks if new else (), fillvalue=b"")
+    return ((place * CHUNK_SLOTS, a, b) for place, (a, b) in enumerate(pairs) if a is not b)
+
+
+def changed_partitions(
+    old: TopicImage | None, new: TopicImage | None
+) -> Iterator[tuple[int, PartitionRegistration | None, PartitionRegistration | None]]:
+    """(partition, before, after). Only rows that differ are decoded."""
+    for first, old_chunk, new_chunk in changed_chunks(old, new):
+        before, after = _rows(old_chunk), _rows(new_chunk)
+        for slot in before | after:
+            a, b = before.get(slot), after.get(slot)
+            if a != b:
+                yield first + slot, unpack_row(a) if a else None, unpack_row(b) if b else None
+
+
+def _rows(chunk: bytes) -> dict[int, bytes]:
+    return {slot: chunk[slice(*row_at(chunk, slot))] for slot, _ in rows_of(chunk)}
+
+
+def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
+    """The state of a later image, in which only these topics have other partitions or configs."""
+    if min_isr(state.image, "") != min_isr(image, ""):
+        topics = {*topics, *state.unhealthy}
+    load: Counter[tuple[int, str]] = Counter()
+    unhealthy: dict[str, Health | None] = {}
+    total, topic_set = state.health, state.topic_set
+    for name in topics:
+        old, new = state.image.topics.by_name(name), image.topics.by_name(name)
+        if (old is None) != (new is None):
+            topic_set = object()
+        health, required = state.health_of(name), min_isr(image, name)
+        for _, before, after in changed_partitions(old, new):
+            for partition, sign in ((before, -1), (after, 1)):
+                if partition is not None:
+                    health = health.plus(partition_health(partition, required), sign)
+                    _count_load(load, partition, sign)
+        if required != min_isr(state.image, name) and name in state.unhealthy:
+            health = HEALTHY
+            for _, partition in new.partitions() if new else ():
+                health = health.plus(partition_health(partition, required))
+        total = total.plus(health).plus(state.health_of(name), -1)
+        unhealthy[name] = health if any(health) else None
+    counts = {key: state.load.get(key, 0) + more or None for key, more in load.items() if more}
+    return State(
+        image,
+        state.quorum,
+        total,
+        patched(state.unhealthy, unhealthy),
+        patched(state.load, counts),
+        topic_set,
+    )
+
+
+def _count_load(load: Counter[tuple[int, str]], partition: PartitionRegistration, sign: int) -> None:
+    load[partition.leader, "leaders"] += sign
+    for broker in partition.replicas:
+        load[broker, "replicas"] += sign
+    for broker in partition.isr:
+        load[broker, "in sync"] += sign

@@ -1,0 +1,200 @@
+"""The answers about one moment: the overview, topics, and the searchable tables (pure)."""
+
+import heapq
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final, TypeVar
+
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.console.history_views import Filter, newest_steps, step_document
+from quorate.admin.console.query import Document, Query
+from quorate.admin.console.state import State, min_isr, partition_health
+from quorate.admin.console.subjects import FIELDS, Fields, acl_covers, acl_fields, name_of, partition_fields
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.records.features import KRAFT_VERSION
+
+T = TypeVar("T")
+
+_SOURCES: Final = {
+    ConfigSource.TOPIC: "this topic",
+    ConfigSource.DYNAMIC_DEFAULT_BROKER: "all brokers",
+    ConfigSource.DEFAULT: "Kafka's default",
+}
+
+
+class Search:
+    """Keeps each sorted list until the part of the state that it was made from changes."""
+
+    def __init__(self) -> None:
+        self._lists: dict[str, tuple[object, Any]] = {}
+
+    def _kept(self, name: str, origin: object, make: Callable[[], T]) -> T:
+        kept: tuple[object, T] | None = self._lists.get(name)
+        if kept is None or kept[0] is not origin:
+            kept = self._lists[name] = origin, make()
+        return kept[1]
+
+    def topics(self, query: Query) -> Document:
+        state = query.state
+        names = by_name = self._kept("names", state.topic_set, state.image.topics.names)
+        if state.unhealthy:
+            names = self._kept("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
+        for word in query.text("q").lower().split():
+            names = [name for name in names if word in name.lower()]
+        shown, page = query.page(names)
+        return {"topics": [_topic_row(state, name) for name in shown], "page": page}
+
+    def table(self, query: Query) -> Document:
+        name, state = query.text("view"), query.state
+        if name not in _TABLES:
+            raise WrongUsage(f"There is no table named {name!r}.")
+        origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
+        rows = self._kept(
+            name, origin, lambda: [(" ".join(row.values()).lower(), row) for row in _TABLES[name](state)]
+        )
+        for word in query.text("q").lower().split():
+            rows = [one for one in rows if word in one[0]]
+        shown, page = query.page(rows)
+        return {"rows": [row for _, row in shown], "page": page}
+
+
+def overview(query: Query) -> Document:
+    state = query.state
+    worst = heapq.nlargest(8, sorted(state.unhealthy), key=state.health_of)
+    return {
+        "topic_count": state.image.topics.topic_count,
+        "partition_count": state.image.topics.partition_count,
+        "health": state.health,
+        "leader": state.quorum.leader,
+        "brokers": list(_brokers(state)),
+        "unhealthy_count": len(state.unhealthy),
+        "unhealthy": [_topic_row(state, name) for name in worst],
+        "steps": list(itertools.islice(newest_steps(query.window.steps, query.index, Filter()), 8)),
+    }
+
+
+def _topic_row(state: State, name: str) -> Document:
+    found = state.image.topics.by_name(name)
+    first = found.partition(0) if found else None
+    return {
+        "name": name,
+        "partitions": found.partition_count if found else 0,
+        "replicas": len(first.replicas) - len(first.adding_replicas) if first else 0,
+        "min_isr": min_isr(state.image, name),
+        "health": state.health_of(name),
+    }
+
+
+def topic(query: Query) -> Document:
+    name, state = query.text("topic"), query.state
+    found, required = state.image.topics.by_name(name), min_isr(state.image, name)
+    steps = list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(name)), 8))
+    if found is None:
+        return {"name": name, "id": None, "steps": steps}
+    order = list(found.indexes())
+    if name in state.unhealthy:
+        healths = {index: partition_health(one, required) for index, one in found.partitions()}
+        order.sort(key=healths.__getitem__, reverse=True)
+    shown, page = query.page(order, 25)
+    acls = _sorted(acl_fields(acl) for acl in state.image.acls.ids if acl_covers(acl, name))
+    return {
+        **_topic_row(state, name),
+        "id": FIELDS["topic"](state, name)["id"],
+        "rows": [
+            {"partition": index, "health": partition_health(one, required), **partition_fields(one)}
+            for index in shown
+            if (one := found.partition(index))
+        ],
+        "page": page,
+        "configs": list(_topic_configs(state, name)),
+        "acls": acls[:100],
+        "acl_count": len(acls),
+        "steps": steps,
+        "onsets": list(_onsets(query, name)),
+    }
+
+
+def _onsets(query: Query, name: str) -> Iterator[Document]:
+    """The batch since which the topic has been unavailable, and that since which it has lacked replicas."""
+    steps, index = query.window.steps, query.index
+    for tone, tones in (("bad", ("bad",)), ("warn", ("bad", "warn"))):
+        if index < 0 or steps[index].state.health_of(name).tone != tone:
+            continue
+        while index >= 0 and steps[index].state.health_of(name).tone in tones:
+            index -= 1
+        changes = Filter(name).select(steps[index + 1].changes)
+        yield {"tone": tone, "step": step_document(steps, index + 1, changes) if index >= 0 else None}
+
+
+def _topic_configs(state: State, name: str) -> Iterator[Document]:
+    own = dict(state.image.configs.of(TOPIC, name))
+    node = NodeConfigs(cluster_dynamic=dict(state.image.configs.of(BROKER, "")))
+    for config in effective_topic_configs(own, node):
+        overridden = (one for one in config.synonyms[1:] if one.source is not config.source)
+        yield {
+            "key": config.name,
+            "value": own.get(config.name, config.value),
+            "source": _SOURCES[config.source],
+            "is_default": config.is_default,
+            "overrides": next((f"{one.name}={one.value} ({_SOURCES[one.source]})" for one in overridden), ""),
+        }
+
+
+def _sorted(rows: Iterable[Fields]) -> list[Fields]:
+    return sorted(rows, key=lambda row: tuple(row.values()))
+
+
+def _brokers(state: State) -> Iterator[Fields]:
+    cluster = state.image.cluster
+    ids = {*cluster.brokers, *state.image.topics.brokers_with_replicas()}
+    for id in sorted(ids, key=lambda id: (cluster.is_active(id), id)):
+        leaders, replicas, in_sync = (
+            state.load.get((id, one), 0) for one in ("leaders", "replicas", "in sync")
+        )
+        yield {
+            "broker": str(id),
+            "state": "not registered",
+            "leaders": f"{leaders:,}",
+            "replicas": f"{replicas:,}",
+            "out of sync": f"{replicas - in_sync:,}",
+            **FIELDS["broker"](state, id),
+        }
+
+
+def _configs(state: State) -> Iterator[Fields]:
+    for resource, _ in sorted(state.image.configs.resources(), key=lambda one: one[0][0] == TOPIC):
+        for key, value in FIELDS["config"](state, resource).items():
+            yield {"set on": name_of("config", resource), "key": key, "value": value}
+
+
+def _users(state: State) -> Iterator[Fields]:
+    for name in state.image.credentials.users():
+        for mechanism, text in FIELDS["user"](state, name).items():
+            yield {"user": name, "mechanism": mechanism, "credential": text}
+    for id, token in state.image.tokens.sorted():
+        expires = FIELDS["token"](state, id)["expires"]
+        yield {"user": token.owner, "mechanism": "delegation token", "credential": f"{id}, expires {expires}"}
+
+
+def _quotas(state: State) -> Iterator[Fields]:
+    for entity, _ in state.image.quotas.entities():
+        for key, value in FIELDS["quota"](state, entity).items():
+            yield {"entity": name_of("quota", entity), "key": key, "value": value}
+
+
+def _features(state: State) -> Iterator[Fields]:
+    for name in sorted(state.image.features.levels):
+        yield {"feature": name, **FIELDS["feature"](state, name)}
+    yield {"feature": KRAFT_VERSION, "level": str(state.quorum.kraft_version)}
+
+
+_TABLES: Final[Mapping[str, Callable[[State], Iterable[Fields]]]] = {
+    "brokers": _brokers,
+    "configs": _configs,
+    "acls": lambda state: _sorted(map(acl_fields, state.image.acls.ids)),
+    "users": _users,
+    "quotas": _quotas,
+    "features": _features,
+}

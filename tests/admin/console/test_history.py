@@ -1,0 +1,200 @@
+import contextlib
+import gc
+import pickle
+import random
+import tracemalloc
+
+import pytest
+
+from quorate.admin.cli.errors import CommandError, Refused
+from quorate.admin.console import history_views, state_views
+from quorate.admin.console.history import History
+from quorate.admin.console.query import Query
+from quorate.admin.console.state import Health, State, advance
+from quorate.admin.directories.image import ImageBuilder
+from quorate.metadata import records as r
+from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.image.configs import BROKER
+from tests.admin.console.logs import MIN_ISR, Log, config
+
+
+def ask(view, log, **parameters):
+    return view(Query(log.history().window(), {name: str(value) for name, value in parameters.items()}))
+
+
+def changes(log, **filters):
+    return [one for step in ask(history_views.history, log, **filters)["steps"] for one in step["changes"]]
+
+
+def summaries(log, **filters):
+    return ["{kind} {name} {verb}".format_map(one) for one in changes(log, **filters)]
+
+
+@pytest.fixture
+def log():
+    made = Log()
+    made.create("orders", 5)
+    made.create("orders-retry")
+    return made
+
+
+def test_every_state_is_that_of_a_replay_from_the_start(log):
+    rng = random.Random(7)
+    log.create("wide", 70)
+    for _ in range(200):
+        name, index = rng.choice([("orders", 0), ("wide", 0), ("wide", 65)])
+        required = rng.choice(["1", "2", "3", None])
+        isr = (101, 102, 103)[: rng.randint(1, 3)]
+        choices = [
+            log.change(name, index, isr=isr, leader=rng.choice([101, 101, -1])),
+            config(name, MIN_ISR, required),
+            config("", MIN_ISR, required, BROKER),
+        ]
+        log.write(*rng.sample(choices, rng.randint(1, 3)))
+    log.delete("wide")
+
+    window, builder = log.history().window(), ImageBuilder()
+    for batch in log.batches:
+        builder.add(batch)
+        image, index = builder.image(), window.index_at(str(batch.end_offset - 1))
+        state, fresh = window.steps[index].state, advance(State(), image, image.topics.names())
+        assert window.index_at(f"t{batch.append_time_ms}") == index
+        assert state.image.same_metadata(image)
+        assert (state.health, state.unhealthy, state.load) == (fresh.health, fresh.unhealthy, fresh.load)
+
+
+def test_the_worst_topics_and_partitions_come_first(log):
+    log.create("Z-orders", 3)
+    log.create("other")
+    log.write(log.change("orders-retry", 0, isr=(101,)), log.change("Z-orders", 2, leader=-1))
+    found = ask(state_views.Search().topics, log, q=" ORD ")["topics"]
+    assert [(one["name"], one["health"]) for one in found] == [
+        ("Z-orders", Health(leaderless=1)),
+        ("orders-retry", Health(under_replicated=1)),
+        ("orders", Health()),
+    ]
+    assert [row["partition"] for row in ask(state_views.topic, log, topic="Z-orders")["rows"]] == [2, 0, 1]
+
+
+def test_a_value_that_lasts_for_part_of_a_batch_is_shown(log):
+    before = log.end - 1
+    log.write(config("orders", "retention.ms", "1"), config("orders", "retention.ms", None))
+    fields = [one["lines"][0]["fields"] for one in changes(log, kind="config")]
+    assert fields == [[("retention.ms", "1", "")], [("retention.ms", "", "1")]]
+    assert ask(history_views.compare, log, **{"from": before})["changes"] == []
+
+
+def test_only_a_finished_transaction_is_shown(log):
+    for name, end in (("orders", r.AbortTransactionRecord()), ("orders-retry", r.EndTransactionRecord())):
+        log.write(r.BeginTransactionRecord(), config(name, MIN_ISR, "2"))
+        assert summaries(log, kind="config") == []
+        log.write(end)
+    assert summaries(log, kind="config") == ["config topic orders-retry changed"]
+
+
+def test_a_topics_history_has_all_that_affects_it_also_after_its_deletion(log):
+    log.acl("ord", "User:shop", Permission.DENY)
+    log.acl("pay", "User:shop", Permission.DENY)
+    log.write(config("", MIN_ISR, "2", BROKER))
+    log.fence(101)
+    log.delete("orders")
+    assert summaries(log, topic="orders") == [
+        "topic orders deleted",
+        "broker 101 fenced",
+        "partition orders changed",
+        "config all brokers changed",
+        "acl DENY User:shop WRITE on topic prefix ord added",
+        "topic orders created",
+    ]
+    assert len(summaries(log, topic="orders", problems=1)) == 4
+    assert summaries(log, topic="retry", kind="topic") == ["topic orders-retry created"]
+    assert summaries(log, broker=103, kind="partition") == []
+    assert len(summaries(log, broker=101, kind="partition")) == 2
+
+
+def test_the_pages_of_the_history_leave_nothing_out(log):
+    written = [log.write(config("orders", "retention.ms", str(value))) for value in range(70)]
+    seen, until = [], ""
+    while until is not None:
+        answer = ask(history_views.history, log, kind="config", until=until)
+        seen, until = seen + [step["last"] for step in answer["steps"]], answer["older"]
+    assert seen == written[::-1]
+
+
+def test_a_short_outage_is_on_the_timeline_with_its_worst_partition_first(log):
+    broken = log.write(
+        log.change("orders", 0, replicas=(101,), isr=(101,)), log.change("orders", 4, leader=-1)
+    )
+    log.write(log.change("orders", 4, leader=105))
+    log.time_ms += 3_600_000
+    log.write(r.NoOpRecord())
+    first, second, *_ = ask(history_views.timeline, log, topic="orders")["buckets"]
+    assert (first["tone"], first["moment"], second["tone"]) == ("bad", str(broken), "good")
+    assert [line["label"] for line in changes(log, at=broken)[0]["lines"]] == ["orders-4", "orders-0"]
+
+
+def test_a_config_names_its_source(log):
+    log.write(config("", MIN_ISR, "2", BROKER), config("orders", MIN_ISR, "3"))
+    own, inherited = (
+        next(one for one in ask(state_views.topic, log, topic=name)["configs"] if one["key"] == MIN_ISR)
+        for name in ("orders", "orders-retry")
+    )
+    assert (own["value"], own["source"], own["overrides"]) == (
+        "3",
+        "this topic",
+        f"{MIN_ISR}=2 (all brokers)",
+    )
+    assert (inherited["value"], inherited["source"]) == ("2", "all brokers")
+
+
+def test_elections_are_explained_by_the_records_around_them(log):
+    log.elect(2, 3)
+    log.start_controller(1)
+    log.elect(3, 2)
+    log.epoch += 2
+    log.elect(1, 2)
+    expected = ["cluster started", "1 probably stopped", "2 was running", "cut off. 2 epochs"]
+    for election, words in zip(ask(history_views.quorum, log)["elections"], expected, strict=True):
+        assert words in election["reason"]
+
+
+def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log):
+    times = {"issue_timestamp": 0, "max_timestamp": 1, "expiration_timestamp": 2**63 - 1}
+    for secret in ("hunter2-a", "hunter2-b"):
+        log.user("shop", secret.encode())
+        log.write(config("101", "ssl.key.password", secret, BROKER), config("orders", "unknown", secret))
+        log.write(
+            r.DelegationTokenRecord(owner="User:shop", requester="", renewers=(), token_id=secret, **times)
+        )
+    log.write(r.RemoveDelegationTokenRecord(token_id="hunter2-a"))
+    log.write(r.BeginTransactionRecord(), config("", "ssl.key.password", "hunter2", BROKER))
+    from_snapshot = History(1 << 20)
+    from_snapshot.load_snapshot(log.batches[-2].end, log.batches[:-1])
+
+    for history in (log.history(), from_snapshot):
+        kept = pickle.dumps(history)
+        assert b"ssl.key.password" in kept
+        assert b"hunter2" not in kept
+        assert len(history.window().steps[-1].state.image.tokens.by_id) == 1
+    assert summaries(log, kind="user") == ["user shop changed", "user shop added"]
+    assert len(summaries(log, kind="config")) == 4
+
+
+def test_memory_stays_near_the_budget_and_the_start_moves(log):
+    log.create("wide", 128)
+    for step in range(600):
+        log.write(log.change("wide", step % 128, leader=101))
+    with contextlib.ExitStack() as stack:
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        history = log.history(1 << 20)
+        gc.collect()
+        assert 0.5 < tracemalloc.get_traced_memory()[0] / (1 << 20) < 1.5
+    with pytest.raises(Refused, match=f"begins at offset {history.window().steps[0].last}"):
+        history.window().index_at("30")
+
+
+@pytest.mark.parametrize("wrong", [{"at": "nine"}, {"at": 10**30}, {"at": -5}, {"at": "t"}, {"broker": "²"}])
+def test_a_wrong_parameter_is_explained(log, wrong):
+    with pytest.raises(CommandError):
+        ask(history_views.history, log, **wrong)

@@ -1,0 +1,222 @@
+"""`quorate console` as a process, in Chromium."""
+
+import base64
+import http.server
+import os
+import pathlib
+import threading
+import urllib.parse
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from quorate.admin.clusters.cluster_files import Wanted
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from tests.admin.command import dev_cluster, quorate
+from tests.admin.console.logs import Log, busy_day, config
+from tests.browser import served_command
+from tests.e2e.kafka.kraft import kraft_cluster
+
+SCRIPT = """"'><img src=x onerror=alert(1)><!--<script>alert(1)</script>"""
+SECRET = "hunter2-hunter2"
+KAFKA = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
+PATIENT = {"broker.session.timeout.ms": "120000"}
+FULL = bool(os.environ.get("TESTS_FULL"))
+
+
+def hostile_log() -> Log:
+    log = Log()
+    log.start_broker(106, rack=SCRIPT)
+    log.create(SCRIPT)
+    log.acl(SCRIPT, f"User:{SCRIPT}")
+    log.quota(SCRIPT, float("inf"))
+    for secret in (SECRET, SECRET + "2"):
+        log.user(SCRIPT, secret.encode())
+        log.write(config("", "ssl.key.password", secret, BROKER), config(SCRIPT, SCRIPT, secret))
+    log.write(config(SCRIPT, "compression.type", SCRIPT), log.change(SCRIPT, 0, leader=-1))
+    return log
+
+
+@pytest.fixture(scope="module")
+def stopped(tmp_path_factory):
+    home = tmp_path_factory.mktemp("stopped")
+    paths = [busy_day().save(home / "day"), hostile_log().save(home / "hostile"), str(KAFKA / "log-4.3.1")]
+    with served_command("console", "-d", *paths) as served:
+        yield served
+
+
+@pytest.fixture(scope="module", params=["quorate", *(["4.4.0", "3.9.2"] if FULL else [])])
+def live(request, tmp_path_factory):
+    home, words = (
+        tmp_path_factory.mktemp("live"),
+        ("console", "--allow-changes", "--timeout=90", "--bootstrap"),
+    )
+    if request.param == "quorate":
+        with (
+            dev_cluster(home / "c", Wanted(controllers=1, controller_settings=PATIENT)) as ready,
+            served_command(*words, ready["bootstrap"]) as served,
+        ):
+            yield served
+    else:
+        with (
+            kraft_cluster(home, request.param, brokers=2) as kraft,
+            served_command(*words, kraft.brokers) as served,
+        ):
+            yield served
+
+
+def follow(page: Page, name: str) -> None:
+    page.get_by_role("link", name=name, exact=True).first.click()
+
+
+def enter(page: Page, label: str, text: str) -> None:
+    page.get_by_label(label).fill(text)
+    page.keyboard.press("Enter")
+
+
+def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
+    page.goto(stopped.entry_url())
+    page.get_by_label("Search").fill("orders")
+    expect(page.locator("#content h2")).to_have_text(["4 topics"])
+    follow(page, "orders")
+    cause = page.locator(".onset.bad")
+    expect(cause).to_contain_text("2026-03-02 08:47")
+    expect(cause).to_contain_text("min.insync.replicas 2 → 3")
+    expect(page.locator(".onset.warn")).to_contain_text("broker 104 fenced")
+
+    cause.get_by_role("link", name="before").click()
+    expect(page.locator("#facts .pill")).to_have_text("3 under-replicated")
+    enter(page, "Go to", "2026-03-01 at 9pm")
+    expect(page.locator("#facts .pill")).to_have_text("healthy")
+    enter(page, "Go to", "99,999")
+    expect(page.get_by_role("alert")).to_contain_text("The log has no offset 99999")
+
+    enter(page, "Go to", "9:00")
+    follow(page, "Compare two moments")
+    expect(page.locator("#content h2")).to_contain_text(["from the empty log"])
+    enter(page, "Compare with", "8:00")
+    expect(page.locator(".field")).to_have_text(["min.insync.replicas 2 → 3"])
+
+    follow(page, "History")
+    expect(page.get_by_role("searchbox", name="Topic")).to_have_value("")
+    page.get_by_role("searchbox", name="Topic").fill("orders")
+    page.get_by_label("Only warnings").check()
+    expect(page.locator(".step time")).to_contain_text(["08:47", "06:12", "22:05", "21:10"])
+
+
+def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
+    requested = set()
+    page.on("request", lambda request: requested.add(request.url))
+    for view in (
+        "overview",
+        "history",
+        "compare",
+        "topics",
+        "topic",
+        "brokers",
+        "configs",
+        "acls",
+        "users",
+        "quotas",
+    ):
+        place = {"source": 1, "view": view, "topic": SCRIPT if view == "topic" else ""}
+        page.goto("about:blank")
+        page.goto(stopped.entry_url(urllib.parse.urlencode(place)))
+        expect(page.locator("#content")).to_contain_text(SCRIPT)
+        assert page.locator("main img, main script, .error").count() == 0
+
+    headers = {"X-Quorate-Token": stopped.token}
+    urls = [url for url in requested if "/api/" in url and "seen=" not in url]
+    bodies = "".join(page.request.get(url, headers=headers).text() for url in urls)
+    assert "ssl.key.password" in bodies
+    assert "SCRAM-SHA-512" in bodies
+    for form in (SECRET, base64.b64encode(SECRET.encode()).decode(), SECRET.encode().hex()):
+        assert form not in bodies
+    assert page.request.post(f"{stopped.url}api/apply", headers=headers, data={}).status == 404
+
+
+def test_kafkas_directory_opens_beside_ours_on_a_telephone(page, stopped):
+    page.set_viewport_size({"width": 380, "height": 800})
+    page.goto(stopped.entry_url("view=quorum"))
+    expect(page.locator(".leads")).to_have_text(["epoch 1", "epoch 2", "epoch 3"])
+    page.get_by_role("link", name="log-4.3.1").click()
+    for view, text in (("Features", "4.3-IV"), ("History", "offset"), ("Overview", "brokers active")):
+        follow(page, view)
+        expect(page.locator("#content")).to_contain_text(text)
+        assert page.evaluate("document.documentElement.scrollWidth") <= 380
+
+
+def preview(page: Page, action: str, **fields: str) -> None:
+    page.get_by_role("button", name=action).first.click()
+    for label, text in fields.items():
+        page.locator("dialog").get_by_label(label).fill(text)
+    page.get_by_role("button", name="Preview").click()
+
+
+def apply(page: Page, outcome: str) -> None:
+    page.get_by_role("button", name="Apply").click()
+    page.locator("dialog .done, dialog .error").wait_for()
+    assert outcome in page.locator("dialog .done, dialog .error").inner_text()
+    page.get_by_role("button", name="Close").click()
+
+
+def test_changes_are_previewed_confirmed_and_seen_live(page, live):
+    content = page.locator("#content")
+    page.goto(live.entry_url("view=quorum"))
+    expect(content).to_contain_text("in step")
+    follow(page, "Topics")
+    preview(page, "Create topic", Name="orders", Partitions="1", Replicas="1")
+    expect(page.locator("dialog")).to_contain_text("Could create topic orders")
+    apply(page, "Created topic orders")
+    follow(page, "orders")
+    preview(page, "Set config", Key="cleanup.policy", Value="compact,delete")
+    apply(page, "orders")
+    expect(content).to_contain_text("cleanup.policy → compact,delete")
+    preview(page, "Elect leader")
+    apply(page, "1 needed no election")
+    preview(page, "Reassign", Brokers="102, 101")
+    apply(page, "Started reassignment")
+    expect(page.locator(".replica")).to_have_text(["102", "101"])
+    preview(page, "Add partitions", New="2")
+    apply(page, "has 2 partitions")
+    preview(page, "Delete topic")
+    apply(page, "Nothing was changed")
+    preview(page, "Delete topic")
+    page.get_by_label("Type orders").fill("orders")
+    apply(page, "Deleted topic orders")
+    expect(content).to_contain_text("This topic does not exist")
+
+
+def test_a_page_of_another_site_changes_nothing_even_with_the_token(page, live):
+    form = {"action": "create", "topic": "planted", "replication-factor": 1, "confirmation": "yes"}
+    attempt = """([url, token, form]) => Promise.allSettled(["cors", "no-cors"].map((mode) =>
+        fetch(url, { mode, method: "POST", headers: { "X-Quorate-Token": token }, body: JSON.stringify(form) })))"""
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), http.server.BaseHTTPRequestHandler) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        page.goto(f"http://127.0.0.1:{other.server_port}/")
+        other.shutdown()
+    page.evaluate(attempt, [f"{live.url}api/apply", live.token, form])
+
+    own = page.request.post(f"{live.url}api/apply", headers={"X-Quorate-Token": live.token}, data=form)
+    assert "Created topic planted" in own.text()
+
+
+def test_a_missing_acl_is_named_with_the_command_that_adds_it(page, tmp_path):
+    settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+    with dev_cluster(tmp_path / "c", Wanted(controllers=1, brokers=0, controller_settings=settings)) as ready:
+        cluster = ("--bootstrap", ready["bootstrap_controllers"], "--timeout=50")
+        allow = ("acls", "add", *cluster, "--cluster", "--allow-principal=User:ANONYMOUS", "--operation")
+        assert quorate(*allow, "Alter").code == 0
+        with served_command("console", *cluster) as served:
+            page.goto(served.entry_url("view=acls"))
+            expect(page.get_by_role("alert")).to_contain_text("--operation ClusterAction")
+            assert quorate(*allow, "ClusterAction").code == 0
+            expect(page.locator("#content")).to_contain_text("CLUSTER_ACTION")
+            expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_a_wrong_directory_ends_the_command(tmp_path):
+    ran = quorate("console", "-d", str(tmp_path), "--no-browser")
+    assert (ran.code, ran.out) == (1, "")
+    assert "There is no metadata log" in ran.err
