@@ -21,6 +21,7 @@ from quorate.lab.protocols.process import (
 from quorate.lab.scene import Message, MessageKind, NodeView, Status
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.metadata.ids import NodeId
 
@@ -50,8 +51,10 @@ class Host(Generic[P]):
 class Cluster(Model, Generic[P]):
     """A subclass boots the processes, checks their effects, and draws the scene. Node ids count from 1."""
 
-    def __init__(self, seed: int, names: Sequence[str], world: WorldOptions) -> None:
-        super().__init__(seed)
+    def __init__(
+        self, seed: int, names: Sequence[str], world: WorldOptions, schedule: Schedule | None = None
+    ) -> None:
+        super().__init__(seed, schedule)
         self.world = world
         self.narrates = True
         """Searches over many seeds turn the narration and the drawing of messages off."""
@@ -60,7 +63,7 @@ class Cluster(Model, Generic[P]):
         self.ids = tuple(NodeId(index + 1) for index in range(len(names)))
         self.network = Network(world, self.schedule, Trace(self.schedule), self.rng)
         self.network.clients = list(self.ids)
-        self._jitter_ms = 0
+        self._extra_ms = self._jitter_ms = 0
         self.hosts = [Host(one, names[one - 1], self.boot(one, ())) for one in self.ids]
         for host in self.hosts:
             self._set_alarm(host)
@@ -99,10 +102,10 @@ class Cluster(Model, Generic[P]):
             case "read":
                 self.deliver(self.host(click.node), ReadRequested())
             case "cut":
-                self._cut_off(click.nodes)
+                self.cut_off(click.nodes)
                 self.say("", f"The network cuts {', '.join(click.nodes)} off from the other nodes.")
             case "heal":
-                self._cut_off(())
+                self.cut_off(())
                 self.say("", "The cut is healed.")
             case "loss":
                 self.network.loss = int(click.value) / 100
@@ -111,16 +114,21 @@ class Cluster(Model, Generic[P]):
                 self.network.duplicate = int(click.value) / 100
                 self.say("", f"The network delivers {click.value}% of the messages twice.")
             case "delay":
-                low, high = self.world.delay_ms
-                self.network.delay_ms = (low + int(click.value), high + int(click.value))
+                self._set_delays(int(click.value), self._jitter_ms)
                 self.say("", f"Each message takes {click.value} ms longer than usual.")
             case "reorder":
-                self._jitter_ms = int(click.value)
+                self._set_delays(self._extra_ms, int(click.value))
                 self.say("", f"Each message has a random extra delay of up to {click.value} ms.")
             case action:
                 faults[action](self.host(click.node))
 
-    def _cut_off(self, names: tuple[str, ...]) -> None:
+    def _set_delays(self, extra_ms: int, jitter_ms: int) -> None:
+        low, high = self.world.delay_ms
+        self._extra_ms, self._jitter_ms = extra_ms, jitter_ms
+        self.network.delay_ms = (low + extra_ms, high + extra_ms + jitter_ms)
+        self.network.ordered = self.world.ordered and not jitter_ms
+
+    def cut_off(self, names: tuple[str, ...]) -> None:
         self.cut = names
         self.network.cut.clear()
         self.network.split(frozenset(self.host(name).id for name in names), inward=True, outward=True)
@@ -192,7 +200,7 @@ class Cluster(Model, Generic[P]):
             return
         for _ in range(2 if self.rng.random() < network.duplicate else 1):
             lost = not network.lets_through(source.id, target.id)
-            arrives_ms = network.arrival(source.id, target.id) + int(self.rng.random() * self._jitter_ms)
+            arrives_ms = network.arrival(source.id, target.id)
             shown = None
             if self.narrates:
                 shown = self.show_message(

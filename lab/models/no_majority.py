@@ -38,5 +38,5 @@ class NoMajority(ReplicatedLog[Server]):
         log = tuple(Entry(value, state="committed") for value in server.log)
         if server.leads:
             return NodeView(host.name, "leader", "leader", note="It acknowledges every write alone.", log=log)
-        note = f"It follows n{server.leader}." if server.leader else "It knows no leader."
+        note = f"It follows {self.hosts[server.leader - 1].name}." if server.leader else "It knows no leader."
         return NodeView(host.name, "follower", note=note, log=log)

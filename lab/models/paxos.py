@@ -28,6 +28,7 @@ from quorate.lab.protocols.paxos.single import AcceptorProcess, LearnerProcess, 
 from quorate.lab.protocols.process import Effects
 from quorate.lab.scene import Entry, Look, MessageKind, NodeView, Scene, Tone
 from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
 
 Role = ProposerProcess | AcceptorProcess | LearnerProcess
@@ -144,12 +145,19 @@ class MultiPaxos(ReplicatedLog[Replica]):
     epoch_name = "round"
     committed_name = "chosen"
 
-    def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
+    def __init__(
+        self,
+        seed: int,
+        options: Options,
+        world: WorldOptions = CALM,
+        schedule: Schedule | None = None,
+        prefix: str = "n",
+    ) -> None:
         timeout_ms = options.get("timeout_ms", 1000)
         self._timeout_ms = (timeout_ms, timeout_ms + options.get("jitter_ms", timeout_ms))
         self._waiting: set[tuple[str, int, str]] = set()
         """Node, slot and value of the writes without an answer."""
-        super().__init__(seed, options, world)
+        super().__init__(seed, options, world, schedule, prefix)
         self.laws = PaxosLaws(len(self.hosts))
 
     def boot(self, node_id: NodeId, disk: Sequence[object]) -> Replica:

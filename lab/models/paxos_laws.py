@@ -1,6 +1,6 @@
-"""The laws of Paxos. They are judged from the disks and the answers, not from what a core believes."""
+"""The laws of Paxos. They are judged from disks, messages and answers, not from what a core believes."""
 
-from quorate.lab.protocols.paxos.messages import NO_OP, Ballot, Vote
+from quorate.lab.protocols.paxos.messages import NO_BALLOT, NO_OP, Ballot, Prepare, Promise, Vote
 from quorate.lab.protocols.process import Effects
 from quorate.metadata.errors import check
 
@@ -13,11 +13,19 @@ class PaxosLaws:
         self._majority = acceptors // 2 + 1
         self._values: dict[tuple[Ballot, int], str] = {}
         self._voters: dict[Vote, set[str]] = {}
+        self._promised: dict[str, Ballot] = {}
+        self._prepared: set[tuple[Ballot, int]] = set()
 
     def observe(self, node: str, effects: Effects) -> None:
         for record in effects.store:
             if isinstance(record, Vote):
                 self._on_vote(node, record)
+        for target, message in effects.send:
+            if isinstance(message, Promise):
+                self._promised[node] = max(message.ballot, self._promised.get(node, NO_BALLOT))
+            elif isinstance(message, Prepare):
+                check((message.ballot, target) not in self._prepared, f"{node} starts one ballot twice")
+                self._prepared.add((message.ballot, target))
         for answer in effects.answers:
             if isinstance(answer, Vote):
                 check(
@@ -27,6 +35,10 @@ class PaxosLaws:
 
     def _on_vote(self, node: str, vote: Vote) -> None:
         ballot, slot, value = vote
+        check(
+            ballot >= self._promised.get(node, NO_BALLOT),
+            f"{node} breaks its promise: it votes for {value!r}",
+        )
         check(value in self.requested, f"{node} votes for {value!r}, which no client requested")
         first = self._values.setdefault((ballot, slot), value)
         check(first == value, f"one ballot proposes both {first!r} and {value!r} for slot {slot}")

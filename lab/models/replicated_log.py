@@ -8,6 +8,7 @@ from quorate.lab.model import FAULTS, WRITE, Options
 from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
 from quorate.lab.scene import Scene
 from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.schedule import Schedule
 
 
 class ReplicatedLog(Cluster[P]):
@@ -15,9 +16,18 @@ class ReplicatedLog(Cluster[P]):
 
     actions = (*FAULTS, WRITE, DUPLICATE, REORDER)
 
-    def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
+    def __init__(
+        self,
+        seed: int,
+        options: Options,
+        world: WorldOptions = CALM,
+        schedule: Schedule | None = None,
+        prefix: str = "n",
+    ) -> None:
         self.acknowledged: list[str] = []
-        super().__init__(seed, [f"n{index + 1}" for index in range(options.get("nodes", 5))], world)
+        super().__init__(
+            seed, [f"{prefix}{index + 1}" for index in range(options.get("nodes", 5))], world, schedule
+        )
 
     @abc.abstractmethod
     def leaders(self) -> list[str]:

@@ -104,7 +104,7 @@ class Server:
         self.leader = leader
         self._store(0, log, effects)
         effects.notes.append(
-            f"follows n{leader}" + (f", takes its log and drops {dropped}" if dropped else "")
+            f"follows node {leader}" + (f", takes its log and drops {dropped}" if dropped else "")
         )
 
     def _store(self, offset: int, values: tuple[str, ...], effects: Effects) -> None:

@@ -77,7 +77,7 @@ class Network:
         """Who asks nodes and is none: they are cut off together with some of them."""
         self.when_reset: Callable[[NodeId, NodeId], None] = lambda source, target: None
         self.when_died: Callable[[NodeId], None] = lambda node_id: None
-        self._ordered = options.ordered
+        self.ordered = options.ordered
         self._schedule = schedule
         self._rng = rng
         self._last_token = 0
@@ -184,7 +184,7 @@ class Network:
         when = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
         if self.slow:
             when += self.slow.get((source, target), 0)
-        if self._ordered:
+        if self.ordered:
             when = max(when, self._last_arrival.get((source, target), 0))
             self._last_arrival[source, target] = when
         return when

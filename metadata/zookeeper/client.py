@@ -42,7 +42,7 @@ from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
 from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
+from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
 from quorate.metadata.zookeeper.paths import parent_of
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import (
@@ -63,8 +63,6 @@ from quorate.metadata.zookeeper.znodes import (
     ZooKeeperError,
 )
 
-_WINDOW: Final = 500
-"""Reads per request, or in flight, in `get_many` and `children_many`."""
 _STATES: Final = {
     KazooState.CONNECTED: SessionState.CONNECTED,
     KazooState.SUSPENDED: SessionState.SUSPENDED,
@@ -375,8 +373,8 @@ class KazooZooKeeper:
         """In order; None: no such znode. Uses multi-reads if the ensemble supports them (since 3.6), otherwise
         pipelined single reads."""
         found: list[Any] = []
-        for first in range(0, len(paths), _WINDOW):
-            window = paths[first : first + _WINDOW]
+        for first in range(0, len(paths), READS_PER_REQUEST):
+            window = paths[first : first + READS_PER_REQUEST]
             if self._multi_reads:
                 try:
                     found += await self._multi_read(kind, window)

@@ -6,12 +6,15 @@ succeeded.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 import attrs
 
 from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Op, Result, SessionState, Stat, WatchEvent, Znode
+
+READS_PER_REQUEST: Final = 500
+"""Reads per request, or in flight, in `get_many` and `children_many`."""
 
 Watcher = Callable[[WatchEvent], None]
 """Called once, in the event loop's thread, when the watched znode changes; not called when the session is lost."""
