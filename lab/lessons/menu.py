@@ -7,8 +7,14 @@ from quorate.lab.lesson import Lesson
 
 _MODULES: Final[tuple[str, ...]] = (
     "raft",
+    "agreement",
     "split_brain",
+    "quorums",
+    "paxos",
+    "zookeeper",
     "kraft_way",
+    "controller_failover",
+    "paxos_and_raft",
     "cluster",
 )
 

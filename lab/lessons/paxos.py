@@ -117,7 +117,7 @@ def _duel(run: Run[Paxos]) -> None:
     run.caption(
         "P1's Accept comes too late and is refused. P1 will try a higher ballot, which can do the same to P2."
     )
-    run.until(lambda: model.ballots >= _DUEL_BALLOTS or model.learned)
+    run.until(lambda: model.learned or (model.ballots >= _DUEL_BALLOTS and not model.config.backoff_ms))
     if model.learned:
         run.caption(
             f"One proposer waited long enough for the other to finish: {model.laws.chosen[0]} is chosen."

@@ -76,7 +76,7 @@ class Raft(Model):
     )
 
     def __init__(self, seed: int, options: Options) -> None:
-        self.world = _World(seed, _world_options(options))
+        self.world = self.build_world(seed, options)
         super().__init__(seed, self.world.schedule)
         trace = cast(RaftTrace, self.world.trace)
         trace.after_step = self._settle
@@ -92,6 +92,9 @@ class Raft(Model):
                 node.config = attrs.evolve(node.config, suspicion_delay_ms=_ELECTION_JITTER_MS)
         while not all(node.up for node in self.world.nodes):
             self.schedule.run_next()
+
+    def build_world(self, seed: int, options: Options) -> World:
+        return _World(seed, _world_options(options))
 
     def in_role(self, role: str) -> list[str]:
         """The running voters in a role, lowest epoch first."""
@@ -155,7 +158,8 @@ class Raft(Model):
                 network.loss = int(click.value) / 100
                 self.say("", f"The network loses {click.value}% of all messages.")
             case "delay":
-                network.delay_ms = (_DELAY_MS[0] + int(click.value), _DELAY_MS[1] + int(click.value))
+                low, high = self.world.options.delay_ms
+                network.delay_ms = (low + int(click.value), high + int(click.value))
                 self.say("", f"Messages take {click.value} ms longer than usual.")
             case "write":
                 self._write(self.nodes[click.node], click.value)

@@ -116,5 +116,8 @@ class Register(Cluster[Replica | Client]):
         if isinstance(result.request, Write):
             request, outcome = f"write {result.request.content.value}", "acknowledged"
         else:
-            request, outcome = "read", f"{result.content}{': old' if result in self.old_reads else ''}"
+            request, outcome = (
+                "read",
+                f"{result.content}{', out of date' if result in self.old_reads else ''}",
+            )
         return request, self.responders(result), "failed" if result.content is None else outcome

@@ -35,6 +35,9 @@ class ZooKeeperElection(Cluster[Part]):
         self.names = tuple(f"c{index + 1}" for index in range(options.get("candidates", 4)))
         self.woken = 0
         self.refused: list[Put] = []
+        self._writers: dict[Put, int] = {}
+        """The number of the znode with which the writer was elected. It judges the tokens."""
+        self._elected_with: dict[str, int] = {}
         self._options = options
         store = ("store",) if "fence" in options else ()
         if store:
@@ -80,16 +83,20 @@ class ZooKeeperElection(Cluster[Part]):
 
     def damage(self) -> str:
         for earlier, later in itertools.pairwise(self.puts()):
-            if later.token < earlier.token:
+            if self._writers[later] < self._writers[earlier]:
                 return f"A deposed leader has overwritten {earlier.value} with {later.value}."
         return ""
 
     def observe(self, host: Host[Part], effects: Effects) -> None:
         self.woken += sum(isinstance(one, Packet) and one.label == WATCH_FIRED for _, one in effects.send)
+        self._writers |= {
+            one: self._elected_with[host.name] for _, one in effects.send if isinstance(one, Put)
+        }
         for answer in effects.answers:
             if isinstance(answer, Put):
                 self.refused.append(answer)
             elif isinstance(answer, str):
+                self._elected_with[host.name] = number_of(answer)
                 is_lowest = all(number_of(answer) <= number_of(znode) for znode in self.queue())
                 check(is_lowest, f"{host.name} leads although a znode with a lower number exists")
 

@@ -1,0 +1,178 @@
+"""ZooKeeper mode and KRaft: what a new controller must do before it can serve."""
+
+import functools
+from typing import Final
+
+from quorate.lab.lesson import Lesson, Slider, Step
+from quorate.lab.model import Click, Model, Options
+from quorate.lab.models.kraft_failover import KRaftFailover
+from quorate.lab.models.takeover import Takeover
+from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
+from quorate.lab.run import Run
+from quorate.lab.scene import Scene, Table
+from quorate.metadata.image.image import MetadataImage
+
+_SIZES: Final = (10, 1000, 10_000, 100_000)
+_MEASURED_ROUND_TRIP_MS: Final = 2
+_SLIDERS: Final = (
+    Slider("partitions", "Partitions", (10, 1000, 3000), 1000),
+    Slider("round_trip_ms", "Assumed round trip", (2, 10, 40, 80), 40, "ms"),
+)
+
+
+def _cost(takeover: Takeover) -> str:
+    return f"{takeover.node} is active after {takeover.requests} requests and {takeover.bytes_read:,} bytes."
+
+
+def _kraft_script(run: Run[KRaftFailover]) -> None:
+    model = run.model
+    run.until(lambda: all(model.in_memory(name) == model.partitions for name in model.voters))
+    run.wait(200)
+    run.begin()
+    run.caption(
+        f"The standbys have applied the log all along. Each knows all {model.partitions:,} partitions."
+    )
+    run.wait(300)
+    run.click("crash", model.leader())
+    run.until(model.leader)
+    run.caption(
+        f"The controller has crashed, and {model.leader()} is elected. It only has to commit one entry of its epoch."
+    )
+    run.until(lambda: model.takeovers)
+    run.caption(f"{_cost(model.takeovers[0])} It read no partition.")
+    run.wait(300)
+
+
+def _zookeeper_script(run: Run[ZooKeeperFailover]) -> None:
+    model = run.model
+    run.until(lambda: model.takeovers and model.settled())
+    run.begin()
+    run.caption("Only the active controller c1 has the partitions in memory. It is about to crash.")
+    run.wait(300)
+    run.click("crash", "c1")
+    run.until(model.leaders)
+    run.caption(
+        "c1's session has ended, and c2 is elected. It cannot serve yet: it must read the whole tree first."
+    )
+    run.until(lambda: len(model.takeovers) > 1)
+    run.caption(f"{_cost(model.takeovers[1])} In the meantime no partition could get a new leader.")
+    run.wait(300)
+
+
+@functools.lru_cache(maxsize=4)
+def _in_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
+    run = Run(KRaftFailover(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
+    _kraft_script(run)
+    return run.model.takeovers[0], run.model.controller(run.model.leader()).image
+
+
+def _zookeeper_mode(seed: int, options: Options) -> ZooKeeperFailover:
+    """It holds the same topics as the KRaft cluster."""
+    return ZooKeeperFailover(seed, options, _in_kraft(options["partitions"])[1])
+
+
+@functools.cache
+def measure(partitions: int) -> tuple[Takeover, Takeover]:
+    """In ZooKeeper mode and in KRaft. In ZooKeeper mode the first controller loads as every later one does."""
+    run = Run(_zookeeper_mode(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
+    run.until(lambda: run.model.takeovers)
+    return run.model.takeovers[0], _in_kraft(partitions)[0]
+
+
+class _Growth(Model):
+    """Only tables: the counts of `measure`, with the reader's round trip."""
+
+    actions = ()
+
+    def __init__(self, seed: int, options: Options) -> None:
+        super().__init__(seed)
+        self._round_trip_ms = options["round_trip_ms"]
+        self._measured = [measure(size) for size in _SIZES if size <= options["largest"]]
+
+    def apply(self, click: Click) -> None:
+        """It has no actions."""
+
+    def _row(self, takeover: Takeover) -> tuple[str, ...]:
+        round_trips = takeover.took_ms / _MEASURED_ROUND_TRIP_MS
+        counts = (takeover.partitions, takeover.requests, takeover.bytes_read)
+        return (
+            *(f"{count:,}" for count in counts),
+            f"{round_trips:g}",
+            f"{round_trips * self._round_trip_ms:,g} ms",
+        )
+
+    def scene(self) -> Scene:
+        columns = ("Partitions", "Requests", "Bytes read", "Round trips", "Wait")
+        tables = tuple(
+            Table(
+                f"{title}: from elected to active",
+                columns,
+                tuple(self._row(pair[index]) for pair in self._measured),
+            )
+            for index, title in enumerate(("ZooKeeper mode", "KRaft"))
+        )
+        zookeeper, kraft = self._measured[-1]
+        summary = (
+            f"With {kraft.partitions:,} partitions, a new controller reads {zookeeper.bytes_read:,} bytes "
+            f"in ZooKeeper mode and {kraft.bytes_read:,} bytes in KRaft."
+        )
+        return Scene((), summary, tables=tables)
+
+
+def _growth_script(run: Run[_Growth]) -> None:
+    run.caption("Read each table downwards. The work grows with the partitions only in ZooKeeper mode.")
+
+
+LESSON: Final = Lesson(
+    name="zookeeper-mode-and-kraft",
+    title="ZooKeeper mode and KRaft",
+    question="The controller dies. Why must its successor read everything in ZooKeeper mode, but not in KRaft?",
+    steps=(
+        Step(
+            title="ZooKeeper mode: elected, then loading",
+            text="The controller decides which broker leads each partition, so it must know them all. In "
+            "ZooKeeper mode that state lives in ZooKeeper, in two znodes for each partition. A "
+            "standby has no copy that it can trust.\n\n"
+            "The winner runs Quorate's real loading code. It reads the tree level by level, up to 500 "
+            "znodes in a request.",
+            model=_zookeeper_mode,
+            script=_zookeeper_script,
+            sliders=_SLIDERS,
+        ),
+        Step(
+            title="KRaft: elected and ready",
+            text="Three real KRaft controllers hold the same topics. The metadata is their own replicated "
+            "log, and every standby applies each change when it is committed. The reading was done "
+            "before the crash.\n\n"
+            "Change the number of partitions, and compare the bytes.",
+            model=KRaftFailover,
+            script=_kraft_script,
+            sliders=_SLIDERS,
+        ),
+        Step(
+            title="From 10 to 100,000 partitions",
+            text="Each row is counted in a run of the real code. The wait is the round trips in sequence, "
+            "times the round trip that you assume. It leaves out failure detection, the election, "
+            "disks, bandwidth and computing time.\n\n"
+            "The first run with 100,000 partitions can take a minute: it really builds and reads them "
+            "all.",
+            model=_Growth,
+            script=_growth_script,
+            sliders=(
+                Slider("largest", "Partitions, up to", _SIZES[1:], 10_000),
+                Slider("round_trip_ms", "Assumed round trip", (1, 2, 10, 40, 80), 2, "ms"),
+            ),
+        ),
+    ),
+    answer="In ZooKeeper mode the state lives outside the controllers, and loading starts after the "
+    "election. In KRaft every standby follows the log, so the winner already has the state. "
+    "It loads only when its process starts.",
+    challenge="Choose 100,000 partitions and a round trip of 40 ms, as between regions. Then return to "
+    "the first step and crash c2 while it loads. How much of its work can c3 use?",
+    words=(
+        ("controller", "The one node that may change a Kafka cluster's metadata."),
+        ("standby", "A node that can become the controller."),
+        ("partition", "A part of a topic, with its own leader and replicas."),
+        ("znode", "An entry in ZooKeeper's tree."),
+    ),
+)

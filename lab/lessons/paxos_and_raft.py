@@ -1,0 +1,239 @@
+"""Multi-Paxos and Raft with the same work and the same faults. Every figure is measured."""
+
+import ast
+import functools
+import statistics
+from collections.abc import Callable, Sequence
+from importlib import resources
+from typing import Final
+
+from quorate.lab.lesson import Lesson, Step
+from quorate.lab.model import Options
+from quorate.lab.models.beside_raft import BesideRaft, await_leaders, write_to_both
+from quorate.lab.models.paxos import MultiPaxos
+from quorate.lab.run import Run
+from quorate.lab.scene import Table
+
+Both = Run[BesideRaft]
+Pair = tuple[float, float]
+"""A figure of Multi-Paxos, and the same figure of Raft."""
+
+_RUNS: Final = 5
+_VALUES: Final = "ABC"
+
+
+def _both(seed: int, options: Options) -> BesideRaft:
+    """Multi-Paxos gets Raft's default fetch timeout, and its random wait before an election."""
+    model = BesideRaft(seed, {"timeout_ms": 2000, "jitter_ms": 150}, MultiPaxos, "Multi-Paxos", "p")
+    model.epoch_name = "round or epoch"
+    return model
+
+
+def _time_to_write(run: Both, value: str) -> Pair:
+    """A client on each side offers the value to every new leader until one acknowledges it."""
+    model, began_ms = run.model, run.now_ms
+    sides = (model.other, model.raft)
+    took: dict[int, int] = {}
+
+    def state() -> tuple[list[str], list[bool]]:
+        return model.leaders(), [value in side.acknowledged for side in sides]
+
+    def await_change() -> None:
+        before = state()
+        run.until(lambda: state() != before, within_ms=60_000)
+
+    asked: list[str] = []
+    while len(took) < len(sides):
+        for index, side in enumerate(sides):
+            for name in side.leaders():
+                if index not in took and name not in asked and name in model.leaders():
+                    run.click("write", name, value=value)
+        asked = model.leaders()
+        await_change()
+        took = {index: run.now_ms - began_ms for index, done in enumerate(state()[1]) if done} | took
+    return took[0], took[1]
+
+
+def _means(pairs: Sequence[Pair]) -> Pair:
+    return statistics.mean(pair[0] for pair in pairs), statistics.mean(pair[1] for pair in pairs)
+
+
+def _messages(run: Both, since_ms: int, per: int) -> Pair:
+    by_raft = [one.source in run.model.raft.nodes for one in run.model.messages if one.sent_ms >= since_ms]
+    return by_raft.count(False) / per, by_raft.count(True) / per
+
+
+def _write_all(run: Both) -> Pair:
+    times = []
+    for value in _VALUES:
+        times.append(_time_to_write(run, value))
+        run.wait(200)
+    return _means(times)
+
+
+def _calm(run: Both) -> dict[str, Pair]:
+    await_leaders(run)
+    run.begin()
+    run.caption(
+        "The Paxos leader pushes Accept to its followers. The Raft leader answers their waiting fetches."
+    )
+    paxos, raft = _write_all(run)
+    run.caption(
+        f"A write took {paxos:.0f} ms on the left and {raft:.0f} ms on the right: one round trip and one flush."
+    )
+    world = run.model.other.world
+    flush_ms, round_trip_ms = statistics.mean(world.flush_ms), sum(world.delay_ms)
+    return {
+        "Time for a write, ms": (paxos, raft),
+        "The same in round trips, without the flush": (
+            (paxos - flush_ms) / round_trip_ms,
+            (raft - flush_ms) / round_trip_ms,
+        ),
+        "Messages for a write, with heartbeats": _messages(run, run.begin_ms, len(_VALUES)),
+    }
+
+
+def _failover(run: Both, fault: str, caption: str) -> Pair:
+    await_leaders(run)
+    write_to_both(run, "A")
+    run.wait(400)
+    run.begin()
+    for name in run.model.leaders():
+        run.click(fault, name)
+    run.caption(f"{caption} On each side a client waits to write B.")
+    paxos, raft = _time_to_write(run, "B")
+    run.caption(f"Multi-Paxos acknowledged B after {paxos:,} ms, and Raft after {raft:,} ms. Both kept A.")
+    run.wait(200)
+    return paxos, raft
+
+
+def _silence(run: Both) -> dict[str, Pair]:
+    return {"First value after the leader freezes, ms": _failover(run, "pause", "Both leaders freeze.")}
+
+
+def _crash(run: Both) -> dict[str, Pair]:
+    return {"First value after the leader crashes, ms": _failover(run, "crash", "Both leaders crash.")}
+
+
+def _loss(run: Both) -> dict[str, Pair]:
+    await_leaders(run)
+    run.begin()
+    run.click("loss", value="30")
+    run.caption("Both networks lose 30% of their messages. One follower's answer is enough for a majority.")
+    paxos, raft = _write_all(run)
+    run.click("loss", value="0")
+    run.caption(
+        f"A write took {paxos:,.0f} ms on the left and {raft:,.0f} ms on the right. Both kept every value."
+    )
+    run.wait(200)
+    return {"Time for a write with 30% loss, ms": (paxos, raft)}
+
+
+Experiment = Callable[[Both], dict[str, Pair]]
+
+
+@functools.lru_cache(maxsize=16)
+def _measure(experiment: Experiment, seed: int) -> list[tuple[str, ...]]:
+    runs = [experiment(Run(_both(seed + index, {}))) for index in range(_RUNS)]
+    return [
+        (
+            name,
+            *(f"{mean:.1f}" if mean < 20 else f"{mean:,.0f}" for mean in _means([run[name] for run in runs])),
+        )
+        for name in runs[0]
+    ]
+
+
+def lines_of_code(source: str) -> int:
+    """Without empty lines, comments and docstrings."""
+    lines = dict(enumerate(source.splitlines(), 1))
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+            for number in range(node.lineno, (node.end_lineno or 0) + 1):
+                lines[number] = ""
+    return sum(line.strip()[:1] not in ("", "#") for line in lines.values())
+
+
+@functools.cache
+def _size(package: str, without: str = "") -> str:
+    files = [
+        file
+        for file in resources.files(package).iterdir()
+        if file.name.endswith(".py") and file.name != without
+    ]
+    return f"{sum(lines_of_code(file.read_text(encoding='utf-8')) for file in files):,}"
+
+
+def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = False) -> Step:
+    """The step plays the first experiment, and its table measures all."""
+
+    def script(run: Both) -> None:
+        experiments[0](run)
+
+    def tables(seed: int, options: Options) -> list[Table]:
+        rows = [row for experiment in experiments for row in _measure(experiment, seed)]
+        note = f"Means of {_RUNS} runs, in simulated time."
+        if with_sizes:
+            sizes = (
+                _size("quorate.lab.protocols.paxos", without="single.py"),
+                _size("quorate.metadata.raft.core"),
+            )
+            rows.append(("Lines of code of the core", *sizes))
+            note += (
+                " The Raft core also has snapshots, observers, confirmed reads and changes of voters. "
+                "This Paxos has none of them."
+            )
+        return [Table("Measured", ("Figure", "Multi-Paxos", "Raft"), tuple(rows), note)]
+
+    return Step(title=title, text=text, model=_both, script=script, tables=tables)
+
+
+LESSON: Final = Lesson(
+    name="paxos-and-raft",
+    title="Paxos and Raft side by side",
+    question="With the same work and the same faults, is one of them faster?",
+    steps=(
+        _step(
+            "The same work",
+            "Multi-Paxos runs on p1 to p3, and Quorate's Raft on n1 to n3. Their networks and disks "
+            "are equally fast. Each leader needs one follower to store a value. Raft sends more "
+            "messages here, because its followers fetch again after every answer.",
+            _calm,
+        ),
+        _step(
+            "The leader goes silent",
+            "Both sides wait two seconds for a silent leader. Any Paxos node may then lead, because "
+            "phase 1 brings it the values that it lacks. Raft elects only a node whose log is up to "
+            "date. Its pre-vote and the announcement of the winner cost extra messages.",
+            _silence,
+        ),
+        _step(
+            "The leader crashes",
+            "A crashed process refuses connections. Quorate's Raft takes that as a sign and starts an "
+            "election at once. This Paxos waits for its timeout. The gap comes from the "
+            "implementation: Paxos could use the same sign.",
+            _crash,
+        ),
+        _step(
+            "Lost messages, and all figures",
+            "This Paxos leader repeats an unanswered Accept with a later heartbeat. A Raft follower "
+            "repeats a fetch only after two seconds, because it is built for TCP, which resends lost "
+            "packets itself. Again the timers decide. The table collects all measurements.",
+            _loss,
+            _calm,
+            _silence,
+            _crash,
+            with_sizes=True,
+        ),
+    ),
+    answer="Hardly. Under a stable leader both need one round trip to a majority. The large "
+    "differences come from timeouts and failure detection. The algorithms differ in who may "
+    "lead: any node in Paxos, only an up-to-date one in Raft.",
+    challenge="On each side, crash a follower and write a value. Then crash the leader and restart that "
+    "follower. Can the node that missed the value become the leader?",
+    words=(
+        ("round trip", "A message and its answer."),
+        ("flush", "The wait until a write is on disk."),
+        ("★", "The entry with which a Raft leader starts its epoch."),
+    ),
+)

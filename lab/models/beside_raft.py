@@ -1,0 +1,82 @@
+"""Another replicated log and Raft in one picture: one clock, and the same faults in both networks."""
+
+from typing import Any, Final
+
+import attrs
+
+from quorate.lab.model import Click, Model, Options
+from quorate.lab.models.raft import Raft
+from quorate.lab.models.replicated_log import ReplicatedLog
+from quorate.lab.run import Run
+from quorate.lab.scene import Scene
+
+_PLACES: Final = ((0.16, 0.0), (0.0, 1.0), (0.32, 0.62), (0.84, 0.0), (0.68, 0.62), (1.0, 1.0))
+
+
+class BesideRaft(Model):
+    """Three nodes of `other` are on the left, and three of Raft on the right."""
+
+    actions = ReplicatedLog.actions
+
+    def __init__(
+        self, seed: int, options: Options, other: type[ReplicatedLog[Any]], title: str, prefix: str
+    ) -> None:
+        self.raft = Raft(seed, {"voters": 3})
+        super().__init__(seed, self.raft.schedule)
+        self.other = other(seed, {**options, "nodes": 3}, self.raft.world.options, self.schedule, prefix)
+        self.messages = self.other.messages = self.raft.messages
+        self.lines = self.other.lines = self.raft.lines
+        self._title = title
+        self._cut: tuple[str, ...] = ()
+
+    def apply(self, click: Click) -> None:
+        if click.action in ("cut", "heal"):
+            self._cut = click.nodes if click.action == "cut" else ()
+            for side, names in (
+                (self.raft, self.raft.voters),
+                (self.other, [one.name for one in self.other.hosts]),
+            ):
+                nodes = tuple(name for name in self._cut if name in names)
+                if nodes or side.scene().cut:
+                    side.apply(Click(click.at_ms, "cut" if nodes else "heal", nodes))
+        elif any(action.name == click.action and action.when for action in self.actions):
+            (self.raft if click.node in self.raft.nodes else self.other).apply(click)
+        else:
+            self.other.apply(click)
+            left, right = self.other.network, self.raft.world.network
+            right.loss, right.duplicate = left.loss, left.duplicate
+            right.delay_ms, right.ordered = left.delay_ms, left.ordered
+
+    def leaders(self) -> list[str]:
+        """The running nodes that believe that they lead, on both sides."""
+        running = {node.name for node in self.scene().nodes if node.status == "up"}
+        return [name for name in (*self.other.leaders(), *self.raft.leaders()) if name in running]
+
+    def scene(self) -> Scene:
+        views = (*self.other.views(), *self.raft.scene().nodes)
+        nodes = tuple(attrs.evolve(view, at=at) for view, at in zip(views, _PLACES, strict=True))
+        damage = self.other.damage()
+        # The simulator's laws end the run if Raft loses a write or its logs conflict.
+        left, right = damage or _sound(self.other.acknowledged), _sound(self.raft.acknowledged)
+        return Scene(
+            nodes,
+            f"Left, {self._title}: {left} Right, Raft: {right}",
+            "bad" if damage else "plain",
+            self._cut,
+        )
+
+
+def _sound(acknowledged: list[str]) -> str:
+    return f"No conflict, {len(acknowledged)} acknowledged."
+
+
+def await_leaders(run: Run[BesideRaft]) -> None:
+    """Waits until each side has one leader that its followers know."""
+    for _ in range(2):
+        run.wait(300)
+        run.until(lambda: len(run.model.other.leaders()) == 1 and run.model.raft.settled())
+
+
+def write_to_both(run: Run[BesideRaft], value: str) -> None:
+    for name in run.model.leaders():
+        run.click("write", name, value=value)

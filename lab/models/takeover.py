@@ -1,0 +1,31 @@
+"""The work of a controller between its election and the moment when it can serve."""
+
+from collections.abc import Sequence
+
+import attrs
+
+from quorate.lab.scene import Table
+
+
+@attrs.frozen(kw_only=True)
+class Takeover:
+    node: str
+    partitions: int
+    """In its image at the end."""
+    requests: int
+    """Those that it sent or answered."""
+    bytes_read: int
+    """ZooKeeper's responses, or the batches of the log that it still had to apply."""
+    took_ms: int
+
+
+def takeover_table(takeovers: Sequence[Takeover]) -> tuple[Table, ...]:
+    rows = tuple(
+        (one.node, f"{one.requests:,}", f"{one.bytes_read:,}", f"{one.took_ms:,} ms")
+        for one in takeovers[-4:]
+    )
+    return (
+        (Table("From elected to active", ("Controller", "Requests", "Bytes read", "Time"), rows),)
+        if rows
+        else ()
+    )

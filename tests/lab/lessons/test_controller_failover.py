@@ -1,0 +1,51 @@
+"""The claims of the lesson on ZooKeeper mode and KRaft."""
+
+import os
+
+import pytest
+
+from quorate.lab.lessons.controller_failover import LESSON, measure
+from quorate.lab.run import Run
+from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.zookeeper.live_tree import _Reading
+from tests.lab.models.mutation import mutated
+
+ZOOKEEPER_MODE, KRAFT, GROWTH = LESSON.steps
+
+
+@pytest.mark.parametrize("partitions", [1000, 100_000] if os.environ.get("TESTS_FULL") == "1" else [1000])
+def test_the_work_grows_only_in_zookeeper_mode(partitions: int) -> None:
+    (few, kraft_with_few), (zookeeper, kraft) = measure(10), measure(partitions)
+
+    assert zookeeper.partitions == kraft.partitions == partitions
+    assert zookeeper.requests > max(few.requests, 3 * partitions / 500)
+    assert zookeeper.bytes_read > 200 * partitions
+    assert (kraft.requests, kraft.took_ms) == (kraft_with_few.requests, kraft_with_few.took_ms)
+    assert 0 < kraft.bytes_read == kraft_with_few.bytes_read < few.bytes_read
+
+
+@pytest.mark.parametrize("round_trip_ms", [10, 40])
+def test_the_tables_state_what_a_crash_with_that_round_trip_costs(round_trip_ms: int) -> None:
+    tables = GROWTH.play(largest=1000, round_trip_ms=round_trip_ms).model.scene().tables
+
+    for step, table in zip((ZOOKEEPER_MODE, KRAFT), tables, strict=True):
+        takeover = step.play(round_trip_ms=round_trip_ms).model.takeovers[-1]
+        assert (table.rows[-1][2], table.rows[-1][4]) == (
+            f"{takeover.bytes_read:,}",
+            f"{takeover.took_ms:,} ms",
+        )
+
+
+def test_the_successor_of_a_loading_controller_starts_from_nothing() -> None:
+    run = Run(ZOOKEEPER_MODE.model(1, ZOOKEEPER_MODE.defaults))
+    run.until(lambda: run.model.candidate("c1").requests == 10)
+    run.click("crash", "c1")
+    run.until(lambda: run.model.takeovers)
+
+    assert [(one.node, one.requests) for one in run.model.takeovers] == [("c2", measure(1000)[0].requests)]
+
+
+def test_loading_code_that_skips_the_partition_states_breaks_the_lesson() -> None:
+    bug = mutated(_Reading._is_wanted, "path != paths.CONSUMERS", "not path.endswith('/partitions')")
+    with bug, pytest.raises(InvariantViolated, match="without knowing the leader of each partition"):
+        ZOOKEEPER_MODE.play(partitions=10)
