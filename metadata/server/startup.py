@@ -202,7 +202,7 @@ def assemble(
         elections=directory.elections,
         transport=links,
         machine=machine,
-        schedule=SnapshotSchedule.of_node(
+        schedule=SnapshotSchedule.of(
             config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms
         ),
         free_space_floor_bytes=config.free_space_floor_bytes,

@@ -213,7 +213,7 @@ class SnapshotSchedule:
     """The first snapshot is due this much earlier."""
 
     @classmethod
-    def of_node(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
+    def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
         """Shifted by node id, so that the voters do not all write at once."""
         return cls(max_bytes, max_interval_ms, early_bytes=max_bytes * (node_id % 5) // 6)
 
