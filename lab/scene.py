@@ -68,6 +68,10 @@ class Scene:
     arrows: tuple[tuple[str, str], ...] = ()
     """Lasting relations from one node to another, such as watches."""
     tables: tuple[Table, ...] = ()
+    links: tuple[tuple[str, str], ...] | None = None
+    """The pairs of nodes that exchange messages. None: all pairs."""
+    headings: tuple[str, ...] = ()
+    """Titles over equal columns of the picture."""
 
 
 @attrs.define

@@ -65,8 +65,12 @@ export class Stage {
     frame.nodes.forEach((node, index) => this.#updateNode(this.#nodes.children[index], node, selected));
     const sides = [true, false].map((side) =>
       names.filter((name) => frame.cut.includes(name) === side).map((name) => this.places.get(name)));
-    const links = sides.flatMap((side) => side.flatMap((a, index) => side.slice(0, index).map((b) => segment(a, b))));
+    const links = (frame.links ?? names.flatMap((a, index) => names.slice(0, index).map((b) => [a, b])))
+      .filter(([a, b]) => frame.cut.includes(a) === frame.cut.includes(b))
+      .map(([a, b]) => segment(this.places.get(a), this.places.get(b)));
     fill(this.#links,
+      frame.headings.map((text, index, { length }) =>
+        svg("text", { class: "heading", x: WIDTH * (index + 0.5) / length, y: 24 }, text)),
       svg("path", { class: "link", d: links.join("") }),
       frame.cut.length > 0 && ["gap", "cut"].map((name) => svg("path", { class: name, d: border(...sides) })),
       frame.arrows.map((ends) => svg("path", { class: "relation", d: arrow(...this.#lane(...ends, 0)) })));

@@ -8,7 +8,7 @@ from quorate.lab.run import Run
 
 
 def _both(seed: int, options: Options) -> BesideRaft:
-    return BesideRaft(seed, options, NoMajority, "no consensus", "x")
+    return BesideRaft(seed, options, NoMajority, "No consensus", "x")
 
 
 def _begin(run: Run[BesideRaft]) -> None:
@@ -181,6 +181,6 @@ LESSON = Lesson(
     words=(
         ("consensus", "Nodes decide on one sequence of values, and never change a decision."),
         ("acknowledged", "The client has the answer that its write succeeded."),
-        ("★", "The entry with which a Raft leader starts its epoch."),
+        ("offset", "The position of an entry in the log."),
     ),
 )

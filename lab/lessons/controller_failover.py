@@ -1,16 +1,18 @@
 """ZooKeeper mode and KRaft: what a new controller must do before it can serve."""
 
 import functools
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from quorate.lab.lesson import Lesson, Slider, Step
 from quorate.lab.model import Click, Model, Options
 from quorate.lab.models.kraft_failover import KRaftFailover
 from quorate.lab.models.takeover import Takeover
-from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 from quorate.lab.run import Run
 from quorate.lab.scene import Scene, Table
 from quorate.metadata.image.image import MetadataImage
+
+if TYPE_CHECKING:
+    from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 
 _SIZES: Final = (10, 1000, 10_000, 100_000)
 _MEASURED_ROUND_TRIP_MS: Final = 2
@@ -43,7 +45,7 @@ def _kraft_script(run: Run[KRaftFailover]) -> None:
     run.wait(300)
 
 
-def _zookeeper_script(run: Run[ZooKeeperFailover]) -> None:
+def _zookeeper_script(run: Run["ZooKeeperFailover"]) -> None:
     model = run.model
     run.until(lambda: model.takeovers and model.settled())
     run.begin()
@@ -66,8 +68,10 @@ def _in_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
     return run.model.takeovers[0], run.model.controller(run.model.leader()).image
 
 
-def _zookeeper_mode(seed: int, options: Options) -> ZooKeeperFailover:
-    """It holds the same topics as the KRaft cluster."""
+def _zookeeper_mode(seed: int, options: Options) -> "ZooKeeperFailover":
+    """It holds the same topics as the KRaft cluster. The late import keeps the start of the lab short."""
+    from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
+
     return ZooKeeperFailover(seed, options, _in_kraft(options["partitions"])[1])
 
 
@@ -79,47 +83,42 @@ def measure(partitions: int) -> tuple[Takeover, Takeover]:
     return run.model.takeovers[0], _in_kraft(partitions)[0]
 
 
-class _Growth(Model):
-    """Only tables: the counts of `measure`, with the reader's round trip."""
-
+class _NoPicture(Model):
     actions = ()
-
-    def __init__(self, seed: int, options: Options) -> None:
-        super().__init__(seed)
-        self._round_trip_ms = options["round_trip_ms"]
-        self._measured = [measure(size) for size in _SIZES if size <= options["largest"]]
 
     def apply(self, click: Click) -> None:
         """It has no actions."""
 
-    def _row(self, takeover: Takeover) -> tuple[str, ...]:
+    def scene(self) -> Scene:
+        return Scene(())
+
+
+def _growth(seed: int, options: Options) -> list[Table]:
+    def row(takeover: Takeover) -> tuple[str, ...]:
         round_trips = takeover.took_ms / _MEASURED_ROUND_TRIP_MS
         counts = (takeover.partitions, takeover.requests, takeover.bytes_read)
-        return (
-            *(f"{count:,}" for count in counts),
-            f"{round_trips:g}",
-            f"{round_trips * self._round_trip_ms:,g} ms",
-        )
+        wait_ms = round_trips * options["round_trip_ms"]
+        return *(f"{count:,}" for count in counts), f"{round_trips:g}", f"{wait_ms:,g} ms"
 
-    def scene(self) -> Scene:
-        columns = ("Partitions", "Requests", "Bytes read", "Round trips", "Wait")
-        tables = tuple(
-            Table(
-                f"{title}: from elected to active",
-                columns,
-                tuple(self._row(pair[index]) for pair in self._measured),
-            )
-            for index, title in enumerate(("ZooKeeper mode", "KRaft"))
-        )
-        zookeeper, kraft = self._measured[-1]
-        summary = (
-            f"With {kraft.partitions:,} partitions, a new controller reads {zookeeper.bytes_read:,} bytes "
-            f"in ZooKeeper mode and {kraft.bytes_read:,} bytes in KRaft."
-        )
-        return Scene((), summary, tables=tables)
+    zookeeper, kraft = zip(*(measure(size) for size in _SIZES if size <= options["largest"]), strict=True)
+    columns = ("Partitions", "Requests", "Bytes read", "Round trips", "Wait")
+    return [
+        Table(
+            "ZooKeeper mode: from elected to active",
+            columns,
+            tuple(map(row, zookeeper)),
+            "The bytes are ZooKeeper's responses.",
+        ),
+        Table(
+            "KRaft: from elected to active",
+            columns,
+            tuple(map(row, kraft)),
+            "The bytes are the log entries that the winner had not applied yet. It was not lagging.",
+        ),
+    ]
 
 
-def _growth_script(run: Run[_Growth]) -> None:
+def _growth_script(run: Run[_NoPicture]) -> None:
     run.caption("Read each table downwards. The work grows with the partitions only in ZooKeeper mode.")
 
 
@@ -156,7 +155,8 @@ LESSON: Final = Lesson(
             "disks, bandwidth and computing time.\n\n"
             "The first run with 100,000 partitions can take a minute: it really builds and reads them "
             "all.",
-            model=_Growth,
+            model=lambda seed, options: _NoPicture(seed),
+            tables=_growth,
             script=_growth_script,
             sliders=(
                 Slider("largest", "Partitions, up to", _SIZES[1:], 10_000),

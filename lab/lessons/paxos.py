@@ -17,10 +17,13 @@ _DUEL_BALLOTS: Final = 8
 def _until_sent(run: Run[Paxos], source: str, kind: str) -> None:
     messages, known = run.model.messages, len(run.model.messages)
     run.until(lambda: any((one.source, one.label.split()[0]) == (source, kind) for one in messages[known:]))
+    run.wait(20)  # the picture holds where the label is readable
 
 
 def _one_value(run: Run[Paxos]) -> None:
     run.click("write", "P1", value="tea")
+    _until_sent(run, "P1", "Prepare")
+    run.begin()
     run.caption(
         "Phase 1: P1 sends Prepare with ballot 1.1. It asks the acceptors to refuse all lower ballots."
     )
@@ -45,8 +48,8 @@ def _second_proposer(run: Run[Paxos]) -> None:
     run.click("cut", "P1", "A1", "L1")
     run.click("write", "P2", value="milk")
     run.caption("The cut moves. P2 wants milk, and it reaches another majority: A2 and A3.")
-    _until_sent(run, "P2", "Accept")
-    run.caption("A2 is in both majorities. Its promise reported its vote, so P2 must propose tea, not milk.")
+    _until_sent(run, "A2", "Promise")
+    run.caption("A2 is in both majorities. Its promise reports its vote, so P2 must propose tea, not milk.")
     run.until(lambda: "L2" in run.model.learned)
     run.caption(
         f"L2 learns {run.model.learned['L2']} too. A higher ballot won, and the value stayed the same."
@@ -111,6 +114,7 @@ def _duel(run: Run[Paxos]) -> None:
     model = run.model
     run.click("write", "P1", value="tea")
     run.wait(100)
+    run.begin()
     run.click("write", "P2", value="milk")
     run.caption("P1 is collecting its promises. P2 starts a higher ballot before P1 can send Accept.")
     _until_sent(run, "A2", "Refused")
@@ -143,6 +147,7 @@ def _leader(run: Run[MultiPaxos]) -> None:
         run.until(lambda: len(model.leaders()) == 1)
         return model.leaders()[0]
 
+    run.caption("No node leads yet. The first whose random timeout ends starts phase 1.")
     leader = elect()
     run.caption(
         f"{leader} has won phase 1 for all slots at once. Its heartbeats keep the others from competing."

@@ -18,7 +18,7 @@ Both = Run[BesideRaft]
 Pair = tuple[float, float]
 """A figure of Multi-Paxos, and the same figure of Raft."""
 
-_RUNS: Final = 5
+_RUNS: Final = 7
 _VALUES: Final = "ABC"
 
 
@@ -138,7 +138,10 @@ def _measure(experiment: Experiment, seed: int) -> list[tuple[str, ...]]:
     return [
         (
             name,
-            *(f"{mean:.1f}" if mean < 20 else f"{mean:,.0f}" for mean in _means([run[name] for run in runs])),
+            *(
+                f"{median:.1f}" if median < 20 else f"{median:,.0f}"
+                for median in map(statistics.median, zip(*(run[name] for run in runs), strict=True))
+            ),
         )
         for name in runs[0]
     ]
@@ -172,7 +175,7 @@ def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = Fa
 
     def tables(seed: int, options: Options) -> list[Table]:
         rows = [row for experiment in experiments for row in _measure(experiment, seed)]
-        note = f"Means of {_RUNS} runs, in simulated time."
+        note = f"Medians of {_RUNS} runs, in simulated time."
         if with_sizes:
             sizes = (
                 _size("quorate.lab.protocols.paxos", without="single.py"),
@@ -204,7 +207,7 @@ LESSON: Final = Lesson(
             "The leader goes silent",
             "Both sides wait two seconds for a silent leader. Any Paxos node may then lead, because "
             "phase 1 brings it the values that it lacks. Raft elects only a node whose log is up to "
-            "date. Its pre-vote and the announcement of the winner cost extra messages.",
+            "date. Its pre-vote and the announcement of the winner cost time, and a tie costs another attempt.",
             _silence,
         ),
         _step(
@@ -234,6 +237,6 @@ LESSON: Final = Lesson(
     words=(
         ("round trip", "A message and its answer."),
         ("flush", "The wait until a write is on disk."),
-        ("★", "The entry with which a Raft leader starts its epoch."),
+        ("pre-vote", "A trial vote that a Raft node holds before an election."),
     ),
 )

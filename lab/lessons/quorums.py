@@ -97,9 +97,10 @@ def _cut(run: Run[Register]) -> None:
 def _crashes(run: Run[Register]) -> None:
     model = run.model
     _prepare(run)
+    run.caption("After each crash, the writer and the reader try once. They give up after two seconds.")
     for down in range(1, model.n + 1):
         run.click("crash", f"n{down}")
-        write, read = _ask(run, f"v{down}"), _ask(run)
+        write, read = _ask(run, "ABCDE"[down - 1]), _ask(run)
         run.caption(
             f"With {model.n - down} of {model.n} replicas up, the write {'works' if write.content else 'fails'} "
             f"and the read {'works' if read.content else 'fails'}."
@@ -189,7 +190,8 @@ LESSON: Final = Lesson(
     answer="Any W and R with R + W > N. Then a read returns the last acknowledged write or a newer "
     "one. Majorities for both survive the most crashes. This is still less than consensus: a "
     "failed write may be read later, or never.",
-    challenge="The last write failed, but two replicas stored it. Restart n1 and read. Then restart n2 "
+    challenge="With N = 5 and W = R = 3 the last write failed, but two replicas stored it. "
+    "Restart n1 and read. Then restart n2 "
     "and n3, crash n4 and n5, and read again. Why does the value go back?",
     words=(
         ("replica", "A node that stores a copy of the value."),

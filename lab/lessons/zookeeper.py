@@ -37,6 +37,7 @@ def _crash(run: Election, name: str, caption: str) -> None:
 def _succession(run: Election) -> None:
     run.until(run.model.settled)
     run.begin()
+    run.caption("c1 leads, and the others wait in line. The small dots are the pings of their sessions.")
     _crash(run, "c2", "c2 crashes in the middle of the queue. Its znode stays until its session ends.")
     run.until(run.model.settled)
     run.caption("c3 was woken and listed the queue again. c1 is still ahead of it, so c3 now watches c1.")
@@ -49,7 +50,9 @@ def _succession(run: Election) -> None:
 def _herd(run: Election) -> None:
     run.until(run.model.settled)
     run.begin()
-    _crash(run, "c1", "The leader c1 crashes. Count the arrows that point at it.")
+    run.caption("Each arrow is a watch. Count those that point at the leader c1.")
+    _crash(run, "c1", "The leader crashes, and its session runs out.")
+    run.wait(20)
     run.caption(f"Its znode is gone. ZooKeeper wakes {run.model.woken} of the candidates.")
     run.until(run.model.settled)
     run.caption(f"c2 leads. Candidates that were woken for nothing: {run.model.woken - 1}.")
@@ -72,9 +75,9 @@ def _herd_sizes(seed: int, options: Options) -> list[Table]:
 def _sleeper(run: Election) -> None:
     model = run.model
     run.until(model.settled)
-    run.begin()
     run.click("write", "c1", value="old")
     run.wait(100)
+    run.begin()
     run.click("pause", "c1")
     run.caption(
         'c1 has checked that it leads and is about to write "old". Then it freezes, and its pings stop.'

@@ -1,5 +1,6 @@
 """Another replicated log and Raft in one picture: one clock, and the same faults in both networks."""
 
+import itertools
 from typing import Any, Final
 
 import attrs
@@ -10,7 +11,7 @@ from quorate.lab.models.replicated_log import ReplicatedLog
 from quorate.lab.run import Run
 from quorate.lab.scene import Scene
 
-_PLACES: Final = ((0.16, 0.0), (0.0, 1.0), (0.32, 0.62), (0.84, 0.0), (0.68, 0.62), (1.0, 1.0))
+_PLACES: Final = ((0.18, 0.14), (0.01, 0.92), (0.35, 0.92), (0.82, 0.14), (0.65, 0.92), (0.99, 0.92))
 
 
 class BesideRaft(Model):
@@ -27,6 +28,8 @@ class BesideRaft(Model):
         self.messages = self.other.messages = self.raft.messages
         self.lines = self.other.lines = self.raft.lines
         self._title = title
+        sides = ([host.name for host in self.other.hosts], self.raft.voters)
+        self._links = tuple(pair for names in sides for pair in itertools.combinations(names, 2))
         self._cut: tuple[str, ...] = ()
 
     def apply(self, click: Click) -> None:
@@ -57,17 +60,20 @@ class BesideRaft(Model):
         nodes = tuple(attrs.evolve(view, at=at) for view, at in zip(views, _PLACES, strict=True))
         damage = self.other.damage()
         # The simulator's laws end the run if Raft loses a write or its logs conflict.
-        left, right = damage or _sound(self.other.acknowledged), _sound(self.raft.acknowledged)
+        left = damage or _sound("left", self.other.acknowledged)
+        right = _sound("right", self.raft.acknowledged)
         return Scene(
             nodes,
-            f"Left, {self._title}: {left} Right, Raft: {right}",
+            f"{left} {right}",
             "bad" if damage else "plain",
             self._cut,
+            links=self._links,
+            headings=(self._title, "Raft"),
         )
 
 
-def _sound(acknowledged: list[str]) -> str:
-    return f"No conflict, {len(acknowledged)} acknowledged."
+def _sound(side: str, acknowledged: list[str]) -> str:
+    return f"No conflict on the {side} ({len(acknowledged)} acknowledged)."
 
 
 def await_leaders(run: Run[BesideRaft]) -> None:

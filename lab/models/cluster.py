@@ -84,6 +84,10 @@ class Cluster(Model, Generic[P]):
     def host(self, name: str) -> Host[P]:
         return next(host for host in self.hosts if host.name == name)
 
+    def links_to(self, *hubs: str) -> tuple[tuple[str, str], ...]:
+        """From each of these nodes to each of the other nodes."""
+        return tuple((hub, host.name) for hub in hubs for host in self.hosts if host.name not in hubs)
+
     def views(self) -> tuple[NodeView, ...]:
         return tuple(
             attrs.evolve(self.view(host), status=host.status, note="It is down. Only its disk remains.")

@@ -151,7 +151,7 @@ class KRaftFailover(Raft):
             node.name,
             "standby",
             status="paused" if node.paused else "up",
-            badge=f"knows {count:,}",
+            badge=f"{count:,} partitions",
             note=f"It has {count:,} partitions in memory.",
         )
         if self.controller(node.name).active.active_epoch is not None:

@@ -123,10 +123,9 @@ class Paxos(Cluster[Role]):
         proposer = process.proposer
         if proposer.phase is not Phase.IDLE:
             note = f"It is in {proposer.phase.value} of ballot {proposer.ballot}."
+        look: Look = "plain" if proposer.phase is Phase.IDLE else "candidate"
         badge = f"wants {process.wanted}" if process.wanted else ""
-        return NodeView(
-            host.name, "proposer", _LOOKS[proposer.phase], badge=badge, note=note, log=log, at=(x, 0)
-        )
+        return NodeView(host.name, "proposer", look, badge=badge, note=note, log=log, at=(x, 0))
 
     def scene(self) -> Scene:
         values = sorted({*self.learned.values(), *self.laws.chosen.values()})
@@ -136,7 +135,7 @@ class Paxos(Cluster[Role]):
             tone, summary = "good", f"The value {values[0]} is chosen: a majority voted for it in one ballot."
         elif values:
             tone, summary = "bad", f"Agreement is broken: {' and '.join(values)} were each chosen."
-        return Scene(self.views(), summary, tone, self.cut)
+        return Scene(self.views(), summary, tone, self.cut, links=self.links_to(*PROPOSERS, *LEARNERS))
 
 
 class MultiPaxos(ReplicatedLog[Replica]):

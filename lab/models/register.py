@@ -110,7 +110,14 @@ class Register(Cluster[Replica | Client]):
         table = Table(
             "Requests", ("Request", "Answered by", "Result"), tuple(map(self._row, latest)), tones=tones
         )
-        return Scene(self.views(), summary, "bad" if self.old_reads else "plain", self.cut, tables=(table,))
+        return Scene(
+            self.views(),
+            summary,
+            "bad" if self.old_reads else "plain",
+            self.cut,
+            tables=(table,),
+            links=self.links_to("writer", "reader"),
+        )
 
     def _row(self, result: Result) -> tuple[str, ...]:
         if isinstance(result.request, Write):

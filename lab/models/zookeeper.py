@@ -26,7 +26,7 @@ START_APART_MS: Final = 150
 class ZooKeeperElection(Cluster[Part]):
     """The options are `candidates`, `herd` (all watch the leader) and `fence`. Only with `fence` is there a store."""
 
-    log_title = "The store"
+    log_title = "Nodes"
     epoch_name = "token"
     znodes: tuple[Created, ...] = ()
     """What the tree holds at the start, besides the queue."""
@@ -84,7 +84,7 @@ class ZooKeeperElection(Cluster[Part]):
     def damage(self) -> str:
         for earlier, later in itertools.pairwise(self.puts()):
             if self._writers[later] < self._writers[earlier]:
-                return f"A deposed leader has overwritten {earlier.value} with {later.value}."
+                return f'A deposed leader has overwritten "{earlier.value}" with "{later.value}".'
         return ""
 
     def observe(self, host: Host[Part], effects: Effects) -> None:
@@ -137,7 +137,7 @@ class ZooKeeperElection(Cluster[Part]):
         summary = f"{leaders[0]} leads." if leaders else "No candidate leads."
         if len(leaders) > 1:
             summary = f"{' and '.join(leaders)} each believe that they lead."
-        refused = f"The store has refused {self.refused[-1].value}." if self.refused else ""
+        refused = f'The store has refused "{self.refused[-1].value}".' if self.refused else ""
         summary += " " + (damage or refused or f"Watches fired so far: {self.woken}.")
         tone: Tone = "bad" if damage else "good" if refused else "plain"
         rows = tuple(
@@ -150,4 +150,4 @@ class ZooKeeperElection(Cluster[Part]):
         )
         table = Table(f"The znodes under {QUEUE}", ("Number", "Owner", "Watched by"), rows)
         arrows = tuple((name, owner) for name, owner in self.watches().items() if name != owner)
-        return Scene(self.views(), summary, tone, self.cut, arrows, (table,))
+        return Scene(self.views(), summary, tone, self.cut, arrows, (table,), self.links_to(*self.names))

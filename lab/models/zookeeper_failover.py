@@ -171,10 +171,15 @@ class ZooKeeperFailover(ZooKeeperElection):
     def view(self, host: Host[Part]) -> NodeView:
         part = host.process
         if not isinstance(part, Controller):
-            return attrs.evolve(super().view(host), badge=f"{len(self.znodes):,} znodes")
+            return attrs.evolve(
+                super().view(host), badge=f"{self._image.topics.partition_count:,} partitions"
+            )
         count = part.image.topics.partition_count
         view = NodeView(
-            host.name, "standby", badge=f"knows {count:,}", note=f"It has {count:,} partitions in memory."
+            host.name,
+            "standby",
+            badge=f"{count:,} partitions",
+            note=f"It has {count:,} partitions in memory.",
         )
         if count:
             return attrs.evolve(view, role="active", look="leader")
@@ -190,7 +195,9 @@ class ZooKeeperFailover(ZooKeeperElection):
         summary += "".join(
             f" {node.name} is loading. {node.note}" for node in nodes if node.role == "loading"
         )
-        return Scene(nodes, summary, cut=self.cut, tables=takeover_table(self.takeovers))
+        return Scene(
+            nodes, summary, cut=self.cut, tables=takeover_table(self.takeovers), links=self.links_to("zk")
+        )
 
 
 def _leaders(image: MetadataImage) -> dict[str, list[int]]:

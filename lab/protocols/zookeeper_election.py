@@ -118,7 +118,9 @@ class Worker(Candidate):
             return Effects(notes=[f"checks that it leads, and prepares to write {event.value}"])
         effects = super().step(event, now_ms)
         while self._work and self._work[0][0] <= now_ms:
-            effects.send.append((self._store, self._work.popleft()[1]))
+            _, put = self._work.popleft()
+            effects.send.append((self._store, put))
+            effects.notes.insert(0, f"sends {put.value} with token {put.token}")
         return effects
 
 

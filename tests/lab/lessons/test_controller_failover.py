@@ -26,7 +26,7 @@ def test_the_work_grows_only_in_zookeeper_mode(partitions: int) -> None:
 
 @pytest.mark.parametrize("round_trip_ms", [10, 40])
 def test_the_tables_state_what_a_crash_with_that_round_trip_costs(round_trip_ms: int) -> None:
-    tables = GROWTH.play(largest=1000, round_trip_ms=round_trip_ms).model.scene().tables
+    tables = GROWTH.tables(1, {"largest": 1000, "round_trip_ms": round_trip_ms})
 
     for step, table in zip((ZOOKEEPER_MODE, KRAFT), tables, strict=True):
         takeover = step.play(round_trip_ms=round_trip_ms).model.takeovers[-1]

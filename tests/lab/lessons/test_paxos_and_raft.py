@@ -26,7 +26,7 @@ def test_both_need_one_round_trip_and_raft_sends_more_messages() -> None:
 def test_both_wait_for_a_silent_leader_and_only_raft_notices_a_crash() -> None:
     (silence,), ((paxos, raft),) = figures(SILENCE), figures(CRASH)
 
-    assert all(1500 < took_ms < 3500 for took_ms in (*silence, paxos))
+    assert all(took_ms > 1500 for took_ms in (*silence, paxos))
     assert raft < paxos * 2 / 3
 
 

@@ -77,7 +77,7 @@ def test_the_challenge_reads_a_failed_write_and_then_the_value_before() -> None:
             run.click(*click.split())
         run.wait(500)
 
-    assert [one.content.value for one in run.model.results[-2:]] == ["v3", "v2"]
+    assert [one.content.value for one in run.model.results[-2:]] == ["C", "B"]
 
 
 def test_a_quorum_above_n_is_explained() -> None:
