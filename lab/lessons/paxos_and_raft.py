@@ -44,8 +44,8 @@ def _time_to_write(run: Both, value: str) -> Pair:
 
     asked: list[str] = []
     while len(took) < len(sides):
-        for index, side in enumerate(sides):
-            for name in side.leaders():
+        for index, leaders in enumerate((model.other.leaders(), model.raft.leaders())):
+            for name in leaders:
                 if index not in took and name not in asked and name in model.leaders():
                     run.click("write", name, value=value)
         asked = model.leaders()

@@ -67,7 +67,7 @@ class _World(World):
 class Raft(Model):
     """Voters are n1, n2, …; observers are n100 and n101. The simulator checks its laws after every event."""
 
-    actions = (
+    actions: tuple[Action, ...] = (
         WRITE,
         Action("read", "Local read", when=("up",)),
         Action("confirmed-read", "Confirmed read", when=("up",)),
@@ -237,7 +237,7 @@ class Raft(Model):
         tables = []
         if shown := self.requests[-_SHOWN_REQUESTS:]:
             rows = tuple((one.text, one.node.name, one.answer) for one in shown)
-            tones = tuple(one.tone for one in shown)
+            tones: tuple[Tone, ...] = tuple(one.tone for one in shown)
             tables.append(Table("What clients see", ("request", "at", "answer"), rows, tones=tones))
         if observers := [name for name in self.nodes if name not in self.voters]:
             seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
