@@ -138,7 +138,7 @@ spec:
             - name: QUORATE_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
               value: quorate-0.$(DOMAIN):9093,quorate-1.$(DOMAIN):9093,quorate-2.$(DOMAIN):9093
             - name: QUORATE_METRICS_LISTENER
-              value: ":9464"
+              value: 0.0.0.0:9464
           resources: &resources
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}

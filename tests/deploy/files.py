@@ -24,6 +24,24 @@ def instruction(name: str) -> str:
     return re.findall(rf"^{name} (.*)", text, re.MULTILINE)[-1]
 
 
+def pod_variables(pod: int, config_maps: dict[tuple[str, str], str]) -> dict[str, str]:
+    """The environment that Kubernetes gives a pod in the namespace kafka."""
+    fields = {"metadata.namespace": "kafka", "metadata.labels['apps.kubernetes.io/pod-index']": str(pod)}
+    variables: dict[str, str] = {}
+    for entry in POD["containers"][0]["env"]:
+        match entry.get("valueFrom"):
+            case None:
+                variables[entry["name"]] = re.sub(
+                    r"\$\((\w+)\)", lambda name: variables[name[1]], entry["value"]
+                )
+            case {"fieldRef": {"fieldPath": path}}:
+                variables[entry["name"]] = fields[path]
+            case {"configMapKeyRef": {"name": name, "key": key} as reference}:
+                if (name, key) in config_maps or not reference.get("optional"):
+                    variables[entry["name"]] = config_maps[name, key]
+    return variables
+
+
 def prometheus_file(name: str) -> Any:
     return yaml.safe_load((DEPLOY / "prometheus" / name).read_text())
 

@@ -23,7 +23,15 @@ import yaml
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
-from tests.deploy.files import DEPLOY, MANIFESTS, POD, STATEFUL_SET, instruction, prometheus_file
+from tests.deploy.files import (
+    DEPLOY,
+    MANIFESTS,
+    POD,
+    STATEFUL_SET,
+    instruction,
+    pod_variables,
+    prometheus_file,
+)
 from tests.e2e.test_metrics import ask
 
 PODS: Final = range(STATEFUL_SET["replicas"])
@@ -112,19 +120,7 @@ class Site:
         return str(self._metrics[pod]) if text.endswith(":9464") else text
 
     def _in_pod(self, pod: int, command: list[str]) -> subprocess.Popen[bytes]:
-        fields = {"metadata.namespace": "kafka", "metadata.labels['apps.kubernetes.io/pod-index']": str(pod)}
-        variables = {"PATH": f"{sys.prefix}/bin:{os.defpath}"}
-        for entry in POD["containers"][0]["env"]:
-            match entry.get("valueFrom"):
-                case None:
-                    variables[entry["name"]] = re.sub(
-                        r"\$\((\w+)\)", lambda name: variables[name[1]], entry["value"]
-                    )
-                case {"fieldRef": {"fieldPath": path}}:
-                    variables[entry["name"]] = fields[path]
-                case {"configMapKeyRef": {"name": name, "key": key} as reference}:
-                    if (name, key) in self.config_maps or not reference.get("optional"):
-                        variables[entry["name"]] = self.config_maps[name, key]
+        variables = {"PATH": f"{sys.prefix}/bin:{os.defpath}", **pod_variables(pod, self.config_maps)}
         environment = {name: self._local(value, pod) for name, value in variables.items()}
         return self._spawn([self._local(word, pod) for word in command], environment)
 

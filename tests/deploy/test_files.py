@@ -8,6 +8,7 @@ import sys
 import pytest
 
 import quorate
+from quorate.controller.config import ControllerConfig
 from tests.deploy.files import (
     DEPLOY,
     MANIFESTS,
@@ -16,6 +17,7 @@ from tests.deploy.files import (
     UNIT,
     alerts,
     instruction,
+    pod_variables,
     prometheus_file,
 )
 from tests.e2e.conftest import needs
@@ -68,6 +70,22 @@ def test_clients_and_evictions_follow_readiness() -> None:
         STATEFUL_SET["replicas"],
         labels,
     )
+
+
+def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib.Path) -> None:
+    path = tmp_path / "controller.toml"
+    path.write_text(MANIFESTS["ConfigMap", "quorate"]["data"][path.name])
+
+    config, warnings = ControllerConfig.load(
+        path, pod_variables(0, {("quorate-cluster", "id"): "7n8XvgPdowKSvhuEh8JPiA"})
+    )
+
+    assert warnings == ()
+    assert instruction("ENV") == f"QUORATE_METRICS_LISTENER={config.metrics_listener}"
+    assert {port["name"]: port["containerPort"] for port in POD["containers"][0]["ports"]} == {
+        "controller": config.listeners[0].port,
+        "metrics": config.metrics_listener.port,
+    }
 
 
 def test_the_pod_fits_the_image() -> None:
