@@ -10,7 +10,6 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.broker import loader as loader_module
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.handlers import partition_change
 from quorate.lab.sim import node as sim_node
@@ -19,7 +18,7 @@ from quorate.lab.sim.machine import Machine
 from quorate.lab.sim.node import SimNode
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.raft.core import elections, replication, snapshots
 from quorate.metadata.raft.core.core import RaftCore
@@ -635,10 +634,13 @@ def broker_goes_back() -> Iterator[None]:
     only="…: the image at offset",
 )
 def image_of_another_epoch() -> Iterator[None]:
-    def provenance(*, offset: int, epoch: int, append_time_ms: int) -> Provenance:
-        return Provenance(offset=offset, epoch=epoch + 1, append_time_ms=append_time_ms)
+    real = MetadataLoader._publish
 
-    with patch.object(loader_module, "Provenance", provenance):
+    def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
+        at = attrs.evolve(loader.image.provenance, epoch=loader.image.provenance.epoch + 1)
+        return attrs.evolve(real(loader, cause, delta), image=attrs.evolve(loader.image, provenance=at))
+
+    with patch.object(MetadataLoader, "_publish", publish):
         yield
 
 

@@ -7,6 +7,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.raft.core import takeover
 from quorate.metadata.raft.core.events import SpaceChanged
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.core.messages import (
@@ -16,6 +17,7 @@ from quorate.metadata.raft.core.messages import (
     Response,
     VoteResponse,
 )
+from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.node import now_ms
 from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records import AnyRecord, ConfigRecord, NoOpRecord
@@ -195,6 +197,37 @@ LONG_LOG: Final = [large_batch(base) for base in range(0, 80, 20)]
 def slow_to_apply(bench: Bench) -> None:
     """Each batch takes longer than a slice."""
     bench.machine.when_shown = lambda batches: bench.clock.jump(0.03)
+
+
+async def test_the_core_knows_while_the_replay_is_far_behind(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(takeover, "FAR_BEHIND_RECORDS", 30)
+    replaying = []
+
+    def watch(bench: Bench) -> None:
+        def shown(batches: Sequence[RecordBatch]) -> None:
+            bench.clock.jump(0.03)
+            replaying.append(bench.node.core.replaying)
+
+        bench.machine.when_shown = shown
+
+    async with running(mock_clock, written=LONG_LOG, prepare=watch) as bench:
+        await bench.until_leader()
+
+    assert replaying == [True, True, True, False, False]
+
+
+def test_neighbours_take_their_snapshots_at_other_offsets() -> None:
+    def offsets(node_id: int) -> Iterator[int]:
+        schedule = SnapshotSchedule.of(node_id, 600, 0)
+        for offset in range(100, 1300, 100):
+            schedule.applied(100)
+            if schedule.due(0):
+                schedule.taken(0)
+                yield offset
+
+    assert [[*offsets(node_id)] for node_id in (1, 2, 3)] == [[500, 1100], [400, 1000], [300, 900]]
 
 
 async def test_it_is_told_that_it_leads_when_it_has_seen_all_that_is_committed(mock_clock: Clock) -> None:
