@@ -21,8 +21,10 @@ from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
 from quorate.admin.cli.node_client import RequestOptions
 from quorate.admin.cli.output import Printer
+from quorate.metadata.errors import RequestRejected
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
-from quorate.metadata.network.cluster_client import ClientSecurity, ClusterClient, open_client
+from quorate.metadata.network.cluster_client import ClientSecurity, ClusterClient, NeedsBroker, open_client
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 P = ParamSpec("P")
 
@@ -52,6 +54,15 @@ class Session:
 
     async def cluster_id(self) -> str | None:
         return (await self.client.describe(self.timeout_ms)).cluster_id or None
+
+    async def brokers(self) -> tuple[Any, bool]:
+        """The DescribeCluster response, and whether it has the fenced brokers: Kafka 3.9 cannot list them."""
+        try:
+            return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
+        except NeedsBroker:
+            raise
+        except RequestRejected:
+            return await self.read(DescribeClusterRequest()), False
 
     async def read(self, request: Any) -> Any:
         """Any node's answer."""

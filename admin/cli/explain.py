@@ -80,6 +80,16 @@ def _protocol(error: Any) -> CommandError:
     )
 
 
+def _rejected(error: Any) -> CommandError:
+    too_old = error.code.name == "unsupported_version"
+    return Refused(
+        f"{error.code.name.upper()}: {error.message}",
+        remedy="if no node supports this, upgrade the cluster; `quorate features describe` shows its levels"
+        if too_old
+        else None,
+    )
+
+
 def _no_answer(error: Any) -> CommandError:
     return NoAnswer(
         f"{error.what}.",
@@ -152,8 +162,11 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.server.startup.CannotListen": _as_it_says,
     "quorate.metadata.errors.InvariantViolated": _as_it_says,
     "quorate.metadata.errors.RemoteProtocolError": _protocol,
-    "quorate.metadata.errors.RequestRejected": lambda error: Refused(
-        f"{error.code.name.upper()}: {error.message}"
+    "quorate.metadata.errors.RequestRejected": _rejected,
+    "quorate.metadata.network.cluster_client.NeedsBroker": lambda error: Refused(
+        "This command needs a broker.",
+        why=error.message,
+        remedy="name a broker with --bootstrap. Without one, `quorate image tree` shows the same metadata",
     ),
     "quorate.metadata.image.replay.ReplayError": _unreadable,
     "quorate.metadata.records.batch.CorruptBatch": _unreadable,

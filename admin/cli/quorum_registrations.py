@@ -11,11 +11,11 @@ import attrs
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import ask
+from quorate.admin.cli.node_client import API_VERSIONS, ask
 from quorate.admin.cli.quorum_voters import look_at
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
-from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 _CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type (KIP-919)."""
@@ -48,11 +48,7 @@ async def check_gone(session: Session, node_id: int) -> None:
         if one.broker_id != node_id:
             continue
         address = Address(one.host, one.port)
-        answer = await ask(
-            address,
-            ApiVersionsRequest(client_software_name="quorate", client_software_version="1"),
-            request_options,
-        )
+        answer = await ask(address, API_VERSIONS, request_options)
         if not isinstance(answer, Failure) and answer.replica_id in (node_id, _UNSAID):
             raise Refused(
                 f"Controller {node_id} is running.",

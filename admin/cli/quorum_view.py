@@ -20,9 +20,9 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import CONTROLLERS, NoAnswer
 from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.protocol.cluster import MetadataRequest
+from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
@@ -46,7 +46,7 @@ BEHIND_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
 _PER_NODE_MS: Final = 3_000
 WHO_IS_THERE: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
-"""A request that every node answers, in any role and state."""
+"""A request that every node answers in any state, except Kafka's controllers."""
 
 
 @attrs.frozen(kw_only=True)
@@ -135,7 +135,8 @@ class QuorumView:
             found += ["there is no active controller", *self._votes()]
         found += self.remarks
         for one in self.replicas:
-            who = f"{one.role} {one.id}" if one.id is not None else f"{one.address}"
+            role = "controller" if one.role == "asked" else one.role
+            who = f"{role} {one.id}" if one.id is not None else f"{one.address}"
             if one.error is not None:
                 found.append(f"{who} does not answer: {one.error}")
             elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
@@ -366,8 +367,10 @@ async def _leaderless(session: Session) -> QuorumView:
     voters = voters_known(
         [answers[address] for address in session.servers if failed(answers[address]) is None]
     )
-    others = {one.address: (where, WHO_IS_THERE) for one, where in voters if one.address not in questions}
+    others = {one.address: (where, DESCRIBE_QUORUM) for one, where in voters if one.address not in questions}
     answers |= await ask_all(others, session.request_options)
+    controllers, of_kafka = await _kafka_controllers(session, answers)
+    answers |= of_kafka
     heard = [answers[address] for address in questions if failed(answers[address]) is None]
     of_voters = {one.address for one, _ in voters}
     return QuorumView(
@@ -379,15 +382,42 @@ async def _leaderless(session: Session) -> QuorumView:
             *(attrs.evolve(one, error=is_silent(answers[one.address], led=False)) for one, _ in voters),
             *(
                 Replica(
-                    id=None, role="asked", address=address, leaderless=True, error=failed(answers[address])
+                    id=controllers.get(address),
+                    role="asked",
+                    address=address,
+                    leaderless=True,
+                    error=failed(answers[address]),
                 )
-                for address in questions
+                for address in questions | controllers
                 if address not in of_voters
             ),
         ),
         quorums=_quorums(session, answers),
         remarks=remarks(answers.values()),
     )
+
+
+async def _kafka_controllers(
+    session: Session, answers: Mapping[Any, Any]
+) -> tuple[dict[str, int], dict[str, Any]]:
+    """The ids and the answers of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
+    request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
+    given = {
+        str(address): (address, request)
+        for address in session.servers
+        if isinstance(answer := answers[str(address)], Failure)
+        and answer.kind is FailureKind.UNSUPPORTED_VERSION
+    }
+    found = await ask_all(given, session.request_options)
+    registered = {
+        Address(node.host, node.port): node.broker_id
+        for answer in found.values()
+        if failed(answer) is None
+        for node in answer.brokers
+    }
+    others = {str(address): (address, request) for address in registered if address not in session.servers}
+    found |= await ask_all(others, session.request_options)
+    return {str(address): id for address, id in registered.items()}, found
 
 
 def voters_known(answers: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:

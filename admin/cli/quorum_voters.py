@@ -118,6 +118,45 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 # ---- plans -------------------------------------------------------------------------------------------
 
 
+async def look_for_change(session: Session, node_id: int, *, adds: bool) -> Look:
+    """As `look_at`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
+    look = await look_at(session)
+    if all(key.directory_id is None for key in look.voters.values()):
+        raise Refused(
+            "This quorum has static voters.",
+            why="its kraft.version is 0: controller.quorum.voters lists the voters in every node's configuration",
+            remedy="on Kafka 4.1 or later, first run `quorate features upgrade --feature kraft.version=1`",
+        )
+    if adds and node_id not in look.voters and await _is_only_broker(session, look, node_id):
+        raise Refused(
+            f"Node {node_id} is a broker.",
+            why="a broker follows the log as an observer, but only a controller can vote",
+            remedy="format a controller with an unused node.id and --no-initial-controllers, start it, and add that id",
+        )
+    return look
+
+
+async def _is_only_broker(session: Session, look: Look, node_id: int) -> bool:
+    """False if that is unknown. A node of Kafka in combined mode is both broker and controller."""
+    try:
+        found, _ = await session.brokers()
+        is_broker = any(one.broker_id == node_id for one in found.brokers)
+        return is_broker and node_id not in await _registered_controllers(session, look)
+    except (cluster_client.NoAnswer, RequestRejected):
+        return False
+
+
+async def _registered_controllers(session: Session, look: Look) -> dict[int, Endpoint]:
+    leader = look.endpoints[look.leader_id]
+    request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
+    found = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
+    if found.error_code is not ErrorCode.none:
+        raise RequestRejected(
+            found.error_code, found.error_message or "the leader did not list the controllers"
+        )
+    return {node.broker_id: Endpoint(look.listener, node.host, node.port) for node in found.brokers}
+
+
 async def plan_to_add(
     session: Session, look: Look, node_id: int, directory_id: uuid.UUID | None, address: Address | None
 ) -> tuple[Step, ...]:
@@ -200,16 +239,13 @@ async def _endpoint(session: Session, look: Look, node_id: int, given: Address |
     """The controller's endpoint: the given one, or the one that it registered."""
     if given is not None:
         return Endpoint(look.listener, given.host, given.port)
-    leader = look.endpoints[look.leader_id]
-    request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
-    registered = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
-    for node in registered.brokers:
-        if node.broker_id == node_id:
-            return Endpoint(look.listener, node.host, node.port)
+    registered = await _registered_controllers(session, look)
+    if node_id in registered:
+        return registered[node_id]
     raise Refused(
-        f"The address of controller {node_id} is unknown.",
-        why="it has not registered with the active controller yet",
-        remedy="wait a moment, or add --address HOST:PORT of its controller listener",
+        f"Node {node_id} has not registered as a controller.",
+        why="it is a broker, which cannot vote, or a controller that has just started",
+        remedy="if it is a controller, wait a moment, or add --address HOST:PORT of its controller listener",
     )
 
 

@@ -1,5 +1,6 @@
 """`quorate brokers`: list, describe, unregister."""
 
+import contextlib
 from collections import Counter
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
@@ -16,7 +17,7 @@ from quorate.admin.cli.results import ItemError, check_items, check_whole, error
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import NeedsBroker, NoAnswer
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest, MetadataRequest
@@ -109,12 +110,13 @@ async def unregister_broker(
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
 ) -> None:
     """Removes a broker's registration. Stop the broker first: a running broker registers again."""
-    unfenced = await session.read(DescribeClusterRequest())  # every release can answer this
-    session.printer.warn(
-        f"broker {id} is running and will register again: stop it, then repeat this command"
-        for one in unfenced.brokers
-        if one.broker_id == id
-    )
+    with contextlib.suppress(NeedsBroker):
+        unfenced = await session.read(DescribeClusterRequest())  # every release can answer this
+        session.printer.warn(
+            f"broker {id} is running and will register again: stop it, then repeat this command"
+            for one in unfenced.brokers
+            if one.broker_id == id
+        )
     response = await session.write(UnregisterBrokerRequest(broker_id=id))
     document = {"id": id, "error": error_document(response.error_code, response.error_message)}
     ok = response.error_code is ErrorCode.none
@@ -125,7 +127,11 @@ async def unregister_broker(
 async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
     """A controller lists itself as a broker for clients that ask for brokers; here it is left out. It is recognized by
     id and address: a broker may have the id of a present or past controller."""
-    response = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
+    response, with_fenced = await session.brokers()
+    if not with_fenced:
+        session.printer.warn(
+            ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
+        )
     check_whole("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
     # None from a broker, which refuses this request.

@@ -24,6 +24,7 @@ from quorate.metadata.configs.keys import (
     key_meant,
 )
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
@@ -192,6 +193,11 @@ async def _describe(
         brokers = {str(node.id): node.address for node in view.nodes}
     found: dict[_Entity, DescribeConfigsResult] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
+    if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
+        # One of Kafka's controllers has listed only controllers; this finds a broker or says that one is needed.
+        listed = await session.read(MetadataRequest(topics=(), allow_auto_topic_creation=False))
+        brokers |= {str(one.node_id): Address(one.host, one.port) for one in listed.brokers}
+        elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
     if elsewhere:
         response = await session.read(_describe_request(elsewhere, documentation=documentation))
         found.update(_by_entity(response.results))
@@ -333,6 +339,26 @@ async def alter_configs(
     await _alter(session, entities, changes, validate_only=validate_only)
 
 
+async def _altered(session: Session, request: IncrementalAlterConfigsRequest) -> list[Any]:
+    """The result of each resource. Kafka's brokers refuse another broker's configs: these go to that broker."""
+    results = []
+    for result in (await session.write(request)).responses:
+        entity = _Entity(ResourceType(result.resource_type), result.resource_name)
+        if result.error_code is ErrorCode.invalid_request and entity.type is ResourceType.BROKER:
+            view = await session.client.describe(session.timeout_ms)
+            if address := _address_of(entity, {str(node.id): node.address for node in view.nodes}):
+                own = [
+                    one
+                    for one in request.resources
+                    if (one.resource_type, one.resource_name) == (entity.type, entity.name)
+                ]
+                again = attrs.evolve(request, resources=tuple(own))
+                results += (await session.client.call_at(address, again, session.timeout_ms)).responses
+                continue
+        results.append(result)
+    return results
+
+
 async def _alter(
     session: Session,
     entities: Sequence[_Entity],
@@ -349,9 +375,8 @@ async def _alter(
         ),
         validate_only=validate_only,
     )
-    response = await session.write(request)
     documents, lines, errors = [], [], []
-    for result in response.responses:
+    for result in await _altered(session, request):
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
         error = error_document(result.error_code, result.error_message)
         documents.append({"type": _WORDS[entity.type], "name": entity.name or None, "error": error})

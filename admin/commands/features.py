@@ -8,11 +8,11 @@ import typer
 from quorate.admin.cli import parsing
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.node_client import API_VERSIONS
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
-from quorate.admin.cli.results import check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records.features import METADATA_VERSION, METADATA_VERSIONS, parse_metadata_version
 
@@ -49,9 +49,7 @@ async def describe_features(session: Session) -> None:
 
     The supported levels are those of the node that answers.
     """
-    found = await session.read(
-        ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
-    )
+    found = await session.read(API_VERSIONS)
     check_whole("Could not describe the features.", found.error_code, None)
     finalized = {one.name: one.max_version_level for one in found.finalized_features}
     supported = {one.name: (one.min_version, one.max_version) for one in found.supported_features}
@@ -156,6 +154,9 @@ def _level(name: str, text: str) -> int:
 async def _update(
     session: Session, levels: Mapping[str, int], kind: int, verb: str, *, dry_run: bool
 ) -> None:
+    before = {
+        one.name: one.max_version_level for one in (await session.write(API_VERSIONS)).finalized_features
+    }
     response = await session.write(
         UpdateFeaturesRequest(
             timeout_ms=session.timeout_ms,
@@ -166,19 +167,30 @@ async def _update(
             validate_only=dry_run,
         )
     )
-    error = error_document(response.error_code, response.error_message)
-    documents = [
-        {"name": name, "level": level, "level_name": _level_name(name, level), "error": error}
-        for name, level in levels.items()
-    ]
-    done = f"can be {verb}" if dry_run else f"was {verb}"
-    lines = [
-        f"{name} {done}." if verb == "disabled" else f"{name} {done} to {_shown(name, level)}."
-        for name, level in levels.items()
-    ]
-    ok = response.error_code is ErrorCode.none
-    session.printer.show({"features": documents, "dry_run": dry_run}, *(lines if ok else []))
+    outcomes = dict.fromkeys(levels, (response.error_code, response.error_message))
+    if response.error_code is ErrorCode.none:  # Kafka 3.9 decides about each feature separately
+        outcomes |= {one.feature: (one.error_code, one.error_message) for one in response.results}
+    documents, lines, errors = [], [], []
+    for name, level in levels.items():
+        code, message = outcomes[name]
+        error = error_document(code, message)
+        documents.append(
+            {"name": name, "level": level, "level_name": _level_name(name, level), "error": error}
+        )
+        if error is None:
+            lines.append(_outcome_line(name, before.get(name, 0), level, verb, dry_run=dry_run))
+        else:
+            errors.append(ItemError(item=f"feature {name}", code=code, message=message))
+    session.printer.show({"features": documents, "dry_run": dry_run}, *lines)
     check_whole("No feature was changed.", response.error_code, response.error_message)
+    check_items(verb, errors, len(levels))
+
+
+def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:
+    if before == level:
+        return f"{name} is already at {_shown(name, level)}." if level else f"{name} is already disabled."
+    done = f"can be {verb}" if dry_run else f"was {verb}"
+    return f"{name} {done}." if verb == "disabled" else f"{name} {done} to {_shown(name, level)}."
 
 
 def _level_name(feature: str, level: int) -> str | None:

@@ -29,12 +29,12 @@ from quorate.admin.directories.diff import Parting, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Ends, Piece
 from quorate.admin.directories.log_source import LogSource, newest, reads_log
-from quorate.admin.directories.offline_log import LogFiles, described, note_running
+from quorate.admin.directories.offline_log import LogFiles, described, is_kafkas, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image import ReplayError
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.records import AnyRecord
+from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 
@@ -52,6 +52,7 @@ TypeOption = Annotated[
 WholeDirectory = Annotated[
     pathlib.Path, typer.Argument(metavar="DIRECTORY", help="A node's metadata.log.dir.")
 ]
+ChangesOption = Annotated[bool, typer.Option("--changes", help="Hide the no-op records of an idle leader.")]
 FromOption = Annotated[
     int | None, typer.Option("--from", metavar="OFFSET", min=0, help="First offset to show.")
 ]
@@ -64,12 +65,15 @@ class _Wanted:
     first: int = 0
     last: int | None = None
     types: frozenset[str] = frozenset()
+    no_ops: bool = True
 
     def of(self, batch: RecordBatch) -> Iterator[tuple[int, AnyRecord]]:
         if batch.end_offset <= self.first or (self.last is not None and batch.base_offset > self.last):
             return
         for offset, record in enumerate(batch.records(), batch.base_offset):
             if offset < self.first or (self.last is not None and offset > self.last):
+                continue
+            if isinstance(record, NoOpRecord) and not self.no_ops:
                 continue
             if not self.types or type_name(record) in self.types:
                 yield offset, record
@@ -88,6 +92,7 @@ def dump(
         int | None, typer.Option("--to", metavar="OFFSET", min=0, help="Last offset to show.")
     ] = None,
     type: TypeOption = None,
+    changes: ChangesOption = False,
     batches_only: Annotated[bool, typer.Option("--batches-only", help="Show batch headers only.")] = False,
 ) -> None:
     """Prints the records of a metadata directory or a file.
@@ -95,7 +100,7 @@ def dump(
     Of a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
     per line.
     """
-    wanted = _Wanted(first=first or 0, last=last, types=_types(type))
+    wanted = _Wanted(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     shown_file = None
     files = LogFiles.at(path)
     note_running(path)
@@ -153,9 +158,10 @@ async def tail(
         bool, typer.Option("--follow", "-f", help="Keep printing new records until Ctrl-C.")
     ] = False,
     type: TypeOption = None,
+    changes: ChangesOption = False,
 ) -> None:
     """Prints the last records. Of a running cluster, only committed ones."""
-    wanted = _Wanted(first=first or 0, types=_types(type))
+    wanted = _Wanted(first=first or 0, types=_types(type), no_ops=not changes)
     if first is None:
         batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
         records = [(batch, *found) for batch in batches for found in wanted.of(batch)]
@@ -283,11 +289,12 @@ def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
     document = {"left": str(left), "right": str(right), "parting": parting.document()}
     printer.show(document, *_parting_lines(left, right, parting))
     if parting.diverge:
+        recovery = "" if is_kafkas(left) else ". Without a quorum, see `quorate storage recover --dry-run`"
         raise Unhealthy(
             "The logs diverge.",
             why=f"they are equal up to offset {parting.at.offset}; after it each has different records",
             remedy="records on a majority of the voters are committed. In a running quorum the others are truncated\n"
-            "automatically. Without a quorum, see `quorate storage recover --dry-run`",
+            f"automatically{recovery}",
         )
 
 

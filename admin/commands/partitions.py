@@ -31,7 +31,6 @@ from quorate.admin.cli.results import ItemError, check_items, check_whole, error
 from quorate.controller.handlers.placement import Candidate, place
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
-    DescribeClusterRequest,
     MetadataRequest,
     MetadataRequestTopic,
     MetadataResponsePartition,
@@ -94,14 +93,13 @@ async def generate(
     if not wanted:
         raise WrongUsage("Invalid --broker-list.", why="it is empty", remedy="write ids: 101,102")
     current = await _current(session, read_topics(topics_to_move_json_file))
-    found = await session.write(DescribeClusterRequest(include_fenced_brokers=True))
+    found, with_fenced = await session.brokers()
     check_whole("Could not list the brokers.", found.error_code, found.error_message)
     racks = {one.broker_id: one.rack for one in found.brokers}
     unknown = [id for id in wanted if id not in racks]
     if unknown:
-        raise Refused(
-            "No assignment was generated.", why=f"not registered: broker {', '.join(map(str, unknown))}"
-        )
+        state = "not registered" if with_fenced else "fenced or not registered"
+        raise Refused("No assignment was generated.", why=f"{state}: broker {', '.join(map(str, unknown))}")
     candidates = [
         Candidate(id=id, rack=None if disable_rack_aware else racks[id], fenced=False) for id in wanted
     ]

@@ -289,7 +289,7 @@ async def add_controller(
     The controller must have caught up: first format it with --no-initial-controllers and start it. Waits until the
     change is committed.
     """
-    look = await voters.look_at(session)
+    look = await voters.look_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)
     steps = await voters.plan_to_add(session, look, node_id, disk, where)
     await _change(session, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True)
@@ -309,7 +309,7 @@ async def remove_controller(
     It continues as an observer. A leader resigns. Waits until the change is committed. Refused if the remaining voters
     that answer are not a majority.
     """
-    look = await voters.look_at(session)
+    look = await voters.look_for_change(session, node_id, adds=False)
     steps = voters.plan_to_remove(look, node_id, _directory_id(directory_id))
     await _change(session, steps, f"Controller {node_id} is not a voter.", dry_run=dry_run, force=force)
 
@@ -329,7 +329,7 @@ async def replace_controller(
     Removes the old directory id, then adds the new one. First format the new disk with --no-initial-controllers and
     start the controller.
     """
-    look = await voters.look_at(session)
+    look = await voters.look_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)
     steps = await voters.plan_to_replace(session, look, node_id, disk, where)
     await _change(

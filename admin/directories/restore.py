@@ -44,6 +44,7 @@ from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, first_voters
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
@@ -135,6 +136,13 @@ def read_backup(path: pathlib.Path) -> Backup:
     Raises:
         Refused: it is not a backup, or it is damaged.
     """
+    if snapshot_id_of(path.name) is not None and path.is_file() and not is_backup(path):
+        raise Refused(
+            "This is a node's snapshot, not a backup.",
+            where=str(path),
+            remedy="`quorate log verify` checks its directory, `quorate image ls --directory` opens the file,\n"
+            "and `quorate snapshot save` writes a backup",
+        )
     data = path.read_bytes()
     first, _, content = data[:_MOST_HEAD_BYTES].partition(b"\n")
     try:

@@ -51,6 +51,12 @@ def verify_directory(directory: pathlib.Path) -> Verified:
     """
     if not (directory / META_PROPERTIES).exists():
         LogFiles.at(directory)  # reports what is missing if this is not a metadata directory
+    if directory.is_file():
+        raise Refused(
+            "Only a whole directory can be verified.",
+            where=str(directory),
+            remedy="name the directory of this file; `quorate log dump` reads a single file",
+        )
     return steady(directory, lambda: _verify(directory))
 
 

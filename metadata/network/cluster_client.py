@@ -44,6 +44,7 @@ __all__ = [
     "Connection",
     "Failure",
     "FailureKind",
+    "NeedsBroker",
     "NoAnswer",
     "Node",
     "OutcomeUnknown",
@@ -62,6 +63,11 @@ CUTS_FORGIVEN: Final = 2
 """How often in one call a node may disconnect during authentication, before the call fails."""
 CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
+_BROKER_APIS: Final = frozenset({
+    "Metadata", "DescribeTopicPartitions", "DescribeClientQuotas", "ListConfigResources",
+    "DescribeUserScramCredentials", "DescribeDelegationToken",
+})  # fmt: skip
+"""Kafka's controllers do not answer these. They advertise the last two, but have no handlers for them."""
 
 
 @attrs.frozen(kw_only=True)
@@ -99,6 +105,16 @@ class NoAnswer(Exception):
 
 class OutcomeUnknown(NoAnswer):
     """A write was sent and not answered: it may have been executed. Check before a retry."""
+
+
+class NeedsBroker(RequestRejected):
+    """The node is one of Apache Kafka's controllers, and only Kafka's brokers answer this request."""
+
+    def __init__(self, address: Address, api_name: str) -> None:
+        text = (
+            f"{address} is a controller of Apache Kafka, which leaves this {api_name} request to the brokers"
+        )
+        super().__init__(ErrorCode.unsupported_version, text)
 
 
 @asynccontextmanager
@@ -194,13 +210,20 @@ class ClusterClient:
             CallFailed: authentication failed, on either side.
         """
         attempts = _Attempts(request, timeout_ms, self._rng)
+        refusal: NeedsBroker | None = None
         while True:
             for address in self._addresses():
-                response = await self._try(address, request, attempts)
+                try:
+                    response = await self._try(address, request, attempts)
+                except NeedsBroker as error:
+                    refusal = refusal or error  # a later address may be a broker's
+                    continue
                 if response is not None:
                     self._preferred = address
                     return response
                 attempts.check_deadline()
+            if refusal is not None:
+                raise refusal
             await attempts.pause()
 
     async def call_at(self, address: Address, request: Any, timeout_ms: int) -> Any:
@@ -269,6 +292,8 @@ class ClusterClient:
         connection = await self._connection(address, attempts)
         if connection is None:
             return None
+        if connection.version_of(MetadataRequest.api_key) is None and _needs_broker(request):
+            raise NeedsBroker(address, APIS[request.api_key].name)
         reads = APIS[request.api_key].reads
         try:
             return await connection.call(request, attempts.budget_ms(READ_MS if reads else None))
@@ -371,6 +396,12 @@ class _Attempts:
             "out. Look before doing it again"
         )
         return OutcomeUnknown(what, self._reasons)
+
+
+def _needs_broker(request: Any) -> bool:
+    if isinstance(request, DescribeClusterRequest):
+        return request.endpoint_type != CONTROLLERS
+    return APIS[request.api_key].name in _BROKER_APIS
 
 
 def _view_of(answer: Any) -> ClusterView:

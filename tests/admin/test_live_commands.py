@@ -596,3 +596,23 @@ def test_feature_levels_that_are_refused(ask):
     ):
         code, refused = ask(line)
         assert (code, refused["features"][0]["error"]["code"]) == (1, "INVALID_UPDATE_VERSION"), line
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("downgrade --feature kraft.version=1 --dry-run", "kraft.version is already at 1.\n"),
+        ("upgrade --feature kraft.version=1", "kraft.version is already at 1.\n"),
+        ("disable --feature share.version --dry-run", "share.version is already disabled.\n"),
+    ],
+)
+def test_the_present_level_is_not_called_a_change(run, bootstrap, line, shown):
+    ran = run("features", *line.split(), "--bootstrap", bootstrap)
+    assert (ran.code, ran.out) == (0, shown), ran.err
+
+
+@pytest.mark.parametrize("command", ["add-controller", "replace-controller"])
+def test_a_broker_cannot_become_a_voter(ask, cluster, command):
+    for options in ((), ("--address", cluster["brokers"][0]["address"])):
+        code, refused = ask(f"quorum {command} 101 --dry-run", *options)
+        assert (code, refused["error"]["what"]) == (1, "Node 101 is a broker.")

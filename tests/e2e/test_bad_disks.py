@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+from tests.e2e.commands import quorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster, skip
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks, fill
 from tests.e2e.texts import check_golden, last_text
@@ -77,6 +78,9 @@ async def _use_with_full_disks(cluster: Cluster[NodeProcess]) -> None:
             while (await _leader(cluster)) is first:  # noqa: ASYNC110 - others decide it
                 await trio.sleep(0.02)
         await _progress(writer)  # another one has room
+    with trio.fail_after(WITHIN_S):
+        while f"The disk of node {first.files.id} is almost full" not in str(await quorum(cluster, "status")):
+            pass
     fillers += [_fill(controller) for controller in files.controllers if controller is not first.files]
 
     said = await _refusal(files)

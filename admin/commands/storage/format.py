@@ -146,7 +146,7 @@ def format_storage(
         "metadata_version": metadata_version if plan.is_controller else None,
         "already_formatted": done.already,
     }
-    printer.show(document, _formatted_text(node, metadata_version, already=done.already))
+    printer.show(document, _formatted_text(node, plan, already=done.already))
 
 
 def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
@@ -167,12 +167,15 @@ def _check_alone(*said: object) -> None:
         )
 
 
-def _formatted_text(node: NodeConfig, metadata_version: int, *, already: bool) -> str:
+def _formatted_text(node: NodeConfig, plan: FormatPlan, *, already: bool) -> str:
     who = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
     if already:
         return f"{who} is already formatted; nothing was changed."
-    level = f" with metadata.version {describe_level(metadata_version)}" if node.ROLE == "controller" else ""
-    return f"Formatted {who}{level}."
+    if not plan.is_controller:
+        return f"Formatted {who}."
+    if plan.quorum is Quorum.NONE:
+        return f"Formatted {who}. It gets its feature levels and users from the quorum that it joins."
+    return f"Formatted {who} with metadata.version {describe_level(plan.metadata_version)}."
 
 
 def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:

@@ -1,5 +1,6 @@
 """`quorate storage info`: a directory's identity and contents."""
 
+import os
 import pathlib
 from typing import Annotated, Any
 
@@ -7,10 +8,11 @@ import typer
 
 from quorate.admin.cli.make_command import looks_offline
 from quorate.admin.cli.node_files import load_either
-from quorate.admin.cli.output import Printer
-from quorate.admin.directories.offline_log import described
+from quorate.admin.cli.output import Printer, plural
+from quorate.admin.directories.offline_log import described, is_kafkas
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.server.config.files import read
 
 
 @looks_offline
@@ -22,9 +24,17 @@ def storage_info(
     ],
 ) -> None:
     """Shows a directory's identity and contents. Also works while the node is running."""
-    directory = path if path.is_dir() else load_either(path).metadata_log_dir
+    directory = path if path.is_dir() else _kafkas_directory(path) or load_either(path).metadata_log_dir
     info = described(directory)
     printer.show(_info_document(directory, info), *_info_lines(directory, info))
+
+
+def _kafkas_directory(config: pathlib.Path) -> pathlib.Path | None:
+    """The metadata directory that a configuration names, if Kafka wrote it. Our rules do not apply to such a file."""
+    values = {key: text.value.strip() for key, text in read(config).texts.items()}
+    log_dirs = values.get("log.dirs") or values.get("log.dir", "")
+    named = values.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
+    return pathlib.Path(named) if os.path.isdir(named) and is_kafkas(pathlib.Path(named)) else None
 
 
 def _info_document(directory: pathlib.Path, info: DirectoryInfo) -> dict[str, Any]:
@@ -91,5 +101,5 @@ def _info_lines(directory: pathlib.Path, info: DirectoryInfo) -> list[str]:
 
 def _log_text(info: DirectoryInfo) -> str:
     log = info.log
-    batches = f"{log.batches} batches in {log.segments} segments"
+    batches = f"{plural(log.batches, 'batch', 'batches')} in {plural(log.segments, 'segment')}"
     return f"offsets {log.start} to {log.end.offset}, last epoch {log.end.epoch}; {batches}"

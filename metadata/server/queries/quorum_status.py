@@ -26,7 +26,7 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
             high_watermark=None,
             voters=tuple([ReplicaStatus(replica=key) for key in core.voters.keys.values()]),
             observers=(),
-            remarks=(*_idle(core), *twins.copies(core, now_ms)),
+            remarks=(*_idle(core), *twins.copies(core, now_ms), *_full_disk(core)),
             endpoints=endpoints,
         )
     voters = []
@@ -54,7 +54,11 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
         high_watermark=core.high_watermark if role.high_watermark_known else None,
         voters=tuple(voters),
         observers=tuple(observers),
-        remarks=(*(pair.text for pair in role.twins.values()), *twins.copies(core, now_ms)),
+        remarks=(
+            *(pair.text for pair in role.twins.values()),
+            *twins.copies(core, now_ms),
+            *_full_disk(core),
+        ),
         endpoints=endpoints,
     )
 
@@ -63,6 +67,17 @@ def _idle(core: RaftCore) -> tuple[str, ...]:
     """Why this node takes no part in the quorum, if it does not."""
     twin = twins.describe(core)
     return () if twin is None else (f"Controller {core.id} takes no part: {twin}.",)
+
+
+def _full_disk(core: RaftCore) -> tuple[str, ...]:
+    if not core.disk_low:
+        return ()
+    effect = "refuses writes" if core.leads else "fetches no records"
+    text = (
+        f"The disk of node {core.id} is almost full (below quorate.free.space.floor.bytes), so it {effect}. "
+        "Free some space there; the node then continues by itself."
+    )
+    return (text,)
 
 
 def observers_heard(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:

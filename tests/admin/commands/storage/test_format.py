@@ -133,3 +133,12 @@ def test_initial_controllers_that_can_never_elect_format_nothing(run, config, tm
     assert ran.code in (1, 2)
     assert "what to do" in ran.err
     assert not (tmp_path / "data").exists()
+
+
+@pytest.mark.parametrize(("option", "founds"), [("--standalone", True), ("--no-initial-controllers", False)])
+def test_a_level_is_printed_only_if_it_becomes_the_clusters(run, config, option, founds):
+    ran = run("storage", "format", str(config), option, "--cluster-id", _CLUSTER)
+    assert ("with metadata.version" in ran.out, "from the quorum that it joins" in ran.out) == (
+        founds,
+        not founds,
+    )

@@ -115,3 +115,14 @@ def test_the_original_of_a_copy_names_it_as_long_as_it_is_heard() -> None:
     copy.until_timeout()
     copy.until_timeout()
     assert copy.sent(UpdateVoterRequest), "it goes on telling"
+
+
+def test_a_node_reports_its_full_disk_in_every_role() -> None:
+    leader, other = Bench(), Bench()
+    leader.become_leader()
+    for bench, effect in ((leader, "refuses writes"), (other, "fetches no records")):
+        assert quorum_status(bench.core, bench.now_ms, WALL_MS).remarks == ()
+        bench.core.disk_low = True
+        (remark,) = quorum_status(bench.core, bench.now_ms, WALL_MS).remarks
+        assert f"The disk of node {bench.core.id} is almost full" in remark
+        assert effect in remark
