@@ -1,1 +1,1 @@
-"""Metadata directories of stopped nodes: read, compared, repaired, converted."""
+"""Metadata logs of Quorate and of Kafka, on disk or from a leader: read, compared, repaired, converted."""

@@ -1,1 +1,1 @@
-"""ACLs as values, and the index that decides (pure)."""
+"""ACLs, and the index that authorizes requests (pure)."""

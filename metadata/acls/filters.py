@@ -1,4 +1,4 @@
-"""Which ACLs a filter means (KIP-140, KIP-290), and whether a filter or a new ACL means anything at all."""
+"""Matches ACLs against filters, and validates filters and new ACLs (KIP-140, KIP-290)."""
 
 import enum
 
@@ -20,7 +20,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 
 @attrs.frozen(kw_only=True)
 class AclFilter:
-    """Every field is a condition; None or ANY is none. The numbers are Kafka's."""
+    """Every field is a condition; None and ANY match everything. The numbers are Kafka's."""
 
     resource_type: int = ANY
     resource_name: str | None = None
@@ -63,9 +63,7 @@ def check_filter(wanted: AclFilter) -> None:
 
 
 def check_new_acl(acl: Acl) -> None:
-    """Raises:
-    RequestRejected: INVALID_REQUEST, for an ACL that Kafka would not have. In its order.
-    """
+    """Raises: RequestRejected: INVALID_REQUEST for an invalid ACL. The checks run in Kafka's order."""
     if acl.resource_type == Resource.CLUSTER and acl.resource_name != CLUSTER_NAME:
         _refuse(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}, not {acl.resource_name!r}.")
     if not acl.resource_name:
@@ -85,10 +83,10 @@ def check_new_acl(acl: Acl) -> None:
 
 
 def check_new_host(acl: Acl, *, networks: bool) -> None:
-    """Not for an ACL that is in the log: it may be older than these rules. `networks`: whether there may be any yet.
+    """Only for new ACLs: stored ones may be older than these rules. `networks`: whether networks are enabled.
 
     Raises:
-        RequestRejected: UNSUPPORTED_VERSION for a network that came too early, INVALID_REQUEST for what is none, and
+        RequestRejected: UNSUPPORTED_VERSION for a network if they are not, INVALID_REQUEST for an invalid one, and
             for a DENY that would deny nothing.
     """
     host = acl.host

@@ -1,7 +1,7 @@
 """The hosts of ACLs: `*`, an address, or a network (KIP-1276); any other text matches no client (pure).
 
-A client is compared with no network: for each length that a prefix can have, the one network of that length in which it
-lies is looked up. That is done once for a client, and again only after ACLs with such hosts have come or gone.
+Networks are not scanned: the client's network is looked up for each prefix length.
+The result is cached per client until ACLs with such hosts change.
 """
 
 import re
@@ -22,9 +22,9 @@ _LEADING_ZEROS: Final = re.compile(r"\b0+(?=[0-9])")
 
 
 def place_of(host: str) -> Place | None:
-    """What the host of an ACL stands for; None if that is no client's address and no network.
+    """Parses the host of an ACL; None if it is neither an address nor a network.
 
-    A network may be named by any address in it. What stands in a log of Kafka's means here what it means there.
+    A network may be named by any address in it. Hosts from Kafka's logs keep their meaning.
     """
     text, slash, length = host.partition("/")
     if not slash:
@@ -38,12 +38,12 @@ def place_of(host: str) -> Place | None:
 
 
 def is_heeded(host: str) -> bool:
-    """Whether an ACL with that host can match anybody."""
+    """Whether an ACL with this host can match any client."""
     return host == WILDCARD or place_of(host) is not None
 
 
 def unheeded(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
-    """What an operator should know of ACLs that match no client. `at_most`: so many hosts are named in a sentence."""
+    """Warnings about ACLs that match no client. `at_most` limits the hosts in one warning."""
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}
     for acl in acls:
         hosts.get(acl.permission_type, set()).add(acl.host)
@@ -59,15 +59,15 @@ def unheeded(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
 
 @attrs.frozen(eq=False)
 class Places:
-    """The hosts of an image's ACLs under which a client is not found by the mere text of its address."""
+    """The ACL hosts that a text comparison with a client's address would miss."""
 
     EMPTY: ClassVar["Places"]
 
     _hosts: Map[Place, Map[str, int]] = attrs.field(repr=False)
-    """Each as it is written -> how many ACLs have it."""
+    """The number of ACLs for each host text."""
 
     def changed(self, gone: Iterable[Acl], come: Iterable[Acl]) -> "Places":
-        """The next ones; the same object if nothing has changed."""
+        """The hosts after a change; the same object if nothing has changed."""
         hosts = self._hosts
         for acls, more in ((gone, -1), (come, 1)):
             for acl in acls:
@@ -107,7 +107,7 @@ def _counted(
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:
-    """One of IPv4 that a socket of both kinds has written in IPv6 is what it is."""
+    """An IPv4-mapped IPv6 address from a dual-stack socket counts as IPv4."""
     address = _parsed(text)
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         return address.ipv4_mapped

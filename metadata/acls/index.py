@@ -1,14 +1,13 @@
-"""The decision of Kafka's StandardAuthorizer, from an index of the ACLs: a few look-ups, however many there are
-(one for each length that a prefix has).
+"""Authorizes as Kafka's StandardAuthorizer does. The index needs one lookup per prefix length, for any number of ACLs.
 
 For a resource three kinds of pattern count: its literal name, the literal `*`, and every prefix of the name. Behind
 each pattern the rules lie by principal and host, each as two sets of operations, so that it makes no difference how
 many others share a topic.
 
 1. a matching DENY denies, whatever else there is;
-2. a matching ALLOW allows; some operations are allowed by others (who may read a topic may describe it);
-3. else a resource that any ACL is about, be it for other principals, is denied;
-4. and one that no ACL is about is left to `allow.everyone.if.no.acl.found`.
+2. a matching ALLOW allows; some operations are allowed by others (READ implies DESCRIBE);
+3. otherwise a resource that has any ACL, even for other principals, is denied;
+4. a resource without ACLs follows `allow.everyone.if.no.acl.found`.
 
 The index is immutable and structurally shared, as the image is of which it is a part: a change of one ACL touches one
 path, an older image keeps its own, and a thread may read while the next one is made.
@@ -41,7 +40,7 @@ def _bits(*operations: Operation) -> int:
 _DENIED_BY: Final = {one: _bits(one, Operation.ALL) for one in Operation if one is not Operation.ALL} | {
     Operation.ALL: _bits(Operation.ALL)
 }
-"""To forbid something forbids nothing else."""
+"""A DENY implies no other operation."""
 _ALLOWED_BY: Final = _DENIED_BY | {
     Operation.DESCRIBE: _bits(
         Operation.DESCRIBE,
@@ -62,7 +61,7 @@ class Decision:
 
     allowed: bool
     forbidden_by: Acl | None = None
-    """The ACL that denies it; None: none does, there is only none that allows it."""
+    """The DENY ACL that matched; None: the request only lacks an ALLOW."""
 
 
 ALLOWED: Final = Decision(True)
@@ -71,7 +70,7 @@ NOT_ALLOWED: Final = Decision(False)
 
 @attrs.frozen
 class Caller:
-    """Who asks, and under which names ACLs may speak of him."""
+    """The caller, and the principals and hosts that match it in ACLs."""
 
     principal: str
     """`User:alice`."""
@@ -112,11 +111,11 @@ class AclIndex:
     places: Places = attrs.field(repr=False)
 
     def caller(self, principal: str, host: str) -> Caller:
-        """Whom `decide` is asked about. `host`: the address as text."""
+        """The caller for `decide`. `host`: the address as text."""
         return _caller(principal, host, self.places)
 
     def changed(self, gone: Iterable[Acl], come: Iterable[Acl]) -> "AclIndex":
-        """The next one. `gone` are in this one, `come` are not."""
+        """The index after a change. `gone` must be in this index, and `come` must not."""
         gone, come = tuple(gone), tuple(come)
         changes: dict[int, _Changes] = {}
         for acls, is_there in ((gone, False), (come, True)):
@@ -134,7 +133,7 @@ class AclIndex:
     def decide(
         self, caller: Caller, operation: Operation, resource: Resource, name: str, *, if_no_acl: bool
     ) -> Decision:
-        """`if_no_acl`: the answer where no ACL is about the resource."""
+        """`if_no_acl`: the result for a resource without ACLs."""
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
         is_allowed = is_known = False
         for rules in _about(self.types.get(resource, _NONE_OF_TYPE), name):
@@ -151,7 +150,7 @@ class AclIndex:
         return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
 
     def _denial(self, who: _Who, operation: Operation, resource: Resource, name: str) -> Decision:
-        """The ACL that denies, found once more with its name: few requests are denied, and most need no name."""
+        """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""
         of_type = self.types.get(resource, _NONE_OF_TYPE)
         patterns = [(Pattern.LITERAL, name), (Pattern.LITERAL, WILDCARD)]
         patterns += [(Pattern.PREFIXED, name[:length]) for length in of_type.ascending]
@@ -186,7 +185,7 @@ def _about(of_type: _OfType, name: str) -> Iterator[_Rules]:
 
 
 class _Changes:
-    """The rules about one type on their way to the next ones."""
+    """A mutable copy of one resource type's rules, used during a change."""
 
     def __init__(self, before: _OfType) -> None:
         self._literals = before.literals.mutate()

@@ -1,4 +1,4 @@
-"""The words of ACLs, and what a caller may do, as handlers ask it: Kafka's numbers (KIP-11, KIP-140, KIP-290).
+"""The enums of ACLs with Kafka's numbers, and the handlers' interface to authorization (KIP-11, KIP-140, KIP-290).
 
 The decision itself is the authorizer's; the shell binds it to the caller's principal and hands it in. Handlers ask
 only where Kafka answers item by item (a topic, a config resource); a right that a whole API needs is checked
@@ -15,15 +15,15 @@ import attrs
 CLUSTER_NAME: Final = "kafka-cluster"
 """The only name of a resource of type CLUSTER."""
 ANYBODY: Final = "User:*"
-"""The principal of an ACL for everybody."""
+"""The wildcard principal."""
 WILDCARD: Final = "*"
-"""Of an ACL: every resource (as a literal name), every host."""
+"""The wildcard for a literal resource name or a host."""
 ANY: Final = 1
-"""Of a filter: whatever it is. The same number for resources, patterns, operations and permissions."""
+"""Matches everything in a filter. Resources, patterns, operations and permissions share this number."""
 
 
 class Operation(enum.IntEnum):
-    """Of an ACL."""
+    """The operation of an ACL."""
 
     ALL = 2
     READ = 3
@@ -42,7 +42,7 @@ class Operation(enum.IntEnum):
 
 
 class Resource(enum.IntEnum):
-    """What an ACL is for."""
+    """The resource type of an ACL."""
 
     TOPIC = 2
     GROUP = 3
@@ -53,7 +53,7 @@ class Resource(enum.IntEnum):
 
 
 class Pattern(enum.IntEnum):
-    """How the name of an ACL's resource is meant. MATCH is for filters: whatever applies to a name."""
+    """The pattern type of an ACL. In a filter, MATCH selects every pattern that applies to a name."""
 
     MATCH = 2
     LITERAL = 3
@@ -61,7 +61,7 @@ class Pattern(enum.IntEnum):
 
 
 class Permission(enum.IntEnum):
-    """What an ACL says."""
+    """Whether an ACL allows or denies."""
 
     DENY = 2
     ALLOW = 3
@@ -103,7 +103,7 @@ MEANINGFUL: Final[Mapping[Resource, tuple[Operation, ...]]] = MappingProxyType(
         ),
     }
 )
-"""What can be done with a resource, as far as answers tell it (KIP-430)."""
+"""The operations that responses report for each resource type (KIP-430)."""
 
 
 class Permits(Protocol):
@@ -112,8 +112,8 @@ class Permits(Protocol):
     def __call__(
         self, operation: Operation, resource: Resource, name: str, *, log_if_denied: bool = True
     ) -> bool:
-        """`log_if_denied`: false where a denial refuses nothing, because another right will do or something is only
-        left out of an answer. Then it is nothing for the audit log."""
+        """`log_if_denied`: false if a denial does not reject the request, because another permission suffices or an
+        item is only omitted. The audit log then skips it."""
         ...
 
 
@@ -125,7 +125,7 @@ def permit_everything(
 
 
 def authorized_operations(permits: Permits, resource: Resource, name: str) -> int:
-    """All that the caller may do with a resource, as the bits of `authorized_operations` (KIP-430)."""
+    """The caller's permissions on a resource, as the bits of `authorized_operations` (KIP-430)."""
     return sum(
         1 << operation
         for operation in MEANINGFUL[resource]

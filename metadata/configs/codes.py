@@ -7,7 +7,7 @@ import enum
 
 
 class ResourceType(enum.IntEnum):
-    """What a config belongs to. The metadata log stores the number."""
+    """The type of resource that has a config. The metadata log stores the number."""
 
     TOPIC = 2
     BROKER = 4

@@ -1,12 +1,12 @@
-"""The value that counts, where it comes from, and all the places that were looked at.
+"""The effective value of a config, its source, and its synonyms.
 
 Precedence (KIP-226): the resource's own override, then the dynamic config of this broker, the dynamic
 default of the cluster, the node's file, Kafka's default; on each level the key's synonyms in their order.
-What is shown is what DescribeConfigs answers: sensitive values are never shown.
+The results are those of DescribeConfigs, without sensitive values.
 
-More truthful than Kafka in three places: a topic's `retention.ms` that comes from `log.retention.hours` is
-said to come from there (Kafka calls it a default); `log.retention.hours` shows its own value also while
-`log.retention.ms` overrides it; a listener's own key is as changeable as the key that it stands for.
+They differ from Kafka's in three cases: a topic's `retention.ms` that comes from `log.retention.hours` has that source
+(Kafka calls it a default); `log.retention.hours` shows its own value also while `log.retention.ms` overrides it; a
+listener's own key has the update mode of its base key.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -30,7 +30,7 @@ _NOTHING: Mapping[str, str] = {}
 
 @attrs.frozen(kw_only=True)
 class ConfigSynonym:
-    """One place where a value was found: the key there, its text there, and which place it is."""
+    """One source of a value, with the key and the text in that source."""
 
     name: str
     value: str | None
@@ -39,7 +39,7 @@ class ConfigSynonym:
 
 @attrs.frozen(kw_only=True)
 class EffectiveConfig:
-    """One line of DescribeConfigs. `synonyms`: every place that has a value, the one that counts first."""
+    """One entry of DescribeConfigs. `synonyms`: every source that has a value, the effective one first."""
 
     name: str
     value: str | None
@@ -57,7 +57,7 @@ class EffectiveConfig:
 
 @attrs.frozen(kw_only=True)
 class NodeConfigs:
-    """What one node's own configs say, by level. Texts by key, as they were set."""
+    """One node's configs by level of precedence, as unparsed text."""
 
     broker_dynamic: Mapping[str, str] = _NOTHING
     cluster_dynamic: Mapping[str, str] = _NOTHING
@@ -73,19 +73,19 @@ class NodeConfigs:
 
 
 def effective_topic_value(name: str, overrides: Mapping[str, str], node: NodeConfigs) -> str | None:
-    """One topic config as it counts, for decisions; None: it has no value."""
+    """The effective, parsed value of a topic config; None: it has no value."""
     key = TOPIC_KEYS.by_name[name]
     return overrides[name] if name in overrides else _inherited(key, node)
 
 
 def topic_defaults(node: NodeConfigs) -> dict[str, str]:
-    """What the node gives a topic without overrides, where that is not Kafka's default."""
+    """The node's topic defaults that differ from Kafka's."""
     inherited = ((key, _inherited(key, node)) for key in TOPIC_KEYS.by_name.values())
     return {key.name: text for key, text in inherited if text is not None and text != key.default}
 
 
 def effective_broker_value(name: str, node: NodeConfigs) -> str | None:
-    """One broker config as it counts, for decisions; None: it has no value."""
+    """The effective, parsed value of a broker config; None: it has no value."""
     for _, level in node.levels():
         if name in level:
             return level[name]
@@ -156,7 +156,7 @@ def _of_table(
     node: NodeConfigs,
     names: Collection[str] | None,
 ) -> list[EffectiveConfig]:
-    """For topics, groups and subscriptions: an override, else what their synonyms on the node say."""
+    """For topics, groups and subscriptions: the override, or else the value of a synonym on the node."""
     listed = {name for name, key in keys.items() if not key.hidden}.union(overrides)
     return [
         _inheriting(name, keys.get(name), own_source, overrides, node)
@@ -210,7 +210,7 @@ def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> Effec
 
 
 def _places(synonyms: Collection[Synonym], node: NodeConfigs) -> Iterator[tuple[ConfigSource, Synonym, str]]:
-    """Every place on the node that has a value, highest first, Kafka's defaults last."""
+    """The node's sources that have a value, by precedence; Kafka's defaults come last."""
     for source, level in node.levels():
         for synonym in synonyms:
             if synonym.name in level:

@@ -1,8 +1,7 @@
 """One key of Kafka's configuration: its type, default, valid values; and the tables of all keys.
 
-The tables are data (the JSON files beside this module, taken from Kafka's own definitions), read once and
-only when somebody asks. Parsing follows ConfigDef: blanks around a value do not count, lists are
-separated by commas.
+The tables are data (the JSON files beside this module, taken from Kafka's own definitions), read on first use. Parsing
+follows ConfigDef: blanks around a value do not count, lists are separated by commas.
 """
 
 import decimal
@@ -20,7 +19,7 @@ from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, ListOf, Validator, validator_from
 
 BLANKS = "".join(map(chr, range(0x21)))
-"""What Java's trim() takes away."""
+"""The characters that Java's trim() removes."""
 
 _LIST_SEPARATOR = re.compile(r"[ \t\n\r\f\v]*,[ \t\n\r\f\v]*")
 _INTEGER = re.compile(r"[+-]?[0-9]{1,20}")
@@ -29,7 +28,7 @@ _CLASS = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 
 
 class InvalidConfigValue(ValueError):
-    """A text that a key does not accept. The message is what a client is answered."""
+    """A key does not accept this text. The client gets the message."""
 
     def __init__(self, key: str, text: str | None, reason: str) -> None:
         super().__init__(
@@ -41,7 +40,7 @@ class InvalidConfigValue(ValueError):
 
 @attrs.frozen
 class Synonym:
-    """Another key that a value is taken from when the key itself is not set; in its unit times `factor`."""
+    """A fallback for a key that is not set. Its value is multiplied by `factor`."""
 
     name: str
     factor: int = 1
@@ -51,7 +50,7 @@ class Synonym:
 class ConfigKey:
     """One key. `default` is text, None: no value. `required`: has no default and must be set.
 
-    `hidden` keys are listed only where somebody set them: Kafka's internal ones, and the replication rates
+    `hidden` keys are listed only if they are set: Kafka's internal ones, and the replication rates
     that exist only as dynamic configs.
     """
 
@@ -68,19 +67,19 @@ class ConfigKey:
 
     @property
     def sensitive(self) -> bool:
-        """Never shown, in no answer and no error."""
+        """Whether responses and errors must omit the value."""
         return self.type is ConfigType.PASSWORD
 
     @property
     def allowed(self) -> str:
-        """What may be set, for people: "an integer, at least 1"."""
+        """Describes the valid values: "an integer, at least 1"."""
         kind, more = _TYPE_NAMES[self.type], "" if self.validator is None else self.validator.allowed
         if kind == "a text":
             return more or kind
         return f"{kind}, {more}" if more else kind
 
     def parse(self, text: str | None) -> ConfigValue:
-        """The value that a text means for this key.
+        """Parses and validates a text.
 
         Raises:
             InvalidConfigValue: not of the key's type, or not a value it accepts.
@@ -116,7 +115,7 @@ class ConfigKey:
 
 
 class KeyTable(Mapping[str, ConfigKey]):
-    """All keys of one kind of resource, by name in alphabetical order; read at the first look."""
+    """All keys of one resource type, in alphabetical order; read on first use."""
 
     def __init__(self, file_name: str) -> None:
         self._file_name = file_name
@@ -173,7 +172,7 @@ def key_for(resource_type: int, name: str) -> ConfigKey | None:
 
 
 def key_meant(table: KeyTable, name: str) -> Synonym | None:
-    """What was probably meant by a key that is not in the table; `factor`: the unit of that one is so much smaller.
+    """The probable intended key for an unknown one. `factor` converts a value to that key's unit.
 
     Topics and brokers have names of their own for the same thing: `log.retention.minutes` is a topic's `retention.ms`.
     """
@@ -188,13 +187,13 @@ def key_meant(table: KeyTable, name: str) -> Synonym | None:
 
 
 def is_sensitive(resource_type: int, name: str) -> bool:
-    """Whether a value must not be shown. An unknown key may hold anything, so it is."""
+    """Whether a value must be hidden. Unknown keys count as sensitive."""
     key = key_for(resource_type, name)
     return key is None or key.sensitive
 
 
 def base_name(name: str) -> str:
-    """The broker key behind a listener's own, such as `listener.name.ext.scram-sha-256.sasl.jaas.config`."""
+    """The base key of a listener's key, such as `listener.name.ext.scram-sha-256.sasl.jaas.config`."""
     prefixed = _LISTENER_PREFIX.fullmatch(name) if name.startswith("listener.name.") else None
     if prefixed is None:
         return name
@@ -252,7 +251,7 @@ def _parse_list(text: str) -> tuple[str, ...]:
 
 
 def _parse_class(text: str) -> str:
-    # Kafka loads the class; here only its name can be judged.
+    # Kafka loads the class; here only its name can be checked.
     if not _CLASS.fullmatch(text):
         raise ValueError("Expected the name of a class")
     return text

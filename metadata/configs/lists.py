@@ -6,7 +6,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 
 
 def append_to_list(resource_type: int, name: str, current: str | None, additions: str) -> str:
-    """The list with what it lacks added at its end. A list that is not set starts as the key's default.
+    """Appends the members that the list lacks. An unset list starts as the key's default.
 
     Raises:
         RequestRejected: INVALID_CONFIG; the key is not a list.
@@ -19,7 +19,7 @@ def append_to_list(resource_type: int, name: str, current: str | None, additions
 
 
 def subtract_from_list(resource_type: int, name: str, current: str | None, removals: str) -> str:
-    """The list without the given members; what it does not hold is no error.
+    """Removes members from the list. Absent members are ignored.
 
     Raises:
         RequestRejected: INVALID_CONFIG; the key is not a list.

@@ -1,4 +1,4 @@
-"""What somebody probably meant by a name that does not exist (pure)."""
+"""Suggestions for misspelt names (pure)."""
 
 import difflib
 import re
@@ -11,9 +11,9 @@ _WORDS_ALIKE: Final = 0.6
 
 
 def closest(name: str, known: Iterable[str]) -> str | None:
-    """The name of which this is a misspelling: each word is close to its own, so that no other thing is named.
+    """The known name that this one misspells. Every word must be close to its counterpart.
 
-    `local.retention.ms` is not `log.retention.ms` misspelt, and a keystore is no truststore.
+    `local.retention.ms` is not `log.retention.ms` misspelt, and `keystore` is not `truststore`.
     """
     names = {one.lower(): one for one in known}
     for candidate in difflib.get_close_matches(name.lower(), names, n=5, cutoff=_ALIKE):

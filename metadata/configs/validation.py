@@ -1,12 +1,12 @@
-"""Is this a config that a resource may have? Names, values, and what keys demand of each other.
+"""Validates a resource's configs: names, values, and constraints between keys.
 
 The rules are those of Kafka's controller (ControllerConfigurationValidator, LogConfig, GroupConfig,
 ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker before it forwards
-(DynamicBrokerConfig): here the controller checks them too, so that no way in is unchecked.
+(DynamicBrokerConfig): here the controller checks them too, because clients can ask it directly.
 
-Each function raises RequestRejected with Kafka's code; what it lets through can be stored.
+Each function raises RequestRejected with Kafka's code; accepted configs can be stored.
 
-What is stored already was let through by the rules of its time. It hinders no change of other keys: `_Judge`.
+A stored value that breaks a newer rule does not block changes of other keys (`_Judge`).
 """
 
 import re
@@ -31,7 +31,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
 
 MAX_VALUE_LENGTH = 32767
-"""Characters of one value (Kafka's limit)."""
+"""The maximum length of a value in characters, as in Kafka."""
 
 _NOTHING: Mapping[str, str] = {}
 _AS_RETENTION = -2
@@ -72,7 +72,7 @@ def validate_topic_configs(
 def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> None:
     """Checks broker configs that a request sets, for one broker or (per_broker=False) for all of them.
 
-    Keys that Kafka does not know are let through: plugins have keys of their own.
+    Keys that Kafka does not know are accepted: plugins have keys of their own.
 
     Raises:
         RequestRejected: INVALID_REQUEST, which is what Kafka answers here (KAFKA-13609); INVALID_CONFIG for a
@@ -215,10 +215,10 @@ def broker_id_of(resource_name: str) -> NodeId | None:
 
 
 class _Judge:
-    """Refuses what is wrong with a key that changes, alone or beside others.
+    """Rejects only violations that involve a changed key.
 
     A key that Kafka has removed since it was set (KAFKA-19851), a bound that was moved and a rule that is new would
-    else hinder every change of the resource.
+    otherwise block every change of the resource.
     """
 
     def __init__(self, changed: Container[str] | None) -> None:
@@ -228,7 +228,7 @@ class _Judge:
         return self._changed is None or any(key in self._changed for key in keys)
 
     def refuse(self, message: str, *keys: str, code: ErrorCode = ErrorCode.invalid_config) -> None:
-        """`keys`: all whose values have a part in it."""
+        """`keys`: the keys that the violation involves."""
         if self.is_about(*keys):
             raise RequestRejected(code, message)
 
@@ -239,7 +239,7 @@ class _Judge:
 def _parsed(
     configs: Mapping[str, str | None], table: KeyTable, kind: str, judge: _Judge
 ) -> dict[str, ConfigValue]:
-    """What is wrong and does not count is left out."""
+    """Invalid values of unchanged keys are omitted."""
     values = {}
     for name, text in configs.items():
         try:
@@ -295,7 +295,7 @@ def _invalid(message: str) -> NoReturn:
 
 
 class _TopicValues:
-    """The value that each topic key would have: its override, else what the node gives, else the default."""
+    """The effective value of each topic key: the override, the node's default, or Kafka's default."""
 
     def __init__(self, overrides: Mapping[str, ConfigValue], defaults: Mapping[str, str]) -> None:
         self._overrides = overrides
@@ -376,7 +376,7 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, judge
 
 
 def _check_copy_lag(values: _TopicValues, what: str, judge: _Judge) -> None:
-    """A segment has to be copied while it is still here (KIP-1241)."""
+    """A segment must be copied to remote storage before local retention deletes it (KIP-1241)."""
     local, lag = values.number(f"local.retention.{what}"), values.number(f"remote.copy.lag.{what}")
     kept = values.number(f"retention.{what}") if local == _AS_RETENTION else local
     if kept > _FOR_EVER and lag > kept:
@@ -393,7 +393,7 @@ def _check_copy_lag(values: _TopicValues, what: str, judge: _Judge) -> None:
 # --- brokers
 
 _PLACEHOLDER = re.compile(r"\$\{[^}]+:[^}]*\}")
-"""${provider:path:key}: each broker resolves it for itself (KIP-297), so its value cannot be judged here."""
+"""${provider:path:key}: each broker resolves it for itself (KIP-297), so its value cannot be checked here."""
 
 _SECURITY_KEYS = frozenset({
     "ssl.key.password",

@@ -1,7 +1,7 @@
-"""What values a key accepts beyond its type, as values themselves: ranges, choices, lists.
+"""Validators of config values: ranges, choices and lists.
 
-Each names its wrong in a sentence (`wrong(value)`, None: nothing wrong) and says what is allowed
-(`allowed`). The sentences are Kafka's (ConfigDef), since operators search for them.
+`wrong(value)` gives the error message, or None for a valid value. `allowed` describes the valid values. The sentences
+are Kafka's (ConfigDef), since operators search for them.
 """
 
 import re
@@ -21,7 +21,7 @@ _DURATION = re.compile(
 class Validator(Protocol):
     @property
     def allowed(self) -> str:
-        """For people: "at least 1", "one of compact, delete"; empty when the type says it all."""
+        """Describes the valid values: "at least 1". Empty if every value of the type is valid."""
         ...
 
     def wrong(self, value: ConfigValue) -> str | None:
@@ -109,7 +109,7 @@ class ListOf:
 
 @attrs.frozen
 class NonEmpty:
-    """A text that says something, or nothing set at all."""
+    """A non-empty text, or no value."""
 
     allowed: str = attrs.field(default="a non-empty text", init=False)
 
@@ -119,7 +119,7 @@ class NonEmpty:
 
 @attrs.frozen
 class NonNull:
-    """Anything but no value."""
+    """Any value except null."""
 
     allowed: str = attrs.field(default="", init=False)
 

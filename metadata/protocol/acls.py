@@ -1,5 +1,4 @@
-"""ACLs: the requests, as values that no version colours (KIP-140, KIP-290). The numbers are those of
-`security.permissions`."""
+"""Requests and responses for ACLs (KIP-140, KIP-290). `acls.permissions` names the numbers."""
 
 from typing import ClassVar
 

@@ -1,4 +1,4 @@
-"""What Kafka calls each request, by its API key: for texts about requests that are not spoken here, too.
+"""Kafka's name of each API key, including unsupported APIs, for messages.
 
 Kafka's ApiKeys as of 4.4; a key never changes its meaning. No code decides anything by these names.
 """
@@ -30,7 +30,7 @@ _IN_ORDER: Final = """
 """
 
 API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_IN_ORDER.split())))
-"""By key, those that Kafka has given up since (4 to 7) included."""
+"""By key, including the removed APIs 4 to 7."""
 
 
 OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType({20_000: "SteerMigration"})
@@ -38,6 +38,6 @@ OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType({20_000: "SteerMigration"
 
 
 def api_called(key: int) -> str:
-    """How a text names it."""
+    """The API's name in messages."""
     name = API_NAMES.get(key, OWN_NAMES.get(key))
     return f"API {key}" if name is None else f"{name} (API {key})"

@@ -1,4 +1,4 @@
-"""What brokers and controllers say about themselves: registration, heartbeats, ISR changes, directories.
+"""Requests of brokers and controllers: registration, heartbeats, ISR changes, directories.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions (KIP-500, KIP-631, KIP-858, KIP-903).

@@ -61,7 +61,7 @@ class ApiVersionsResponse:
     finalized_features: tuple[FinalizedFeatureKey, ...] = ()
     zk_migration_ready: bool = False
     replica_id: int = own_tag(10_000, "int32", default=-1)
-    """Which replica of the metadata log answers. -1: a node that does not say so."""
+    """The id of the replica that responds; -1: not reported."""
     replica_directory_id: uuid.UUID = own_tag(10_001, "uuid", default=ZERO_UUID)
     quorum_name: str = own_tag(10_003, "string", default="")
     """The log that it is a replica of (`ids.quorum_name`)."""

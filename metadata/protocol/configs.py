@@ -1,4 +1,4 @@
-"""Reading and changing configs: the requests, as values that no version colours.
+"""Requests and responses that describe and alter configs.
 
 Names and meaning are those of Kafka's message definitions (KIP-133, KIP-226, KIP-339). The numbers for
 resource types, operations, sources and types are Kafka's; `configs.codes` names them.
@@ -133,7 +133,7 @@ class DescribeConfigsResponse:
 
 @attrs.frozen(kw_only=True)
 class ListConfigResourcesRequest:
-    """Which things there are that may have configs (KIP-714, KIP-1142)."""
+    """Lists the resources that can have configs (KIP-714, KIP-1142)."""
 
     api_key: ClassVar[int] = 74
 

@@ -1,14 +1,14 @@
-"""How each version of a message says a value: which fields, in which order, of which kind.
+"""The wire layout of each message version: its fields, their order and their types.
 
 kio's classes, generated from Kafka's own definitions, are the source: one per message and version, imported when
-that version is first spoken. A `StructPlan` pairs their fields with those of our value by name; `reading` and
+that version is first used. A `StructPlan` pairs their fields with those of our value by name; `reading` and
 `writing` turn plans into functions. kio's own decoder is not used on bytes from a socket: it allocates what a
 length field asks for before it looks at the bytes, so that ten hostile bytes end the process.
 
 - A field that a version lacks has its default after reading. Writing drops it; in a request only where Kafka
-  calls it ignorable, else the request would mean something else than its sender did. An answer is never withheld
-  because its asker is old.
-- Where an old version says the same thing in another field, `OLD_FORMS` translates: handlers see one form.
+  calls it ignorable, else the request would mean something else than its sender did. A response is always written, also
+  for an old client.
+- Where an old version has the same value in another field, `OLD_FORMS` translates: handlers see one form.
 - Kafka's zero uuid is `ids.ZERO_UUID`, never None.
 """
 
@@ -35,9 +35,9 @@ class UnencodableValue(ValueError):
 
 @attrs.frozen
 class OldForm:
-    """How versions up to `last` say the value field `says`: in a field of their own, or with another meaning.
+    """How versions up to `last` encode the field `says`: in another field, or with another meaning.
 
-    `write` raises UnencodableValue where the old form has no word for the value.
+    `write` raises UnencodableValue where the old form cannot express the value.
     """
 
     last: int
@@ -128,7 +128,7 @@ class WireField:
     """One field as one version writes it."""
 
     name: str
-    """The field of our value that it says."""
+    """The corresponding field of our class."""
     kind: str
     """kio's name of the type (`int32`, `string`, `error_code`, …); `struct` where `nested` is set."""
     is_array: bool
@@ -149,7 +149,7 @@ class StructPlan:
     fields: tuple[WireField, ...]
     tagged: tuple[WireField, ...]
     dropped: tuple[tuple[str, Any], ...]
-    """Fields that this version lacks and that must have these values, or the value is unsayable."""
+    """Fields that this version lacks. The message can be encoded only if they have these values."""
 
 
 @cache
@@ -165,7 +165,7 @@ def message_plan(value_class: type, version: int, *, is_request: bool) -> Struct
 
 
 def data_plan(value_class: type, schema: Any) -> StructPlan:
-    """The plan of a structure that is no message, from kio's class of one version of it."""
+    """The plan of a standalone structure, from kio's class for one version."""
     return _struct_plan(value_class, schema, schema.__version__, strict=True)
 
 
@@ -282,7 +282,7 @@ _IMPLICIT: Final[dict[str, Any]] = {
 
 
 def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool) -> Any:
-    """What Kafka means by the field's absence: its stated default, else the zero of its type."""
+    """The value of an absent field: its declared default, or the zero of its type."""
     stated = wire.default
     if stated is None and (is_array or kind != "uuid"):
         return None

@@ -1,5 +1,5 @@
-"""What every client of data asks whichever broker it finds first: coordinators, producer ids, transactions (KIP-98,
-KIP-699, KIP-664, KIP-932): values that no version colours."""
+"""Requests that producers and consumers send to any broker: coordinators, producer ids, transactions (KIP-98, KIP-699,
+KIP-664, KIP-932)."""
 
 from typing import ClassVar, Final
 
@@ -10,7 +10,7 @@ from quorate.metadata.errors import ErrorCode
 GROUP: Final = 0
 TRANSACTION: Final = 1
 SHARE: Final = 2
-"""Of a key type: what is coordinated."""
+"""The key types of FindCoordinator."""
 
 
 @attrs.frozen(kw_only=True)
@@ -36,7 +36,7 @@ class Coordinator:
 
 @attrs.frozen(kw_only=True)
 class FindCoordinatorResponse:
-    """`coordinators` since v4; below, the one that was asked for is the answer itself."""
+    """Since v4 the results are in `coordinators`. Older versions have one result in the top-level fields."""
 
     api_key: ClassVar[int] = 10
 

@@ -1,4 +1,4 @@
-"""SCRAM credentials: the requests, as values that no version colours (KIP-554)."""
+"""Requests and responses for SCRAM credentials (KIP-554)."""
 
 from typing import ClassVar
 
@@ -17,7 +17,7 @@ class DescribeUserScramCredentialsRequest:
     api_key: ClassVar[int] = 50
 
     users: tuple[UserName, ...] | None = None
-    """None, as an empty list, asks for all."""
+    """None or empty: all users."""
 
 
 @attrs.frozen(kw_only=True)

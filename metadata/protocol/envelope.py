@@ -19,12 +19,12 @@ class EnvelopeRequest:
     request_principal: bytes | None = None
     client_host_address: bytes
     broker_id: int = own_tag(10_000, "int32", default=-1)
-    """The broker that hands this on, where it has no image and so hands on reads too (ZooKeeper mode); -1: it has one.
-    They are answered as if it did: brokers under the client's listener, itself as the controller."""
+    """The id of a forwarding broker without an image (ZooKeeper mode), which also forwards reads; otherwise -1. The
+    controller answers in its place: with the brokers of the client's listener, and that broker as controller."""
     listener_name: str = own_tag(10_001, "string", default="")
-    """On which the client asked that broker."""
+    """The listener on which that broker received the request."""
     broker_configs: bytes = own_tag(10_002, "bytes", default=b"")
-    """What that broker's file says, as a JSON object, where its own configs are asked for."""
+    """That broker's static configs as a JSON object, if the request describes them."""
 
 
 @attrs.frozen(kw_only=True)
@@ -40,7 +40,7 @@ class EnvelopeResponse:
 
 @attrs.frozen(kw_only=True)
 class DefaultPrincipalData:
-    """Who the client is, as Kafka's default principal builder writes it."""
+    """The client's principal, as Kafka's default principal builder writes it."""
 
     type: str
     name: str

@@ -1,7 +1,7 @@
 """Frames: four bytes of length, then a request or a response, on every Kafka connection.
 
 `FrameBuffer` is fed what the socket gave, in whatever pieces, and hands out whole frames. It knows nothing of
-sockets. A length that cannot be is an error of the peer, found before anything is allocated for it.
+sockets. An invalid length is an error of the peer, found before anything is allocated for it.
 """
 
 import struct
@@ -25,7 +25,7 @@ _STRANGERS: Final = {
 
 
 class FrameBuffer:
-    """Bytes that arrived and are no whole frame yet.
+    """Collects received bytes until a frame is complete.
 
     >>> buffer = FrameBuffer(100)
     >>> buffer.feed(bytes([0, 0, 0, 2, 65]))
@@ -44,7 +44,7 @@ class FrameBuffer:
         self._limit = limit
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Adds what the socket gave."""
+        """Appends received bytes."""
         if self._start:
             del self._data[: self._start]
             self._start = 0
@@ -70,14 +70,14 @@ class FrameBuffer:
             return bytes(view[begin : self._start])
 
     def rest(self) -> bytes:
-        """What was fed and not handed out; it is handed out by this."""
+        """Removes and returns the buffered bytes."""
         rest = bytes(self._data[self._start :])
         self._data.clear()
         self._start = 0
         return rest
 
     def __len__(self) -> int:
-        """Bytes that were fed and not handed out; 0 means the stream may end here."""
+        """The number of buffered bytes; at 0 the stream may end."""
         return len(self._data) - self._start
 
     def _what_is_this(self, length: int) -> str:
@@ -94,7 +94,7 @@ class FrameBuffer:
 
 
 def readdressed(frame: bytes, correlation_id: int) -> bytes:
-    """A whole response frame, as the answer to another request."""
+    """A response frame with another correlation id."""
     return frame[: _LENGTH.size] + _LENGTH.pack(correlation_id) + frame[2 * _LENGTH.size :]
 
 

@@ -1,4 +1,4 @@
-"""Groups, as far as brokers without any are asked about them: values that no version colours (KIP-518, KIP-848)."""
+"""The group requests that brokers without groups must answer (KIP-518, KIP-848)."""
 
 from typing import ClassVar
 

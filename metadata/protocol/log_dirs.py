@@ -1,4 +1,4 @@
-"""What lies in a broker's log directories: the request, as values that no version colours (KIP-113, KIP-827)."""
+"""DescribeLogDirs (KIP-113, KIP-827)."""
 
 from typing import ClassVar
 

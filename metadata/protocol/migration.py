@@ -16,9 +16,9 @@ RUN: Final = "run"
 FINALIZE: Final = "finalize"
 ROLL_BACK: Final = "rollback"
 WITHDRAW: Final = "withdraw"
-"""Back from an order to roll back that has not been carried out yet, or from one to run that has not begun."""
+"""Cancels a rollback that has not been carried out, or a run that has not begun."""
 REPLACE: Final = "replace"
-"""Run, and claim over what another quorum has left in ZooKeeper; `attempt` is its name in the status."""
+"""Runs, and replaces another quorum's claim in ZooKeeper; `attempt` is that claim's name in the status."""
 STEPS: Final = (STATUS, RUN, FINALIZE, ROLL_BACK, WITHDRAW, REPLACE)
 
 
@@ -33,7 +33,7 @@ class SteerMigrationRequest:
     forced: bool = False
     """Roll back although brokers still need the quorum."""
     validate_only: bool = False
-    """Say what stands in the way, and change nothing."""
+    """Reports the blockers and changes nothing."""
 
 
 @attrs.frozen(kw_only=True)

@@ -1,4 +1,4 @@
-"""Messages that kio does not have, in the form in which it states Kafka's: those of Kafka 4.4, and our own.
+"""Schemas that kio lacks, in kio's format: messages of Kafka 4.4, and our own.
 
 The keys of ours lie far above Kafka's, and they are advertised only where they work: clients skip keys that they do not
 know.

@@ -1,4 +1,4 @@
-"""Client quotas: the requests, as values that no version colours (KIP-546)."""
+"""Requests and responses for client quotas (KIP-546)."""
 
 from typing import ClassVar
 

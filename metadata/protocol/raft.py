@@ -1,7 +1,7 @@
 """The quorum's own requests: votes, epochs, fetching the log and its snapshots, changing voters.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
-definitions (KIP-595, KIP-630, KIP-853); `convert` knows how each version says them. The topic of all of them is
+definitions (KIP-595, KIP-630, KIP-853); `convert` knows how each version encodes them. The topic of all of them is
 the metadata log: `__cluster_metadata` and partition 0, or our own topic id where a Fetch names one.
 """
 
@@ -16,7 +16,7 @@ from quorate.metadata.protocol.own_tags import own_tag
 
 MAX_INT32: Final = 2**31 - 1
 NOT_TRACKED: Final = 2**63 - 1
-"""High watermark of a fetcher that does not tell what it knows (before Fetch v18)."""
+"""The high watermark of a fetcher that does not report one (before Fetch v18)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -45,7 +45,7 @@ class VoteRequest:
     voter_id: int = -1
     topics: tuple[VoteRequestTopicData, ...] = ()
     candidate_endpoint: str = own_tag(10_000, "string", default="")
-    """Where the candidate says that it is reached: LISTENER://host:port."""
+    """The candidate's advertised endpoint: LISTENER://host:port."""
 
 
 @attrs.frozen(kw_only=True)
@@ -70,7 +70,7 @@ class NodeEndpoint:
     port: int
     rack: str | None = None
     directory_id: uuid.UUID = own_tag(10_000, "uuid", default=ZERO_UUID)
-    """The disk of that replica of the metadata log, where the speaker knows it."""
+    """The replica's directory id, if the sender knows it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -113,7 +113,7 @@ class BeginQuorumEpochRequest:
     leader_endpoints: tuple[LeaderEndpoint, ...] = ()
     leader_directory_id: uuid.UUID = own_tag(10_000, "uuid", default=ZERO_UUID)
     new_endpoint: str = own_tag(10_001, "string", default="")
-    """Where the leader says that it is reached, and the log does not: the voter is asked to try it."""
+    """The leader's advertised endpoint, if the log has another one. The voter is asked to test it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -138,7 +138,7 @@ class BeginQuorumEpochResponse:
     topics: tuple[BeginQuorumEpochResponseTopicData, ...] = ()
     node_endpoints: tuple[NodeEndpoint, ...] = ()
     new_endpoint_works: bool = own_tag(10_000, "bool", default=False)
-    """The voter has found the leader there."""
+    """The voter has reached the leader at its new endpoint."""
     replaying: bool = own_tag(10_001, "bool", default=False)
     """The voter is far behind with replaying its log."""
 
@@ -417,7 +417,7 @@ class DescribeQuorumResponse:
     topics: tuple[DescribeQuorumResponseTopicData, ...] = ()
     nodes: tuple[DescribeQuorumNode, ...] = ()
     remarks: str = own_tag(10_000, "string", default="")
-    """What the leader finds wrong with the quorum: sentences for people, one a line."""
+    """Problems that the node reports to the operator, one per line."""
 
 
 @attrs.frozen(kw_only=True)

@@ -61,7 +61,7 @@ def read_message(value_class: type, version: int, buffer: bytes, position: int, 
 
 
 def read_data(plan: StructPlan, buffer: bytes, position: int) -> Any:
-    """Likewise for a structure that is no message.
+    """Reads a standalone structure.
 
     Raises:
         RemoteProtocolError: these bytes are not such a structure.
@@ -157,7 +157,7 @@ def _too_long(name: str, size: int) -> Malformed:
 
 @attrs.define
 class _Source:
-    """The text of one reader, and the objects that it names."""
+    """The source of one reader, and the objects that it refers to."""
 
     flexible: bool
     lines: list[str] = attrs.field(factory=list)
@@ -213,7 +213,7 @@ def _translated(source: _Source, field: WireField, local: str) -> str:
 
 
 def _add_run(source: _Source, run: list[tuple[str, WireField]]) -> None:
-    """Neighbours of fixed size, in one call."""
+    """Reads adjacent fixed-size fields in one call."""
     if not run:
         return
     layout = struct.Struct(">" + "".join(FIXED_FORMATS[field.kind] for _, field in run))
@@ -227,7 +227,7 @@ def _add_run(source: _Source, run: list[tuple[str, WireField]]) -> None:
 
 
 def _add_field(source: _Source, field: WireField, local: str) -> None:
-    """A field whose size the bytes tell."""
+    """Reads a variable-length field."""
     if field.is_array:
         _add_array(source, field, local)
     elif field.nested is not None:

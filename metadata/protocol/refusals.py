@@ -1,4 +1,4 @@
-"""What a refused request is answered, API by API.
+"""The error response of each API.
 
 Kafka has no common error answer: most responses carry one code at the top, the older ones one for each item that
 was asked for. A client looks only where its API keeps it, so a refusal must land there (Kafka: `getErrorResponse`

@@ -1,4 +1,4 @@
-"""Authentication inside the protocol (KIP-43, KIP-152, KIP-368), as values that no version colours."""
+"""Requests and responses for SASL authentication (KIP-43, KIP-152, KIP-368)."""
 
 from typing import ClassVar
 
@@ -20,7 +20,7 @@ class SaslHandshakeResponse:
 
     error_code: ErrorCode = ErrorCode.none
     mechanisms: tuple[str, ...] = ()
-    """All that are enabled."""
+    """The enabled mechanisms."""
 
 
 @attrs.frozen(kw_only=True)
@@ -38,4 +38,4 @@ class SaslAuthenticateResponse:
     error_message: str | None = None
     auth_bytes: bytes = attrs.field(default=b"", repr=False)
     session_lifetime_ms: int = 0
-    """After so long the client has to say again who it is; 0: never."""
+    """The client must reauthenticate within this time; 0: never."""

@@ -1,4 +1,4 @@
-"""The one table of requests: what we speak, in which versions, who may ask, and what a refusal looks like.
+"""The table of supported APIs: their versions, required permissions and error responses.
 
 Versions are those that clients of today and of the last years need (KIP-896 dropped the older ones). What a node
 advertises is this table cut down to what its service declares. The headers live here too, because only the table
@@ -31,11 +31,11 @@ API_VERSIONS: Final = cluster.ApiVersionsRequest.api_key
 
 
 class Access(Enum):
-    """What a principal needs, on the cluster, before its request is looked at. The resources come after it."""
+    """The permission on the cluster that a request needs. Permissions on resources are checked later."""
 
     NOTHING = auto()
     PER_RESOURCE = auto()
-    """The handler asks for each topic or config that the request names."""
+    """The handler authorizes each topic or config in the request."""
     CLUSTER_ACTION = auto()
     """Only other nodes."""
     DESCRIBE = auto()
@@ -46,7 +46,7 @@ class Access(Enum):
 
 @attrs.frozen(kw_only=True)
 class Api:
-    """One row: an API, and the versions of it that we speak, both ends included."""
+    """An API and its supported versions, both ends included."""
 
     key: int
     name: str
@@ -56,7 +56,7 @@ class Api:
     last: int
     access: Access
     access_at_controllers: Access
-    """The same but for DescribeCluster: Kafka's controllers tell of themselves only who may ALTER the cluster."""
+    """Differs only for DescribeCluster, for which Kafka's controllers require ALTER on the cluster."""
     forwardable: bool
     """Whether a broker may wrap it in an Envelope for the controller (KIP-590)."""
     reads: bool
@@ -170,12 +170,12 @@ _ROWS: Final = (
 )
 
 APIS: Final[Mapping[int, Api]] = {row.key: row for row in _ROWS}
-"""Every API that we speak, by its key."""
+"""The supported APIs by key."""
 
 
 @attrs.frozen(kw_only=True)
 class RequestHeader:
-    """The head of every request. `client_id` is what the client calls itself; nothing depends on it."""
+    """The request header. The client chooses `client_id`; nothing depends on it."""
 
     api_key: int
     api_version: int
@@ -185,7 +185,7 @@ class RequestHeader:
 
 @value_class(kw_only=True)
 class RequestFrame:
-    """A request as it came: head and value."""
+    """A decoded request: header and body."""
 
     api_key: int
     api_version: int
@@ -197,7 +197,7 @@ class RequestFrame:
 
 
 class UnsupportedRequest(RemoteProtocolError):
-    """An API or a version that we do not speak. Its head is known, its body is not."""
+    """An unsupported API or version. Only the header was decoded."""
 
     def __init__(self, header: RequestHeader) -> None:
         api = APIS.get(header.api_key)
@@ -211,7 +211,7 @@ _SIZE_AND_ID: Final = struct.Struct(">ii")
 
 
 def decode_header(frame: bytes) -> tuple[RequestHeader, int]:
-    """The head of a request, and where its tagged fields or its body begin.
+    """The request header, and the position of its tagged fields or body.
 
     Raises:
         RemoteProtocolError: too short, or the client id is no text.
@@ -265,7 +265,7 @@ def encode_request(value: Any, version: int, correlation_id: int, client_id: str
     """A whole request with its length in front.
 
     Raises:
-        UnencodableValue: this version cannot say it; a newer one might.
+        UnencodableValue: this version cannot express it; a newer one might.
     """
     out = bytearray(_SIZE.size)
     name = None if client_id is None else client_id.encode()
@@ -313,11 +313,11 @@ def correlation_id_of(frame: bytes) -> int:
 THROTTLED: Final = frozenset(
     key for key, api in APIS.items() if api.name in ("CreateTopics", "DeleteTopics", "CreatePartitions")
 )
-"""The requests whose answers may ask the client to be quiet for a while (KIP-599)."""
+"""The APIs whose responses can throttle the client (KIP-599)."""
 
 
 def throttle_ms_of(api_key: int, version: int, frame: bytes) -> int:
-    """For how long an answer of `THROTTLED` asks for that, which is its first field; the frame with its length."""
+    """The throttle time, which is the first field of a `THROTTLED` response. The frame includes its length."""
     position = _SIZE_AND_ID.size
     if _is_flexible(APIS[api_key].response, version, is_request=False):
         position = skip_tags(frame, position)
@@ -345,7 +345,7 @@ def _is_flexible(value_class: type, version: int, *, is_request: bool) -> bool:
 
 
 def _readable_by(version: int, answer: cluster.ApiVersionsResponse) -> cluster.ApiVersionsResponse:
-    """Parsers of the time of v3 break on a supported feature that begins at 0 (KIP-584, mended in v4)."""
+    """Clients of v3 fail on a supported feature whose minimum is 0 (KIP-584; fixed in v4)."""
     if version > 3 or all(feature.min_version > 0 for feature in answer.supported_features):
         return answer
     shown = tuple(feature for feature in answer.supported_features if feature.min_version > 0)
@@ -358,7 +358,7 @@ def offered(keys: Iterable[int]) -> tuple[cluster.ApiVersion, ...]:
 
 
 def unsupported_api_versions() -> cluster.ApiVersionsResponse:
-    """The answer to ApiVersions in a version that is not spoken; to be written as v0, which everybody reads."""
+    """The response to an unsupported version of ApiVersions. It is written as v0, which every client reads."""
     return cluster.ApiVersionsResponse(
         error_code=ErrorCode.unsupported_version, api_keys=(APIS[API_VERSIONS].versions(),)
     )
@@ -376,7 +376,7 @@ _OF_THE_LEADER: Final = frozenset(
 
 
 def says_moved(api_key: int, response: Any) -> bool:
-    """Whether an answer says that the active controller is somewhere else; the quorum has its own word for it."""
+    """Whether a response says that another node is the active controller. Raft's APIs use another error code."""
     return holds_error(response, ErrorCode.not_controller) or (
         api_key in _OF_THE_LEADER and holds_error(response, ErrorCode.not_leader_or_follower)
     )

@@ -1,4 +1,4 @@
-"""Delegation tokens: the requests, as values that no version colours (KIP-48, KIP-373). Times are wall clock ms."""
+"""Requests and responses for delegation tokens (KIP-48, KIP-373). Times are wall clock ms."""
 
 from typing import ClassVar, Final
 
@@ -7,7 +7,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 
 NO_TIME: Final = -1
-"""In an answer that says an error."""
+"""The value in an error response."""
 
 
 @attrs.frozen(kw_only=True)
@@ -92,7 +92,7 @@ class DescribeDelegationTokenRequest:
     api_key: ClassVar[int] = 41
 
     owners: tuple[DescribeDelegationTokenOwner, ...] | None = None
-    """None: of everybody."""
+    """None: the tokens of all owners."""
 
 
 @attrs.frozen(kw_only=True)

@@ -23,14 +23,14 @@ def write_message(out: bytearray, version: int, value: Any, *, is_request: bool)
     """Appends a value as its version writes it. After an error `out` holds a part of it.
 
     Raises:
-        UnencodableValue: the version has no word for what the value says, or a field is not of its type.
+        UnencodableValue: the version cannot express the value, or a field is not of its type.
     """
     value_class: type = type(value)
     _write_whole(_message_writer(value_class, version, is_request), out, version, value)
 
 
 def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
-    """Likewise for a structure that is no message.
+    """Appends a standalone structure.
 
     Raises:
         UnencodableValue: a field is not of its type.
@@ -85,7 +85,7 @@ def _dropped(name: str, value: object) -> UnencodableValue:
 
 @attrs.define
 class _Source:
-    """The text of one writer, and the objects that it names."""
+    """The source of one writer, and the objects that it refers to."""
 
     flexible: bool
     lines: list[str] = attrs.field(factory=list)
@@ -136,7 +136,7 @@ def _struct_writer(plan: StructPlan) -> Write:
 
 
 def _add_run(source: _Source, run: list[WireField]) -> None:
-    """Neighbours of fixed size, in one call."""
+    """Writes adjacent fixed-size fields in one call."""
     if not run:
         return
     layout = struct.Struct(">" + "".join(FIXED_FORMATS[field.kind] for field in run))
@@ -164,7 +164,7 @@ def _add_field(source: _Source, field: WireField) -> None:
 
 
 def _add_null(source: _Source, field: WireField, *, nullable: bool, wide: bool) -> None:
-    """Ends with `else:`; what is written when `x` is there follows, one level in."""
+    """Ends with `else:`. The code for a non-null `x` follows, indented."""
     null = "\\0" if source.flexible else "\\xff" * (4 if wide else 2)
     source.add("if x is None:")
     source.add(f"    out += b'{null}'" if nullable else f"    raise null({field.name!r})")

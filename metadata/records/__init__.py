@@ -1,6 +1,6 @@
 """Every record of the metadata log, each declared once: KRaft's names, numbers, versions and fields.
 
-The log is a dictionary, and these are its words. Pieces by subject: `topics`, `nodes`, `settings`, `security`,
+The modules by subject: `topics`, `nodes`, `settings`, `security`,
 `flow`, `migration`, `recovery`, `control`; `declare` holds the language they are written in. No bytes (see `codec`,
 `kafka_format`), no meaning (see `image.delta`), no choice of versions (see `features`).
 """

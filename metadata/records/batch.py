@@ -25,7 +25,7 @@ from quorate.metadata.records.codec import MalformedRecord, decode_payload, enco
 BATCH_FORMAT: Final = 1
 CONTROL: Final = 0b0000_0001
 MAX_BATCH_BYTES: Final = 8 * 1024 * 1024
-"""Kafka's largest metadata batch (kraft.md 2.1); both forms of a batch stay within it."""
+"""Kafka's largest metadata batch. Both formats of a batch stay within it."""
 MAX_BATCH_RECORDS: Final = 10_000
 
 _HEADER: Final = struct.Struct(">IIBBqiIq")
@@ -61,7 +61,7 @@ class RecordBatch:
         eq=False,
         repr=False,
     )
-    """The offset after the last record: kept, since a batch is asked for it at every turn."""
+    """The offset after the last record. It is stored because it is read often."""
 
     @property
     def end(self) -> OffsetAndEpoch:

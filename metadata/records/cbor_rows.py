@@ -1,10 +1,10 @@
 """Objects to rows and back: for every record class and version, two functions made from its declaration.
 
 A row is what CBOR holds: `[type, version, field, field, …]`, a struct is a row without the first two. Rows that come
-in are tuples, rows that go out are lists. Both functions check every value, so nothing leaves that could not come
-back. They run for every record that is ever written or read; therefore they are generated as straight code with the
-common checks inline, as attrs generates constructors: a third to a half of the time of a loop over the fields. On
-refusal the fields are tried one by one, for the message.
+in are tuples, rows that go out are lists. Both functions check every value, so every encoded row can be decoded. They
+run for every record that is ever written or read; therefore they are generated as straight code with the common checks
+inline, as attrs generates constructors: a third to a half of the time of a loop over the fields. On refusal the fields
+are tried one by one, for the message.
 
 No bytes here: see `codec`.
 """
@@ -40,12 +40,12 @@ class Unfit(ValueError):
 
 @attrs.frozen
 class _Converter:
-    """How values of one field go out and come in; both ways raise Unfit."""
+    """Encodes and decodes the values of one field. Both directions raise Unfit."""
 
     pack: _Convert
     unpack: _Convert
     passes: str = ""
-    """Python source, with `{v}` for the value: true for what is fine as it is, both ways. Saves the call."""
+    """A Python expression in `{v}` that is true for valid values that need no conversion. It saves a call."""
 
 
 @attrs.frozen
@@ -54,7 +54,7 @@ class ApiCodec:
 
     made: type[Any]
     fields: tuple[tuple[str, _Converter], ...]
-    """Those that the version has, by name."""
+    """The fields of this version, by name."""
     pack: Callable[[Any], list[Any]]
     """An object as a row. Raises Unfit."""
     unpack: Callable[[tuple[Any, ...]], Any]
@@ -198,7 +198,7 @@ def _of_kind(kind: Kind, version: int) -> _Converter:
 
 
 def _of_field(field: Field, version: int) -> _Converter:
-    """As its kind, with null where it stands for something, and without what Kafka's form cannot say."""
+    """The codec of the field's type, with null where allowed. It rejects values that Kafka's format cannot express."""
     declared = field.declared
     converter = _of_kind(declared.kind, version)
     if field.may_be_unchanged:
@@ -209,7 +209,7 @@ def _of_field(field: Field, version: int) -> _Converter:
 
 
 def _only_sayable(declared: Declared, converter: _Converter) -> _Converter:
-    """Kafka's form spends a value on "unchanged"; that one cannot be said any more."""
+    """Kafka's format reserves one value for "unchanged", so a record cannot have that value."""
     sayable: Callable[[Any], bool]
     if declared.codes is not None:
         sayable = declared.codes.__contains__

@@ -1,9 +1,9 @@
-"""The words in which a record is declared: kinds of fields, since which version, under which tag.
+"""The vocabulary of record declarations: field types, versions and tags.
 
 A record is declared once, as a frozen attrs class; what attrs does not know about a field (Kafka's type, the
 first record version that has it, its tag, a sentence) stands in the field's metadata as a `Declared`.
-Both forms are derived from there: rows for CBOR (`cbor_rows`), Kafka's form (`kafka_format`). No record lives
-here, and nothing here knows any bytes.
+Both forms are derived from there: rows for CBOR (`cbor_rows`), Kafka's form (`kafka_format`). This module has no
+records and no encoding.
 
 Source of every declaration: the schemas in Kafka's own jars (`common/metadata/*.json` and
 `common/message/*.json` of 4.3.1); a test compares them field by field.
@@ -30,7 +30,7 @@ class Unchanged(enum.Enum):
 
 
 UNCHANGED: Final = Unchanged.UNCHANGED
-"""In a change record: this field keeps its value. Kafka says -2, -1, 0, null or [] for it, by field."""
+"""In a change record: this field keeps its value. Kafka encodes it as -2, -1, 0, null or [], depending on the field."""
 
 
 class Scalar(enum.Enum):
@@ -100,13 +100,13 @@ class Declared:
     tag: int | None = None
     """A tagged (optional) field of Kafka's form; it is left out there while it has its default."""
     nullable: bool = False
-    """None is a value of its own."""
+    """Whether None is a valid value."""
     empty_is_null: bool = False
-    """Kafka's form knows null where we say ()."""
+    """Kafka's format has null for our ()."""
     unchanged: int | None = None
     """In Kafka's form UNCHANGED is this number (null, or an empty array, where the kind is an array)."""
     codes: Mapping[bool, int] | None = None
-    """Kafka has a number (int8) where we have a bool: which number each one is."""
+    """The int8 that Kafka's format has for each bool."""
     ours: bool = False
     """A field that Kafka's form does not have."""
 
@@ -191,7 +191,7 @@ class Record:
     versions: ClassVar[tuple[int, int]]
     """Lowest and highest version that exist."""
     type_number: ClassVar[int]
-    """Kafka's api key; for a control record minus Kafka's control type, so that the two never meet."""
+    """Kafka's api key; for a control record minus Kafka's control type, so that the two never collide."""
 
     version: int = 0
 

@@ -6,7 +6,7 @@ this table. Only levels whose whole meaning is implemented are offered (`SUPPORT
 that foreign logs can be read and explained.
 
 Facts are those of Kafka 4.4.0's `MetadataVersion` and `Feature`; levels below 7 are those of 3.9.2. Levels
-above 21 were numbered differently in unreleased 3.9 code: nothing above 21 is ever said to a 3.9 node.
+above 21 were numbered differently in unreleased 3.9 code: nothing above 21 is ever sent to a 3.9 node.
 """
 
 from collections.abc import Mapping
@@ -84,7 +84,7 @@ class MetadataVersionLevel:
     name: str
     """Kafka's name for it: the release that it was made for, and a counter."""
     changes_metadata: bool
-    """It brought records or fields that older levels do not have, so going back below it could lose them."""
+    """The level added records or fields, so a downgrade below it could lose metadata."""
     brought: str
 
 
@@ -148,7 +148,7 @@ SUPPORTED: Final[Mapping[str, SupportedRange]] = {
     METADATA_VERSION: SupportedRange(lowest=21, highest=33),
     KRAFT_VERSION: SupportedRange(lowest=0, highest=1),
     ELR_VERSION: SupportedRange(lowest=0, highest=1),
-    # What these mean is the brokers' business: the quorum keeps their levels, and lets no broker in that lacks one.
+    # Only brokers interpret these. The quorum stores their levels and rejects brokers that do not support them.
     GROUP_VERSION: SupportedRange(lowest=0, highest=1),
     SHARE_VERSION: SupportedRange(lowest=0, highest=2),
     STREAMS_VERSION: SupportedRange(lowest=0, highest=1),
@@ -183,7 +183,7 @@ def default_features(metadata_version: int) -> dict[str, int]:
 
 
 def supported_ranges() -> tuple[FeatureRange, ...]:
-    """`SUPPORTED` as a registration says it, by name."""
+    """`SUPPORTED` in the form of a registration, sorted by name."""
     return tuple(
         FeatureRange(name=name, min_supported_version=r.lowest, max_supported_version=r.highest)
         for name, r in sorted(SUPPORTED.items())
@@ -250,7 +250,7 @@ def _absent(record: type[DataRecord], metadata_version: int) -> str:
 
 
 def describe_level(metadata_version: int) -> str:
-    """A level as people know it: `21 (3.9-IV0)`."""
+    """A level with its name: `21 (3.9-IV0)`."""
     known = METADATA_VERSIONS.get(metadata_version)
     return str(metadata_version) if known is None else f"{metadata_version} ({known.name})"
 
@@ -276,7 +276,7 @@ def parse_metadata_version(text: str) -> int:
 
 
 def metadata_changed_between(one: int, other: int) -> bool:
-    """Whether a level in (lower, higher] brought new metadata, so that going back down could lose some."""
+    """Whether a level in (lower, higher] added metadata that a downgrade could lose."""
     lower, higher = sorted((one, other))
     return any(v.changes_metadata for v in METADATA_VERSIONS.values() if lower < v.level <= higher)
 

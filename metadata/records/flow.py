@@ -9,18 +9,18 @@ from quorate.metadata.records.declare import INT8, STRING, DataRecord, kafka
 
 
 class MigrationState(enum.IntEnum):
-    """How far the move from ZooKeeper is; the numbers of ZkMigrationState records."""
+    """The state of the migration from ZooKeeper, as numbered in ZkMigrationState records."""
 
     NONE = 0
-    """The cluster was born in the quorum."""
+    """The cluster never used ZooKeeper."""
     MIGRATION = 1
     """Metadata was copied; every change goes to ZooKeeper too."""
     PRE_MIGRATION = 2
     """The quorum has taken over and is about to copy."""
     POST_MIGRATION = 3
-    """Finished: ZooKeeper is left behind."""
+    """The migration is finalized; ZooKeeper is no longer used."""
     ZK = 4
-    """Never written: what a node says of a log that has no such record."""
+    """Never written. A node reports it if its log has no such record."""
 
 
 @frozen(kw_only=True)
@@ -33,7 +33,7 @@ class NoOpRecord(DataRecord):
 
 @frozen(kw_only=True)
 class BeginTransactionRecord(DataRecord):
-    """What follows becomes visible together, at the End record."""
+    """Begins a transaction. Its records become visible together, at the End record."""
 
     api_key: ClassVar = 23
     versions: ClassVar = (0, 0)

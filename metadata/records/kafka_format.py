@@ -178,7 +178,7 @@ def _pair(kind: Kind, version: int) -> _Pair:
 
 
 def _field_pair(field: Field, version: int) -> _Pair:
-    """As the field's kind, with Kafka's values for what Kafka says otherwise than we do."""
+    """The codec of the field's type, with special values translated to Kafka's."""
     codes = field.declared.codes
     pair = _scalar(Scalar.INT8) if codes is not None else _pair(field.declared.kind, version)
     said_otherwise = _said_otherwise(field)
@@ -340,7 +340,7 @@ _BATCH: Final = Struct(">qiibIhiqqqhii")
 """base offset · length · leader epoch · magic · crc · attributes · last offset delta · base time · max time · producer
 id · producer epoch · base sequence · record count."""
 _UNCOUNTED: Final = 12  # base offset and length
-_BEFORE_ATTRIBUTES: Final = 21  # where what the crc covers begins
+_BEFORE_ATTRIBUTES: Final = 21  # the crc covers the bytes from here on
 _MAGIC: Final = 2
 _COMPRESSION: Final = 0b0000_0111
 _CONTROL_BATCH: Final = 0b0010_0000
@@ -377,7 +377,7 @@ def encode_batch(batch: KafkaBatch) -> bytes:
 
 
 def _write_entry(out: bytearray, index: int, record: AnyRecord) -> None:
-    entry = bytearray((0, 0))  # attributes; no distance in time
+    entry = bytearray((0, 0))  # attributes; timestamp delta
     _write_zigzag(entry, index)
     if isinstance(record, ControlRecord):
         key, value = encode_control(record)

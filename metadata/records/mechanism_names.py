@@ -1,4 +1,4 @@
-"""SASL's mechanisms by name, and Kafka's numbers for those of SCRAM (KIP-554): pure, and next to nothing to import."""
+"""The names of SASL mechanisms, and Kafka's numbers for SCRAM (KIP-554). Pure and cheap to import."""
 
 from collections.abc import Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""What an operator ordered about the move from ZooKeeper. The state itself is Kafka's record (`flow`).
+"""The operator's orders for the migration from ZooKeeper. The migration state is Kafka's record (`flow`).
 
 Kafka's migration begins by itself when the last broker has registered, and its way back is a list of znodes to delete
 by hand. Here both are orders, kept in the log: they survive every leader, and who gave them can be read. Kafka knows
@@ -15,23 +15,23 @@ from quorate.metadata.records.declare import BOOL, INT8, INT64, STRING, UUID, Da
 
 
 class MigrationOrder(enum.IntEnum):
-    """What is to be done; the numbers of MigrationOrder records."""
+    """The orders, as numbered in MigrationOrder records."""
 
     WAIT = 0
-    """Nothing yet, or no more: what was not begun is not begun."""
+    """No order, or a cancelled one: no new step begins."""
     RUN = 1
     """Copy, then write to both sides."""
     ROLL_BACK = 2
     """Give the cluster back to ZooKeeper, as soon as no broker needs the quorum any more."""
     HAND_BACK = 3
-    """The quorum changes nothing from here on, so that ZooKeeper can be brought level, checked and let go."""
+    """The quorum accepts no more changes, so that ZooKeeper can be synchronized, verified and released."""
     ROLLED_BACK = 4
     """ZooKeeper has the cluster again. This quorum's log is of no use any more."""
 
 
 @frozen(kw_only=True)
 class MigrationOrderRecord(DataRecord):
-    """An operator's order, or the driver's own step on the way of one.
+    """An operator's order, or a step that the driver takes to carry one out.
 
     The driver never orders RUN by itself: such a record of its own notes a claim (`image.migration_claims`), and an
     order follows it in the same batch, since the last one counts.
@@ -53,10 +53,10 @@ class MigrationOrderRecord(DataRecord):
 
     @property
     def is_claim(self) -> bool:
-        """Whether it notes what the quorum has, or takes, as its own in ZooKeeper."""
+        """Whether the record notes a claim of this quorum in ZooKeeper."""
         return self.order == MigrationOrder.RUN and not self.operator
 
     @classmethod
     def of_claim(cls, name: uuid.UUID) -> "MigrationOrderRecord":
-        """The note of a claim: an attempt, or what was there before it."""
+        """The record that notes a claim: that of an attempt, or the one that preceded it."""
         return cls(order=MigrationOrder.RUN.value, attempt=name, forced=False, time_ms=0, operator="")

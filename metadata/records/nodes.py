@@ -1,4 +1,4 @@
-"""Records of brokers and controllers: who is registered, where, and what it supports (KIP-631, KIP-919)."""
+"""Records of broker and controller registrations (KIP-631, KIP-919)."""
 
 import uuid
 from typing import ClassVar

@@ -1,4 +1,4 @@
-"""Records of who may do what and who is who: ACLs, SCRAM credentials, delegation tokens."""
+"""Records of ACLs, SCRAM credentials and delegation tokens."""
 
 import uuid
 from typing import ClassVar

@@ -73,7 +73,7 @@ class FeatureLevelRecord(DataRecord):
 
 @frozen(kw_only=True)
 class ProducerIdsRecord(DataRecord):
-    """Moves the producer id allocator: all ids below the next one are given away."""
+    """Advances the producer id allocator: all ids below the next one are allocated."""
 
     api_key: ClassVar = 15
     versions: ClassVar = (0, 0)
