@@ -112,7 +112,7 @@ def look(directories: Sequence[pathlib.Path]) -> Source:
             why=str(error),
             remedy="if a later release of Kafka wrote this log, use a later release of Quorate",
         ) from error
-    _check_levels(chosen, image)
+    check_levels(chosen.path, image)
     return Source(chosen=chosen, shown=shown, image=image, transaction_open=is_open, append_time_ms=time_ms)
 
 
@@ -147,13 +147,14 @@ def _provenance(end: OffsetAndEpoch | None, time_ms: int) -> Provenance:
     return Provenance(offset=end.offset - 1, epoch=end.epoch, append_time_ms=time_ms)
 
 
-def _check_levels(directory: KraftDirectory, image: MetadataImage) -> None:
+def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
+    """Raises: Refused: Quorate's controllers cannot run at the feature levels of this image."""
     level, offered = image.features.metadata_version, SUPPORTED[METADATA_VERSION]
     if level < offered.lowest:
         name = describe_level(offered.lowest).partition("(")[2].rstrip(")")
         raise Refused(
             f"The cluster is at metadata.version {describe_level(level)}.",
-            where=str(directory.path),
+            where=str(source),
             why=f"the voters are in the log, which requires {describe_level(offered.lowest)} or newer",
             remedy="start Kafka's controllers again, upgrade it, and stop them:\n"
             f"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata {name}",
@@ -168,7 +169,7 @@ def _check_levels(directory: KraftDirectory, image: MetadataImage) -> None:
             )
             raise Refused(
                 f"The cluster has finalized {feature} {finalized}.",
-                where=str(directory.path),
+                where=str(source),
                 why=f"{feature} {what}",
                 remedy="use a later release of Quorate, or downgrade it on Kafka's controllers (kafka-features.sh "
                 "downgrade), if Kafka allows it: not if the level changed the metadata",

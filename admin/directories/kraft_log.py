@@ -103,6 +103,23 @@ def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Ends]:
             yield piece
 
 
+def position_before(path: Path, offset: int) -> int:
+    """From the segment's offset index. That has no checksum, so the batch at the position is checked."""
+    wanted = offset - (segment_base(path.name) or 0)
+    try:
+        entries = struct.iter_unpack(">II", path.with_suffix(".index").read_bytes())
+    except (OSError, struct.error):
+        return 0
+    position: int = 0
+    for relative_offset, at in entries:
+        if not 0 < relative_offset <= wanted:  # zeros are preallocated
+            break
+        position = at
+    with path.open("rb") as file:
+        found = next(_pieces(path, file, position, os.fstat(file.fileno()).st_size), None)
+    return position if isinstance(found, Piece) and found.batch.base_offset <= offset else 0
+
+
 def snapshot_pieces(path: Path) -> Iterator[Piece | Ends]:
     with path.open("rb") as file:
         yield from _pieces(path, file, 0, os.fstat(file.fileno()).st_size)

@@ -40,6 +40,10 @@ class LogFormat(Protocol):
         """The batches of a segment from a position on."""
         ...
 
+    def position_before(self, path: pathlib.Path, offset: int) -> int:
+        """The position of a batch at or before an offset in a segment; 0 if no nearer one is known."""
+        ...
+
     def snapshot_pieces(self, path: pathlib.Path) -> Iterator[Piece | Ends]:
         """The batches of a snapshot file, header and footer included, as far as they are intact."""
         ...

@@ -24,7 +24,7 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
 from quorate.admin.directories.log_format import Piece
 from quorate.admin.directories.offline_log import LogFiles, note_running
-from quorate.metadata.ids import Offset
+from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 
@@ -38,12 +38,12 @@ class LogSource(Protocol):
 
     printer: Printer
 
-    def rewind(self) -> bool:
-        """Starts again with the oldest batch that is still there. False: the source began there, and is unchanged."""
+    def rewind(self) -> None:
+        """Starts again with the oldest batch that is still there."""
         ...
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
-        """The next batch. A directory begins with its oldest batch, a cluster after its newest snapshot.
+        """The next batch. The first one follows the newest snapshot.
 
         At the end: None, or with `wait` the next one once there is one.
         """
@@ -65,11 +65,12 @@ class DirectorySource:
         self.printer = printer
         self._files = LogFiles.at(path)
         note_running(path)
-        self._pieces = self._files.pieces()
+        self._start = (self._files.snapshots or (LOG_START,))[-1].offset
+        self._pieces = self._files.pieces(self._start)
         self._last: Piece | None = None
 
-    def rewind(self) -> bool:
-        return False
+    def rewind(self) -> None:
+        self._start, self._pieces, self._last = LOG_START.offset, self._files.pieces(), None
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -78,7 +79,7 @@ class DirectorySource:
                 return None
             await trio.sleep(_LOOK_AGAIN_S)
             files = LogFiles.at(self._files.path)
-            self._pieces = files.pieces() if self._last is None else files.pieces_after(self._last)
+            self._pieces = files.pieces(self._start) if self._last is None else files.pieces_after(self._last)
         self._last = piece
         return piece.batch
 
@@ -94,9 +95,8 @@ class ClusterSource:
         self._session = session
         self._log = LiveLog(session)
 
-    def rewind(self) -> bool:
+    def rewind(self) -> None:
         self._log = LiveLog(self._session, oldest=True)
-        return True
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
         while isinstance(piece := await self._log.next(wait=wait), LoadedSnapshot):
@@ -110,7 +110,8 @@ class ClusterSource:
             if isinstance(piece, LoadedSnapshot):
                 if last is not None and piece.id.offset > last + 1:
                     if not rewound:
-                        rewound = self.rewind()
+                        self.rewind()
+                        rewound = True
                         continue
                     raise Refused(
                         f"The image at offset {last} is no longer available.",
@@ -154,7 +155,8 @@ def reads_log(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) ->
 async def newest(source: LogSource, wanted: int, count: Callable[[RecordBatch], int]) -> list[RecordBatch]:
     """The last batches that together have this many records, or all; `count` counts the records of a batch."""
     kept = await _last_batches(source, wanted, count)
-    if sum(map(count, kept)) < wanted and source.rewind():
+    if sum(map(count, kept)) < wanted:
+        source.rewind()
         return await _last_batches(source, wanted, count)
     return kept
 

@@ -162,7 +162,7 @@ class LogFiles:
         bases = [segment_base(path.name) or 0 for path in self.segments]
         for path in self.segments[max(bisect_right(bases, start) - 1, 0) :]:
             try:
-                for piece in self.format.segment_pieces(path):
+                for piece in self.format.segment_pieces(path, self.format.position_before(path, start)):
                     if isinstance(piece, Ends):
                         yield piece
                         return

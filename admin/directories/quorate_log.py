@@ -34,6 +34,11 @@ def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | En
             yield Ends(path, stop.position, stop.bad)
 
 
+def position_before(path: pathlib.Path, offset: int) -> int:
+    """Segments have no index on disk."""
+    return 0
+
+
 def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Generator[Piece, None, Stop]:
     stop = Stop(position, None)
     for found in scan(file, base, position, file.size()):

@@ -6,6 +6,7 @@ equal the image from the snapshot. Only this finds a snapshot that is intact but
 """
 
 import pathlib
+from collections.abc import Iterator
 
 import attrs
 
@@ -13,8 +14,6 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.offline_log import LogFiles, locate, steady
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
-from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.layout import META_PROPERTIES
@@ -64,11 +63,7 @@ def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
     info = format.describe(path)
     format.check_votes(path, info)
-    snapshots = tuple(
-        _verify_snapshot(directory, snapshot_id, info)
-        for snapshot_id in info.log.snapshots
-        if snapshot_id.offset
-    )
+    snapshots = tuple(_verified_snapshots(LogFiles.at(directory), info))
     for one in snapshots:
         if one.agrees is False:
             raise Refused(
@@ -87,39 +82,24 @@ def _verify(directory: pathlib.Path) -> Verified:
     )
 
 
-def _verify_snapshot(
-    directory: pathlib.Path, snapshot_id: OffsetAndEpoch, info: DirectoryInfo
-) -> VerifiedSnapshot:
-    load = SnapshotLoad(snapshot_id)
-    files = LogFiles.at(directory)
-    for _ in load.steps(files.snapshot_batches(snapshot_id)):
-        pass
-    own = digest(load.image())
-    records = sum(batch.record_count for batch in files.snapshot_batches(snapshot_id) if not batch.is_control)
-    other = _image_before(directory, snapshot_id, info)
-    return VerifiedSnapshot(
-        id=snapshot_id,
-        records=records,
-        digest=own.hex(),
-        agrees=None if other is None else digest(other) == own,
-    )
+def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[VerifiedSnapshot]:
+    """Compares each snapshot with the previous one plus the log between them.
 
-
-def _image_before(directory: pathlib.Path, end: OffsetAndEpoch, info: DirectoryInfo) -> MetadataImage | None:
-    """The image at a snapshot's end without that snapshot: from the previous one, if any, and the log."""
-    older = [one for one in info.log.snapshots if one.offset < end.offset]
-    start = older[-1] if older else LOG_START
-    if info.log.start > start.offset or info.log.end.offset < end.offset:
-        return None
-    builder, files = ImageBuilder(), LogFiles.at(directory)
-    if start.offset > 0:
-        builder.load_snapshot(start, files.snapshot_batches(start))
-    at = start.offset
-    for batch in files.batches(start.offset):
-        if batch.base_offset >= end.offset:
-            break
-        if batch.base_offset > at:
-            return None  # deleted by a running node
-        at = batch.end_offset
-        builder.add(batch)
-    return builder.image()
+    The log is read once: with the default settings one segment spans a week of hourly snapshots.
+    """
+    builder, at = ImageBuilder(), LOG_START.offset
+    batches = files.batches(info.log.start)
+    batch = next(batches, None)
+    for id in (id for id in info.log.snapshots if id.offset):
+        while batch is not None and batch.base_offset < id.offset:
+            if batch.base_offset == at:  # otherwise the log before it was deleted
+                builder.add(batch)
+                at = batch.end_offset
+            batch = next(batches, None)
+        from_log = digest(builder.image()) if at >= id.offset else None
+        builder.load_snapshot(id, files.snapshot_batches(id))
+        own, at = digest(builder.image()), id.offset
+        records = sum(one.record_count for one in files.snapshot_batches(id) if not one.is_control)
+        yield VerifiedSnapshot(
+            id=id, records=records, digest=own.hex(), agrees=None if from_log is None else from_log == own
+        )

@@ -18,6 +18,7 @@ from quorate.admin.cli.make_command import confirm, looks_offline
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import recover, restore
+from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
@@ -124,8 +125,10 @@ def restore_storage(
     if cluster_id is not None:
         check_cluster_id(cluster_id)
     node, initial = load_controller(config), initial_voters(initial_controllers)
+    found = restore.read_backup(backup)
+    check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
     done = restore.restore(
-        restore.read_backup(backup),
+        found,
         directory=node.metadata_log_dir,
         node_id=node.node_id,
         endpoint=controller_endpoint(node),

@@ -4,6 +4,8 @@ import json
 import pathlib
 import re
 import shutil
+import socket
+import struct
 import subprocess
 import sys
 
@@ -12,7 +14,7 @@ import pytest
 from crc32c import crc32c
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories import recover
+from quorate.admin.directories import kraft_log, recover
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.kraft_directory import NotKrafts, read_kraft_directory
 from quorate.admin.directories.kraft_import import look
@@ -25,7 +27,7 @@ from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
 from tests.admin.disks import Disk
-from tests.admin.test_kraft_moving import imported
+from tests.admin.test_kraft_moving import finalized, imported
 
 ARTEFACTS = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -202,3 +204,33 @@ def test_history_begins_at_the_oldest_state(data, tmp_path):
         assert (first.id.offset, found, StoredLog.at(path).cluster_id) == (start, digest(image), CLUSTER)
     ours = Disk(tmp_path / "ours").path
     assert _replayed(ours)[1] == digest(LogFiles.at(ours).image())
+
+
+def test_the_offset_index_is_used_only_if_it_is_right(data):
+    pieces = list(LogFiles.at(data).pieces())
+    indexed, start = pieces[100], pieces[110].batch.base_offset
+    for position in (indexed.position, indexed.position + 1, pieces[120].position, 10**9):
+        entry = struct.pack(">II", indexed.batch.end_offset - 1, position)
+        (data / SEGMENT).with_suffix(".index").write_bytes(entry + bytes(80))
+        assert kraft_log.position_before(data / SEGMENT, start) == (
+            position if position == indexed.position else 0
+        )
+        assert list(LogFiles.at(data).pieces(start)) == pieces[110:]
+
+
+@pytest.mark.parametrize(("level", "shown"), [(21, "Restored"), (20, "upgrade --metadata 3.9-IV0")])
+def test_a_backup_of_kafkas_quorum_is_restored_only_at_supported_levels(run, data, tmp_path, level, shown):
+    write_backup(
+        tmp_path / "backup", CLUSTER, LogFiles.at(finalized(data, {"metadata.version": level})).image(), None
+    )
+    config = tmp_path / "controller.properties"
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        address = "{}:{}".format(*unused.getsockname())
+        config.write_text(
+            f"node.id=11\nprocess.roles=controller\ncontroller.listener.names=C\nlisteners=C://{address}\n"
+            f"controller.quorum.bootstrap.servers={address}\nmetadata.log.dir={tmp_path / 'ours'}\n"
+        )
+        ran = run("storage", "restore", str(tmp_path / "backup"), str(config))
+    assert shown in ran.out + ran.err
+    assert (tmp_path / "ours").exists() == (ran.code == 0) == (level == 21)

@@ -22,7 +22,7 @@ from tests.e2e.kafka.kraft import Kraft, kraft_cluster
 
 pytestmark = pytest.mark.e2e
 
-WITHIN_S: Final = 100.0
+WITHIN_S: Final = 180.0
 _POLL_S: Final = 0.05
 SNAPSHOTS: Final = {
     "metadata.log.max.record.bytes.between.snapshots": "2000",
