@@ -1,5 +1,6 @@
 """From values to text that Prometheus reads, and what is said about them in docs/metrics.md."""
 
+import pathlib
 import re
 
 import pytest
@@ -155,9 +156,9 @@ def test_names_are_as_prometheus_wants_them(role) -> None:  # type: ignore[no-un
 
 
 def test_alerts_name_metrics_that_exist() -> None:
-    head = page().partition("\n## Quorum and log")[0]
+    rules = (pathlib.Path(__file__).parents[4] / "configs/deploy/prometheus/alerts.yml").read_text()
     names = {family.name for role in ("controller", "broker") for family in families(role)}  # type: ignore[arg-type]
 
-    found = set(re.findall(r"quorate_\w+", head))
+    found = set(re.findall(r"quorate_\w+", rules))
     assert len(found) >= 8
     assert found <= names
