@@ -9,6 +9,7 @@ from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import LabError, Options
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
+from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core.transitions import TRANSITIONS
 
 ROLES: Final = tuple((role.value, why.value, to.value) for (role, why), to in TRANSITIONS.items())
@@ -49,7 +50,8 @@ def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[i
     def find(first: int) -> int:
         for seed in range(first, first + 200):
             with contextlib.suppress(LabError):
-                script(Run(Raft(seed, options)))
+                with contextlib.suppress(InvariantViolated):  # a broken law is worth showing too
+                    script(Run(Raft(seed, options)))
                 return seed
         raise LabError(f"None of the 200 seeds from {first} shows this step. Draw another seed.")
 

@@ -1,0 +1,75 @@
+"""`python -m benchmarks.lab_page`: how soon `quorate lab` shows an election, and how long its frames take."""
+
+import statistics
+import time
+from typing import Final
+
+from playwright.sync_api import Page, sync_playwright
+
+from quorate.lab.lessons.cluster import LESSON
+from quorate.lab.run import Run
+from quorate.lab.state import State
+from tests.browser import CHROMIUM, served_command
+
+EVENTS: Final = 3000
+
+_TIME_FRAMES: Final = """() => {
+  const request = requestAnimationFrame;
+  window.frameTimes = [];
+  window.requestAnimationFrame = (draw) => request((now) => {
+    const began = performance.now();
+    draw(now);
+    document.body.getBoundingClientRect();
+    frameTimes.push(performance.now() - began);
+  });
+}"""
+
+
+def busy_state() -> State:
+    """Five nodes whose leader takes a write and crashes, again and again."""
+    step = LESSON.steps[0]
+    run = Run(step.model(step.seed, step.defaults))
+    while run.model.world.trace.events < EVENTS:
+        run.until(run.model.settled)
+        leader = run.model.leader()
+        for action in ("write", "crash", "restart"):
+            run.click(action, leader, value=f"v{len(run.clicks)}")
+            run.wait(600)
+    return State(LESSON.name, clicks=tuple(run.clicks), at_ms=run.now_ms)
+
+
+def start_seconds(page: Page) -> float:
+    began = time.monotonic()
+    with served_command("lab") as served:
+        page.goto(served.entry_url())
+        page.wait_for_selector(".message.vote")
+        return time.monotonic() - began
+
+
+def frame_times_ms(page: Page) -> list[float]:
+    """Script, style and layout of each frame at the highest speed, where a frame changes most."""
+    state = busy_state()
+    with served_command("lab") as served:
+        page.goto(served.entry_url(state.text()))
+        page.select_option("#speed", "fastest")
+        page.press("#time", "Home")
+        page.evaluate(_TIME_FRAMES)
+        page.click("#play")
+        while int(page.input_value("#time")) < state.at_ms:
+            page.wait_for_timeout(250)
+        return page.evaluate("frameTimes")
+
+
+def main() -> None:
+    with sync_playwright() as driver, driver.chromium.launch(executable_path=CHROMIUM) as browser:
+        page = browser.new_page(viewport={"width": 1360, "height": 900})
+        starts = ", ".join(f"{start_seconds(page):.2f} s" for _ in range(3))
+        print(f"From the command to the first vote request in a running browser: {starts}")
+        frames = frame_times_ms(page)
+    print(
+        f"{len(frames)} frames: median {statistics.median(frames):.1f} ms, longest {max(frames):.1f} ms"
+    )
+
+
+if __name__ == "__main__":
+    main()

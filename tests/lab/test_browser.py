@@ -1,0 +1,150 @@
+"""The lab's page in Chromium, served by the real command."""
+
+import pytest
+from playwright.sync_api import expect
+
+from quorate.admin import app
+from quorate.lab.lessons.menu import lessons
+from quorate.lab.state import State, from_text
+from tests.browser import served_command
+
+MARKUP = "<!--<script><img src=x>"
+
+# Frames come as fast as the page can draw them, and each counts as 100 ms.
+FAST_FRAMES = """
+let now = 0;
+window.requestAnimationFrame = (draw) => setTimeout(() => draw(now += 100));
+window.cancelAnimationFrame = (id) => clearTimeout(id);
+"""
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with served_command("lab") as served:
+        yield served
+
+
+def ready(page):
+    page.wait_for_selector("body[aria-busy=false]")
+
+
+def open_paused(page, url):
+    page.emulate_media(reduced_motion="reduce")
+    page.goto(url)
+    ready(page)
+
+
+def node(page, name):
+    return page.locator(f"[data-node={name}]")
+
+
+def clicks(page):
+    ready(page)
+    return [(one.action, *one.nodes) for one in from_text(page.evaluate("location.hash")).clicks]
+
+
+@pytest.fixture
+def cluster(lab, page):
+    """An empty cluster that has elected its leader."""
+    open_paused(page, lab.entry_url(State("cluster", at_ms=4000).text()))
+    return page
+
+
+def test_the_first_page_plays_an_election_by_itself(lab, page):
+    page.add_init_script(FAST_FRAMES)
+    page.goto(lab.entry_url())
+
+    expect(page.locator(".node.leader")).to_have_count(1)
+    expect(page.locator("#roles .occupied")).to_contain_text(["leader", "follower"])
+    expect(page.locator("#menu a")).to_have_text([lesson.title for lesson in lessons()])
+
+
+@pytest.mark.parametrize("lesson", lessons()[:-1], ids=lambda lesson: lesson.name)
+def test_every_lesson_plays_through_on_a_telephone(lab, page, lesson):
+    page.add_init_script(FAST_FRAMES)
+    page.set_viewport_size({"width": 380, "height": 800})
+    page.goto(lab.entry_url(lesson.name))
+    page.select_option("#speed", "fastest", force=True)
+
+    for step in lesson.steps:
+        expect(page.locator("#steps [aria-current]")).to_contain_text(step.title)
+        expect(page.locator("#next")).to_contain_text("Next")
+        expect(page.locator("#problem")).to_be_empty()
+        assert page.locator("#story li").count() == page.locator("#marks .caption").count()
+        assert page.locator(".node, #measured td").count() > 0
+        assert page.evaluate("document.documentElement.scrollWidth") <= 380
+        if step is not lesson.steps[-1]:
+            page.locator("#next").dispatch_event("click")
+    expect(page.locator("#ending")).to_contain_text(lesson.challenge)
+
+
+def test_a_written_value_stays_text_and_is_committed(cluster):
+    cluster.click(".node.leader")
+    cluster.fill("#value", MARKUP)
+    cluster.keyboard.press("Enter")
+    expect(cluster.locator("#tables")).to_contain_text("waiting")
+    cluster.fill("#time", "6000")
+
+    expect(cluster.locator("#logs .committed", has_text=MARKUP)).to_have_count(5)
+    expect(cluster.locator("#tables td")).to_contain_text([MARKUP, "acknowledged"])
+    assert cluster.locator("img").count() == 0
+
+
+def test_by_keyboard_a_click_in_the_past_drops_what_followed(cluster):
+    node(cluster, "n1").press("Enter")
+    cluster.press("#action-crash", "Enter")
+    expect(node(cluster, "n1")).to_contain_text("down")
+    cluster.keyboard.press("ArrowLeft")
+    expect(node(cluster, "n1")).not_to_contain_text("down")
+    cluster.press("#action-pause", "Enter")
+
+    assert clicks(cluster) == [("pause", "n1")]
+
+
+def test_a_drawn_cut_is_shared_with_a_window_that_then_goes_its_own_way(lab, cluster):
+    box = cluster.locator("#stage").bounding_box()
+    cluster.mouse.move(box["x"] + 5, box["y"] + box["height"] * 0.62)
+    cluster.mouse.down()
+    cluster.mouse.move(box["x"] + box["width"] - 5, box["y"] + box["height"] * 0.62)
+    cluster.mouse.up()
+    assert clicks(cluster) == [("cut", "n3", "n4")]
+    cluster.fill("#time", "7000")
+    cluster.click("#share")
+    expect(cluster.locator("#share-text")).to_be_visible()
+    command = cluster.input_value("#share-text")
+    assert lab.token not in command + cluster.url
+
+    other = cluster.context.new_page()
+    open_paused(other, lab.entry_url(command.split()[-1]))
+    assert other.text_content("main") == cluster.text_content("main")
+    other.click("#action-heal")
+    assert len(clicks(other)) == 2
+    other.close()
+    cluster.reload()
+    assert len(clicks(cluster)) == 1
+
+
+def test_a_bad_address_leaves_a_page_that_works(lab, page):
+    open_paused(page, lab.entry_url(State("cluster", options={"voters": 50}).text()))
+    expect(page.get_by_role("alert")).to_contain_text("not 50")
+
+    page.get_by_role("link", name="An empty cluster").click()
+    page.press("#option-voters", "End")
+    expect(page.locator(".node")).to_have_count(7)
+    page.press("#time", "End")
+    end_ms = page.get_attribute("#time", "max")
+    page.click("#play")
+    expect(page.locator("#time")).not_to_have_attribute("max", end_ms)
+
+
+def test_an_exported_page_needs_no_server(page, tmp_path):
+    scenario = tmp_path / "mine.py"
+    scenario.write_text(f"def scenario(run):\n    run.until(run.model.leader)\n    run.caption({MARKUP!r})")
+    app.run(["lab", "export", str(tmp_path), "--scenario", str(scenario)])
+    page.context.set_offline(True)
+
+    open_paused(page, (tmp_path / "index.html").as_uri())
+    page.click("#next")
+
+    expect(page.locator("#caption")).to_have_text(MARKUP)
+    expect(page.locator(".node.leader")).to_have_count(1)

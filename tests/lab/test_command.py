@@ -1,0 +1,75 @@
+"""`quorate lab` without a browser: scenarios, exports and bad arguments."""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+import textwrap
+
+import pytest
+
+from quorate.admin import app
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.lab_page.scenario_file import load_scenario
+from quorate.lab.lessons.menu import lessons
+from tests import ROOT
+
+MANUAL = (ROOT / "docs/lab.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture
+def scenario(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text(textwrap.dedent(re.search(r"^    OPTIONS.*?\n(?=\S)", MANUAL, re.M | re.S)[0]))
+    return path
+
+
+def test_the_manual_lists_the_menu():
+    assert [lesson.name for lesson in lessons() if f"| `{lesson.name}` |" not in MANUAL] == []
+
+
+def test_the_manuals_scenario_gives_the_same_page_in_every_process(scenario, tmp_path):
+    option, export = ["--scenario", str(scenario)], ["export", str(tmp_path)]
+    app.run(["lab", *option, *export])
+    first = (tmp_path / "scenario.html").read_text()
+
+    command = [sys.executable, "-m", "quorate.admin", "lab", *export, *option]
+    subprocess.run(command, env=os.environ | {"PYTHONHASHSEED": "5"}, check=True)
+
+    assert "write hello: acknowledged" in first
+    assert (tmp_path / "scenario.html").read_text() == first
+
+
+def test_an_export_overwrites_no_other_page(scenario, tmp_path):
+    (tmp_path / "index.html").write_text("mine")
+
+    with pytest.raises(Refused, match="not a page of the lab"):
+        app.run(["lab", "export", str(tmp_path), "--scenario", str(scenario)])
+    assert (tmp_path / "index.html").read_text() == "mine"
+
+
+@pytest.mark.parametrize(
+    ("source", "words"),
+    [
+        ("", "neither a function"),
+        ("def scenario(run)\n", "SyntaxError.*line 1"),
+        ("def scenario(run):\n    run.click('crash', 'n9')", "line 2\n.*no node 'n9'"),
+        ("def scenario(run):\n    run.until(lambda: False, 50)", "line 2\n.*did not happen"),
+        ("OPTIONS = {'voters': 50}\ndef scenario(run): pass", "from 1 to 7, not 50"),
+    ],
+)
+def test_a_mistake_in_a_scenario_is_named(scenario, source, words):
+    scenario.write_text(source)
+
+    with pytest.raises(WrongUsage, match=words):
+        load_scenario(scenario)
+
+
+def test_an_unknown_state_and_an_occupied_port_are_refused():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        with pytest.raises(WrongUsage, match="no lesson 'rafd'"):
+            app.run(["lab", "--no-browser", "--port", port, "--open", "rafd"])
+        with pytest.raises(Refused, match=port):
+            app.run(["lab", "--no-browser", "--port", port])

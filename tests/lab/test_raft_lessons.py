@@ -1,0 +1,163 @@
+"""What the lessons on the real Raft core claim, checked on their runs; and a planted bug in each shows."""
+
+import os
+from unittest.mock import patch
+
+import pytest
+
+from quorate.lab.lessons import kraft_way, raft, split_brain
+from quorate.lab.models.raft import Raft
+from quorate.lab.replay import replay
+from quorate.lab.run import Run
+from quorate.lab.state import State
+from quorate.metadata.raft.core import read_index
+from quorate.metadata.raft.core.effects import ReadAnswer
+from quorate.metadata.raft.core.voters import VoterSet
+from tests.sim import planted_bugs
+
+
+@pytest.fixture(params=range(1, 1000, 20) if os.environ.get("TESTS_FULL") else (1, 21))
+def seed(request):
+    return request.param
+
+
+def at_captions(lesson, number, seed):
+    """The model at each caption of a step, as the page replays it."""
+    step = lesson.steps[number - 1]
+    scripted, run = step.play(seed), Run(step.model(seed, step.defaults))
+    for at_ms, _ in scripted.captions:
+        while scripted.clicks and scripted.clicks[0].at_ms <= at_ms:
+            click = scripted.clicks.pop(0)
+            run.wait(click.at_ms - run.now_ms)
+            run.click(click.action, *click.nodes, value=click.value)
+        run.wait(at_ms - run.now_ms)
+        if at_ms >= scripted.begin_ms:
+            yield run.model
+
+
+def at_end(lesson, number, seed):
+    return lesson.steps[number - 1].play(seed).model
+
+
+def applied(model):
+    return {"".join(model.applied(name)) for name, node in model.nodes.items() if node.up}
+
+
+def test_a_pre_vote_raises_no_epoch_and_a_majority_elects(seed):
+    moments = at_captions(raft.LESSON, 1, seed)
+    model = next(moments)
+    assert set(map(model.epoch, model.voters)) == {0}
+    (candidate,) = next(moments).in_role("candidate")
+    votes = [dict(node.facts)["vote on disk"] for node in next(moments).scene().nodes]
+    assert votes.count(candidate) >= 3
+    assert len(next(moments).in_role("follower")) == 4
+
+
+def test_a_write_is_answered_after_a_majority_has_it(seed):
+    seen = [(len(model.holders("A")) >= 3, model.acknowledged) for model in at_captions(raft.LESSON, 2, seed)]
+
+    assert seen == [(False, []), (True, []), (True, ["A"]), (True, ["A"])]
+
+
+def test_a_node_without_a_committed_entry_is_not_elected(seed):
+    moments = at_captions(raft.LESSON, 3, seed)
+    model = next(moments)
+    (behind,) = model.others(*model.holders("B"))
+    assert [node.name for node in next(moments).scene().nodes if "log is behind" in node.note] == [behind]
+    assert next(moments).leader() not in ("", behind)
+    assert applied(next(moments)) == {"AB"}
+
+
+def test_the_epoch_of_a_split_vote_has_no_leader(seed):
+    moments = at_captions(raft.LESSON, 4, seed)
+    model = next(moments)
+    one, other = map(model.epoch, next(moments).in_role("candidate"))
+    list(moments)
+    assert one == other < model.epoch(model.leader())
+    assert not any(f"leader in epoch {one}:" in line.text for line in model.lines)
+
+
+def test_a_repair_deletes_only_what_was_not_acknowledged(seed):
+    seen = [
+        (len(model.holders("Y")), "".join(model.acknowledged)) for model in at_captions(raft.LESSON, 5, seed)
+    ]
+
+    assert seen == [(1, "A"), (1, "AB"), (0, "AB"), (0, "AB")]
+
+
+def test_an_old_entry_on_a_majority_is_not_committed_and_can_vanish(seed):
+    seen = [(len(model.holders("X")), applied(model)) for model in at_captions(raft.LESSON, 6, seed)]
+
+    assert seen == [(copies, {""}) for copies in (1, 1, 2, 2, 0)]
+
+
+def test_of_two_leaders_only_the_one_with_a_majority_acknowledges(seed):
+    moments = at_captions(split_brain.LESSON, 2, seed)
+    assert len(next(moments).leaders()) == 2
+    model = next(moments)
+    assert (model.holders("X"), model.holders("Y")) == (["n1", "n2"], ["n3", "n4", "n5"])
+    assert "2 of 5 voters: it cannot commit" in model.scene().summary
+    assert next(moments).requests[1].answer.startswith("not acknowledged")
+    healed = at_end(split_brain.LESSON, 3, seed)
+    assert (healed.acknowledged, applied(healed)) == (["A", "Y"], {"AY"})
+
+
+def test_without_a_majority_an_acknowledged_write_is_lost(seed):
+    model = at_end(split_brain.LESSON, 5, seed)
+
+    assert (sorted(model.acknowledged), model.lost) == (["A", "X", "Y"], ["Y"])
+
+
+def test_an_answer_waits_for_two_disks_and_survives_a_power_failure(seed):
+    moments = at_captions(kraft_way.LESSON, 1, seed)
+    model = next(moments)
+    assert sorted(node.log[-1].state for node in model.scene().nodes) == ["disk", "memory", "memory"]
+    assert model.acknowledged == []
+    assert len(next(moments).holders("A")) >= 2
+    assert [applied(model) for model in moments] == [set(), {"A"}]
+
+
+def test_observers_apply_committed_changes_once_and_in_order(seed):
+    seen = [
+        "".join(model.applied("n100") + model.applied("n101"))
+        for model in at_captions(kraft_way.LESSON, 2, seed)
+    ]
+
+    assert seen == ["AA", "AA", "AA", "ABCABC"]
+
+
+def test_a_local_read_may_be_old_and_a_confirmed_one_is_not(seed):
+    local, confirmed = (
+        [one.answer for one in at_end(kraft_way.LESSON, step, seed).requests[2:]] for step in (3, 4)
+    )
+
+    assert local == ["old (out of date)", "new"]
+    assert confirmed == ["old (out of date)", "refused: not the leader", "new"]
+
+
+def test_a_single_voter_answers_alone():
+    run = Run(Raft(1, {"voters": 1}))
+    raft.prepare(run, "A")
+    run.click("confirmed-read", "n1")
+
+    assert [one.answer for one in run.model.requests] == ["acknowledged", "A"]
+
+
+def test_a_leader_that_counts_old_entries_breaks_a_law_on_the_page():
+    with planted_bugs.old_epoch_committed_by_counting():
+        assert replay([raft.LESSON], State("raft", 6))["violation"]
+
+
+def test_two_of_five_as_a_majority_break_a_law_on_the_page():
+    with patch.object(VoterSet, "majority", 2):
+        assert replay([split_brain.LESSON], State("split-brain", 2, seed=5000))["violation"]
+
+
+def test_a_leader_that_confirms_reads_alone_shows_an_old_value():
+    def alone(core, read_id, now_ms):
+        core.effects.reads.append(ReadAnswer(read_id, core.high_watermark))
+
+    with patch.object(read_index, "on_requested", alone):
+        run = replay([kraft_way.LESSON], State("kraft-way", 4, seed=5000))
+
+    assert "confirmed read: old (out of date)" in [line["text"] for line in run["lines"]]

@@ -1,0 +1,117 @@
+"""States, their texts, and the runs that they give."""
+
+import base64
+import contextlib
+import os
+import random
+import zlib
+
+import attrs
+import pytest
+
+from quorate.lab.lessons.menu import lessons
+from quorate.lab.model import Click, LabError
+from quorate.lab.replay import replay
+from quorate.lab.run import MAX_RUN_MS, Run
+from quorate.lab.state import State, from_document, from_text
+from quorate.metadata.errors import InvariantViolated
+
+MENU = lessons()
+STATE = State("cluster", 1, 7, {"voters": 3}, (Click(900, "write", ("n1",), "<ü> ✓"),), 1000)
+each_lesson = pytest.mark.parametrize("lesson", MENU, ids=lambda lesson: lesson.name)
+
+
+@each_lesson
+def test_a_replay_is_the_run_of_the_script(lesson):
+    assert lesson.name == "cluster" or (3 <= len(lesson.steps) <= 6 and lesson.answer and lesson.challenge)
+    for step in lesson.steps:
+        alone = attrs.evolve(lesson, steps=(attrs.evolve(step, tables=None),))
+        run = replay([alone], State(lesson.name))
+        assert run["notice"] == ""
+        if run["violation"] is None:
+            assert run["lines"] == [attrs.asdict(line) for line in step.play().model.lines]
+
+
+@each_lesson
+def test_any_offered_click_can_be_applied(lesson):
+    for number, step in enumerate(lesson.steps * (20 if os.environ.get("TESTS_FULL") else 1)):
+        rng, run = random.Random(number), Run(step.model(step.seed, step.defaults))
+        names = [node.name for node in run.model.scene().nodes]
+        # Some steps of other lessons break a law on purpose.
+        is_safe = lesson.name in ("raft", "kraft-way", "cluster")
+        with contextlib.nullcontext() if is_safe else contextlib.suppress(InvariantViolated):
+            for _ in range(40 if names and run.model.actions else 0):
+                action = rng.choice(run.model.actions)
+                nodes = [rng.choice(names)] if action.when or action.name == "cut" else []
+                with contextlib.suppress(LabError):
+                    run.click(action.name, *nodes, value=rng.choice(action.choices or "ab"))
+                run.wait(rng.choice([0, 10, 300]))
+            assert run.clicks or not (names and run.model.actions)
+
+
+def test_a_click_keeps_the_past_and_ends_the_script():
+    scripted = replay(MENU, State("raft", 6))
+    at_ms = scripted["captions"][2]["at_ms"]
+    leader = scripted["clicks"][0]["nodes"]
+
+    changed = replay(MENU, State("raft", 6, clicks=(Click(at_ms, "read", leader),)))
+
+    past = [line for line in scripted["lines"] if line["at_ms"] <= at_ms]
+    assert changed["lines"][: len(past)] == past
+    assert changed["captions"] == scripted["captions"][:3]
+    assert changed["clicks"][-1]["action"] == "read"
+    assert ("X", "committed") in [(entry["text"], entry["state"]) for entry in changed["entries"]]
+
+
+def test_a_run_has_an_end():
+    run = replay(MENU, State("cluster", options={"voters": 1}, at_ms=MAX_RUN_MS - 1))
+
+    assert (run["end_ms"], run["can_continue"]) == (MAX_RUN_MS, False)
+
+
+@pytest.mark.parametrize(
+    "form", ["{}{}", " '{}\n  {}'.", "http://127.0.0.1:1/#{}{}", "quorate lab --open {}{}"]
+)
+def test_a_state_text_survives_being_pasted(form):
+    assert from_text(form.format(STATE.text()[:20], STATE.text()[20:])) == STATE
+
+
+def test_a_shortened_or_inflated_text_is_refused():
+    text = STATE.text()
+    inflated = base64.urlsafe_b64encode(zlib.compress(b"[1]" + b" " * 1_000_000)).decode()
+    for damaged in ["", "raft.é", f"raft.{inflated}", *(text[:end] for end in range(9, len(text)))]:
+        with pytest.raises(LabError, match="incomplete or damaged"):
+            from_text(damaged)
+
+
+def test_a_state_of_another_version_says_so():
+    assert (
+        "the run may differ" in replay(MENU, from_text(attrs.evolve(STATE, version="0.0.1").text()))["notice"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        ({"lesson": "rafd"}, "The lessons are: raft"),
+        ({"step": 0}, "steps 1 to 1"),
+        ({"seed": "x"}, "not a state"),
+        ({"options": {"voters": 50}}, "6, 7, not 50"),
+        ({"options": {"voters": 3.0}}, "not a state"),
+        ({"options": {"nodes": 3}}, "no option"),
+        ({"at_ms": 10**9}, "at most 120000"),
+        ({"clicks": [[50, "heal", [], ""]] * 1000}, "at most 100 clicks"),
+        ({"clicks": [[60, "heal", [], ""], [50, "heal", [], ""]]}, "must ascend"),
+        ({"clicks": [[50, "crash", [[]], ""]]}, "damaged"),
+        ({"clicks": [[50, "burn", [], ""]]}, "no action"),
+        ({"clicks": [[50, "crash", ["n9"], ""]]}, "no node"),
+        ({"clicks": [[50, "crash", [], ""]]}, "takes one of"),
+        ({"clicks": [[50, "restart", ["n1"], ""]]}, "n1 is up"),
+        ({"clicks": [[50, "cut", [], ""]]}, "each side"),
+        ({"clicks": [[50, "loss", [], "x"]]}, "takes one of"),
+        ({"clicks": [[50, "write", ["n1"], "\ud800"]]}, "printable"),
+    ],
+)
+def test_a_bad_state_is_refused_in_words(change, words):
+    with pytest.raises(LabError, match=words):
+        replay(MENU, from_document({"lesson": "cluster"} | change))
