@@ -66,9 +66,7 @@ def main() -> None:
         starts = ", ".join(f"{start_seconds(page):.2f} s" for _ in range(3))
         print(f"From the command to the first vote request in a running browser: {starts}")
         frames = frame_times_ms(page)
-    print(
-        f"{len(frames)} frames: median {statistics.median(frames):.1f} ms, longest {max(frames):.1f} ms"
-    )
+    print(f"{len(frames)} frames: median {statistics.median(frames):.1f} ms, longest {max(frames):.1f} ms")
 
 
 if __name__ == "__main__":

@@ -86,7 +86,7 @@ export class Bench {
         canCut(actions) && " Drag a line through the picture to cut the network."));
     update(byId("actions"), inputs, () => this.live
       ? [systemActions(actions, frame, clicks, this.act), el("span", { class: "spread" }),
-        el("span", { class: "hint" }, `seed ${state.seed}`), el("button", { onclick: this.reseed }, "Another seed")]
+        el("button", { onclick: this.reseed, title: `This run has seed ${state.seed}` }, "Another seed")]
       : el("span", { class: "hint" }, "This page is a recording. To change the run, start ",
         el("code", {}, `quorate lab --open ${state.lesson}/${state.step}`)));
   }

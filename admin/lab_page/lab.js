@@ -115,7 +115,8 @@ function togglePlay() {
 function nextMove() {
   if (run.scripted && !player.atEnd && run.captions.length > 0) {
     if (player.playing && player.holding) return ["Continue", () => player.release()];
-    return ["Continue", () => player.seek(player.nextCaption?.at_ms ?? run.end_ms)];
+    if (!player.playing && autoplay) return ["Continue", togglePlay];
+    return [player.playing ? "Skip" : "Continue", () => player.seek(player.nextCaption?.at_ms ?? run.end_ms)];
   }
   if (run.state.step < lesson.steps.length) {
     return ["Next step", () => location.assign(`#${lesson.name}/${run.state.step + 1}`)];
@@ -126,6 +127,7 @@ function nextMove() {
 
 function show() {
   bench.show(player.time);
+  byId("hold").style.scale = `${player.holdLeft} 1`;
   setText("play", player.playing ? "Pause" : "Play");
   setText("next", nextMove()[0]);
 }

@@ -8,6 +8,7 @@ export class Player {
   speed = 1;
   playing = false;
   #holdMs = 0;
+  #readingMs = 0;
   #request = 0;
 
   constructor({ onChange, onEnd }) {
@@ -30,12 +31,18 @@ export class Player {
   seek(time) {
     this.time = Math.min(Math.max(time, this.recording.begin_ms), this.recording.end_ms);
     const captions = this.recording.captions.filter((caption) => caption.at_ms === this.time);
-    this.#holdMs = captions.map((caption) => caption.text).join().length * READING_MS_PER_CHARACTER;
+    this.#readingMs = captions.map((caption) => caption.text).join().length * READING_MS_PER_CHARACTER;
+    this.#holdMs = this.#readingMs;
     this.onChange();
   }
 
   get holding() {
     return this.#holdMs > 0;
+  }
+
+  /** The part of the reading time that remains. */
+  get holdLeft() {
+    return this.playing && this.holding ? this.#holdMs / this.#readingMs : 0;
   }
 
   release() {
@@ -57,6 +64,7 @@ export class Player {
       this.onEnd();
     } else if (this.holding) {
       this.#holdMs -= elapsed;
+      this.onChange();
     } else {
       this.#advance(elapsed);
     }

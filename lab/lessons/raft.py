@@ -211,6 +211,7 @@ LESSON: Final = Lesson(
             "Click one at any moment to crash it.",
             model=search(_election, calm_elections=1),
             script=_election,
+            speed=0.4,
             transitions=ROLES,
         ),
         Step(

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.lab.models.raft_trace import value_of
 from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
 from quorate.lab.sim.node import SimNode
-from quorate.metadata.raft.core.roles import Follower, Leader
+from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective, Unattached
 
 _LOOKS: Final[dict[str, Look]] = {
     "leader": "leader",
@@ -104,7 +104,17 @@ class RaftViews:
         newer = [one.name for one in reached if _last_entry(one) > _last_entry(node)]
         if len(reached) - len(newer) < self._majority:
             return f"Cannot be elected: its log is behind {', '.join(newer)}."
-        return "Could be elected: its log is new enough."
+        match node.core.role:
+            case Candidate(granted=granted):
+                return f"Has {len(granted)} of the {self._majority} votes that it needs."
+            case Prospective(granted=granted):
+                return f"Pre-votes so far: {len(granted)}. It needs {self._majority}."
+            case Follower(leader_id=leader_id):
+                return f"Follows n{leader_id}. Its log is new enough to lead."
+            case Unattached() if (voted := node.disk.election.voted) is not None:
+                return f"Has voted for n{voted.id} in this epoch."
+            case _:
+                return "Knows no leader. Its log is new enough to lead."
 
     def _timer(self, node: SimNode) -> tuple[int, int] | None:
         if not node.up or node.paused or node not in self._voters:

@@ -10,11 +10,20 @@ from tests.browser import served_command
 
 MARKUP = "<!--<script><img src=x>"
 
-# Frames come as fast as the page can draw them, and each counts as 100 ms.
+# At the highest speed, frames follow each other without a pause, and each counts as 100 ms.
 FAST_FRAMES = """
 let now = 0;
-window.requestAnimationFrame = (draw) => setTimeout(() => draw(now += 100));
-window.cancelAnimationFrame = (id) => clearTimeout(id);
+let planned = null;
+window.cancelAnimationFrame = () => { planned = null; };
+window.requestAnimationFrame = (draw) => {
+  planned = draw;
+  queueMicrotask(() => planned === draw && draw(now += 100));
+};
+addEventListener("DOMContentLoaded", () => {
+  const speed = document.getElementById("speed");
+  speed.selectedIndex = speed.length - 1;
+  speed.dispatchEvent(new Event("change"));
+});
 """
 
 
@@ -51,8 +60,8 @@ def cluster(lab, page):
 
 
 def test_the_first_page_plays_an_election_by_itself(lab, page):
-    page.add_init_script(FAST_FRAMES)
     page.goto(lab.entry_url())
+    page.select_option("#speed", "fastest")
 
     expect(page.locator(".node.leader")).to_have_count(1)
     expect(page.locator("#roles .occupied")).to_contain_text(["leader", "follower"])
@@ -64,7 +73,6 @@ def test_every_lesson_plays_through_on_a_telephone(lab, page, lesson):
     page.add_init_script(FAST_FRAMES)
     page.set_viewport_size({"width": 380, "height": 800})
     page.goto(lab.entry_url(lesson.name))
-    page.select_option("#speed", "fastest", force=True)
 
     for step in lesson.steps:
         expect(page.locator("#steps [aria-current]")).to_contain_text(step.title)
