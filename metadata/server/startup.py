@@ -167,7 +167,6 @@ def assemble(
     """
     login = login or controller_login(config)
     meta = directory.meta
-    spoken = SUPPORTED[KRAFT_VERSION]
     listener = config.controller_listener_names[0]
     quorum = QuorumConfig(
         replica=ReplicaKey(config.node_id, meta.directory_id),
@@ -176,7 +175,7 @@ def assemble(
         incarnation_id=random_uuid(rng),
         listener=listener,
         endpoints=endpoints,
-        kraft_versions=(spoken.lowest, spoken.highest),
+        kraft_versions=(SUPPORTED[KRAFT_VERSION].lowest, SUPPORTED[KRAFT_VERSION].highest),
         bootstrap=config.bootstrap_endpoints,
         auto_join=auto_join,
         durable=is_controller,

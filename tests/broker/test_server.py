@@ -101,7 +101,8 @@ class World:
 
     def __init__(self, config: BrokerConfig) -> None:
         self.wire = Wire()
-        self.relay = Relay(self.wire)
+        self.commit_awaited = trio.Event()
+        self.relay = Relay(self.wire, await_commit=self.commit_awaited.set)
         self.slow = SlowReads()
         self.image: MetadataImage = IMAGE
         self.controller: ApiVersionsResponse | None = None
@@ -558,3 +559,11 @@ async def test_topics_are_not_made_if_the_client_or_the_operator_does_not_want_i
         await world.ask(wanted("new"), 12)
         await trio.testing.wait_all_tasks_blocked()
         assert world.wire.sent == []
+
+
+async def test_a_forwarded_write_makes_the_broker_fetch_promptly() -> None:
+    async with serving() as world:
+        assert not world.commit_awaited.is_set()
+        await world.client.send(CreateTopicsRequest(topics=()), 7, 11)
+        await world.forwarded()
+        assert world.commit_awaited.is_set()

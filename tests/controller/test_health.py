@@ -48,6 +48,7 @@ def test_a_follower_that_catches_up_is_not_ready() -> None:
     far = OffsetAndEpoch(Offset(3 * MAX_LAG_RECORDS), LOG.epoch)
     assert failing(fetched(follower(log=far), high_watermark=far.offset)) == {"metadata"}
     assert failing(fetched(follower(LOG.epoch + 1), high_watermark=LOG.offset + 1)) == {"metadata"}
+    assert failing(fetched(follower(), high_watermark=far.offset)) == {"metadata"}
     ready = fetched(follower(), high_watermark=LOG.offset)
     assert failing(fetched(ready, snapshot_id=far)) == {"metadata"}
 

@@ -644,9 +644,6 @@ def image_of_another_epoch() -> Iterator[None]:
         yield
 
 
-# ---- partitions --------------------------------------------------------------------------------------------
-
-
 @planted(
     "Who was eligible stays eligible, also once it leads or is in sync again.",
     within=6,

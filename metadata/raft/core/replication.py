@@ -219,6 +219,7 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     _on_leader_response(core, role, now_ms)
+    role.leader_high_watermark = response.high_watermark
     if peer.replica is None:
         addresses.on_served(core, addresses.leader_key(core, role), peer.endpoint)
     if response.diverging is not None:
