@@ -153,7 +153,7 @@ LESSON: Final = Lesson(
             text="Each row is counted in a run of the real code. The wait is the round trips in sequence, "
             "times the round trip that you assume. It leaves out failure detection, the election, "
             "disks, bandwidth and computing time.\n\n"
-            "The first run with 100,000 partitions can take a minute: it really builds and reads them "
+            "The first run with 100,000 partitions takes about a minute and 500 MB: it really builds and reads them "
             "all.",
             model=lambda seed, options: _NoPicture(seed),
             tables=_growth,
