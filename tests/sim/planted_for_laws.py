@@ -638,7 +638,8 @@ def image_of_another_epoch() -> Iterator[None]:
 
     def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
         at = attrs.evolve(loader.image.provenance, epoch=loader.image.provenance.epoch + 1)
-        return attrs.evolve(real(loader, cause, delta), image=attrs.evolve(loader.image, provenance=at))
+        loader._committed.image = attrs.evolve(loader.image, provenance=at)
+        return real(loader, cause, delta)
 
     with patch.object(MetadataLoader, "_publish", publish):
         yield
