@@ -26,7 +26,7 @@ class StoredLog:
     is_kafka: bool
     size: int
     """The size in bytes of the files that `history` reads."""
-    _content: LogFiles | LoadedSnapshot
+    _content: LogFiles | LoadedSnapshot = attrs.field(alias="content")
 
     @classmethod
     def at(cls, path: pathlib.Path) -> Self:
