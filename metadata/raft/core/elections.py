@@ -278,7 +278,7 @@ def on_vote_response(
     granted = response.granted and response.error is ErrorCode.none
     if isinstance(role, Prospective) and request.pre_vote:
         if role.leader is not None and role.leader.leader_id == peer.id:
-            role.awaits_leader = False  # it responded, and is no longer the leader
+            _stop_awaiting_leader(core, role, now_ms)  # it responded, and is no longer the leader
         _count(role, peer.id, granted)
         if _cannot_win(core, role):
             _pre_votes_lost(core, role, now_ms)
@@ -290,6 +290,13 @@ def on_vote_response(
         if core.role is role and _cannot_win(core, role) and role.retry_at_ms is None:
             role.retry_at_ms = now_ms + _backoff(core)
             core.note("cannot win this epoch any more")
+
+
+def _stop_awaiting_leader(core: "RaftCore", role: Prospective, now_ms: int) -> None:
+    """The deadline was that of the wait for the leader: it must not cut the pre-vote short."""
+    if role.awaits_leader:
+        role.awaits_leader = False
+        role.election_deadline_ms = max(role.election_deadline_ms, now_ms + core.config.election_timeout_ms)
 
 
 def _count(role: Prospective | Candidate, peer_id: NodeId, granted: bool) -> None:
@@ -326,7 +333,7 @@ def on_vote_failure(
     if not isinstance(role, Prospective):
         return
     if failure in _LEADER_GONE and role.leader is not None and role.leader.leader_id == peer.id:
-        role.awaits_leader = False
+        _stop_awaiting_leader(core, role, now_ms)
         _maybe_stand(core, role, now_ms)
 
 

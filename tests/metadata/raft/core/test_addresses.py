@@ -384,3 +384,15 @@ def test_a_leader_that_reports_a_dead_address_resigns_once_its_new_one_is_commit
         bench.flushed()
         bench.fetch(2)
     assert bench.role == role
+
+
+@pytest.mark.parametrize("failure", [Failure.REFUSED, Failure.WRONG_REPLICA])
+def test_a_pre_vote_has_its_full_time_after_the_leader_was_not_found(failure: Failure) -> None:
+    bench = Bench(election=ElectionState(Epoch(3), NodeId(2)))
+    while bench.role != "prospective":
+        bench.until_timeout()
+    began = bench.now_ms
+    fail(bench, asked(bench, VoteRequest, 2), failure)
+    while bench.role == "prospective":
+        bench.until_timeout()
+    assert bench.now_ms - began >= bench.core.config.election_timeout_ms
