@@ -77,7 +77,9 @@ def _register(call: Call, cluster_id: str, id: int) -> None:
         ),
         log_dirs=(uuid.uuid4(),),
     )
-    epoch = call(request).broker_epoch
+    while (registered := call(request)).error_code is ErrorCode.not_controller:
+        time.sleep(0.1)
+    epoch = registered.broker_epoch
     answer = call(BrokerHeartbeatRequest(broker_id=id, broker_epoch=epoch, current_metadata_offset=epoch))
     assert not answer.is_fenced, answer
 

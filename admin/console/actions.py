@@ -23,8 +23,8 @@ class Plan:
     words: Sequence[str]
     effect: str = ""
     """What the command will do. Empty if it has --validate-only, which says so itself."""
-    confirmation: str = "yes"
-    """What confirms it: the topic's name where messages may be lost."""
+    confirmation: str = ""
+    """What must be typed: the topic's name where messages may be lost."""
     stdin: str = ""
 
 
@@ -129,7 +129,7 @@ class Actions:
 
     async def apply(self, values: dict[str, Any]) -> object:
         planned = plan(values)
-        if values.get("confirmation") != planned.confirmation:
+        if _Form(values).text("confirmation") != planned.confirmation:
             raise Refused("Nothing was changed.", remedy=f"type {planned.confirmation} to confirm")
         return {"output": await self._run(planned)}
 

@@ -58,10 +58,10 @@ function openDialog({ action, title, fields }, given) {
     submit.textContent = "Apply";
     fill(result, el("pre", {}, command), el("b", {}, output),
       hint(validated ? "The controller accepted the dry run." : "This command has no dry run.", " Nothing has changed."),
-      confirmation !== "yes" && el("label", {}, `Type ${confirmation} to confirm`, control("confirmation")));
+      confirmation !== "" && el("label", {}, `Type “${confirmation}” to confirm`, control("confirmation")));
   }
 
-  async function apply(confirmation = "yes") {
+  async function apply(confirmation) {
     const { output } = await post("apply", { ...previewed, confirmation });
     inputs.hidden = submit.hidden = true;
     fill(result, el("pre", { class: "done" }, output));

@@ -42,7 +42,7 @@ export async function overviewView(query, status) {
     el("div", { class: "tiles" },
       CONDITIONS.slice(0, 3).map(([name, tone], index) =>
         tile("topics", name, number(data.health[index]), data.health[index] && tone)),
-      tile("topics", `partitions, ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
+      tile("topics", `partitions in ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
       tile("brokers", "brokers active", `${active} of ${data.brokers.length}`, active < data.brokers.length && "warn"),
       tile("quorum", "active controller", Number.isInteger(leader) ? `id ${leader}` : "unknown",
         live && live.problems.length && "warn")),

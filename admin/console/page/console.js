@@ -95,8 +95,9 @@ function progressCard() {
 function drawStatus() {
   const { live, error, quorum, sources } = status;
   const { at, source = "0" } = route();
+  const isStale = Boolean(error) || quorum?.leader_id === null;
   update("mode",
-    at ? pill("in the past", "warn") : live && (error ? pill("not up to date", "bad") : pill("● live", "good")),
+    at ? pill("in the past", "warn") : live && (isStale ? pill("not up to date", "bad") : pill("● live", "good")),
     !live && pill("from disk"),
     status.allow_changes ? pill("changes allowed", "warn") : pill("read only"));
   update("source",
@@ -104,13 +105,15 @@ function drawStatus() {
       class: "mono", href: address({ source: index || null }), "aria-current": String(index === Number(source)),
     }, name.replaceAll(",", ", "))),
     status.cluster_id && hint(status.kafka ? "Kafka cluster " : "Cluster ", status.cluster_id));
+  const problems = quorum?.problems ?? [];
+  const isExplained = error?.kind === "no-answer" && quorum?.leader_id === null && problems.length > 0;
   update("alerts",
-    error && errorBox(error),
-    error?.kind === "no-answer" &&
-      hint("Without a leader, open a controller's directory: ", code("quorate console -d DIRECTORY")),
-    quorum?.problems.length > 0 && el("div", { class: "card notice warn" },
+    error && !isExplained && errorBox(error),
+    problems.length > 0 && el("div", { class: `card notice ${isStale ? "bad" : "warn"}` },
       link({ view: "quorum", at: null }, el("b", {}, "The quorum needs attention")),
-      [...quorum.problems, quorum.remedy].map((text) => el("div", {}, text))));
+      [...problems, quorum.remedy].map((text) => el("div", {}, text)),
+      isStale && hint("The page shows what it has read so far. A controller's files can be read without a leader: ",
+        code("quorate console -d DIRECTORY"))));
   update("reach", !status.loading && reach(status));
 }
 

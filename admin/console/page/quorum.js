@@ -68,10 +68,11 @@ function leaderLanes({ elections, voters, first_leader, next_election }, { start
   const first = first_leader ?? (elections.length || next_election ? null : quorum?.leader_id) ?? null;
   const spans = [...(first === null ? [] : [{ leader: first, time: start.time }]), ...elections];
   const ids = [...new Set([...voters, ...spans.map((span) => span.leader)])].sort((a, b) => a - b);
+  const lastRecordBefore = (next) => next ? next.time - next.silence_ms : next_election ?? end.time;
   const bar = ({ time, epoch }, index) => el("span", {
     class: "leads",
     title: `leader from ${dateTime(time)}`,
-    style: placed(time, spans[index + 1]?.time ?? next_election ?? end.time, start.time, end.time),
+    style: placed(time, lastRecordBefore(spans[index + 1]), start.time, end.time),
   }, epoch ? `epoch ${epoch}` : "leader");
   return el("div", { class: "lanes" },
     ids.map((id) => lane(`Controller ${id}`, spans.map((span, index) => span.leader === id && bar(span, index)))),

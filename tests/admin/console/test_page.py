@@ -77,7 +77,7 @@ def enter(page: Page, label: str, text: str) -> None:
 
 def test_an_operator_finds_the_change_that_broke_orders(page, stopped):
     page.goto(stopped.entry_url())
-    page.get_by_label("Search").fill("orders")
+    page.get_by_label("Search", exact=True).fill("orders")
     expect(page.locator("#content h2")).to_have_text(["4 topics"])
     follow(page, "orders")
     cause = page.locator(".onset.bad")
@@ -183,13 +183,13 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     preview(page, "Delete topic")
     apply(page, "Nothing was changed")
     preview(page, "Delete topic")
-    page.get_by_label("Type orders").fill("orders")
+    page.get_by_label("to confirm").fill("orders")
     apply(page, "Deleted topic orders")
     expect(content).to_contain_text("This topic does not exist")
 
 
 def test_a_page_of_another_site_changes_nothing_even_with_the_token(page, live):
-    form = {"action": "create", "topic": "planted", "replication-factor": 1, "confirmation": "yes"}
+    form = {"action": "create", "topic": "planted", "replication-factor": 1}
     attempt = """([url, token, form]) => Promise.allSettled(["cors", "no-cors"].map((mode) =>
         fetch(url, { mode, method: "POST", headers: { "X-Quorate-Token": token }, body: JSON.stringify(form) })))"""
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), http.server.BaseHTTPRequestHandler) as other:
