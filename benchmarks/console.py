@@ -9,6 +9,7 @@ import argparse
 import contextlib
 import json
 import pathlib
+import random
 import statistics
 import tempfile
 import time
@@ -19,7 +20,7 @@ from typing import Any
 from anyio.from_thread import start_blocking_portal
 from playwright.sync_api import Page, sync_playwright
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster_files import Wanted
 from quorate.admin.web.server import Served
 from quorate.metadata.errors import ErrorCode
@@ -66,19 +67,22 @@ def _controller(home: pathlib.Path, kafka: str | None) -> Iterator[tuple[str, st
             yield ready["bootstrap_controllers"], ready["cluster_id"]
 
 
-def _register(call: Call, cluster_id: str, id: int) -> None:
+def _register(call: Call, cluster_id: str, id: int, port: int) -> None:
     request = BrokerRegistrationRequest(
         broker_id=id,
         cluster_id=cluster_id,
         incarnation_id=uuid.uuid4(),
-        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=0, security_protocol=0),),
+        listeners=(Listener(name="PLAINTEXT", host=LOOPBACK, port=port, security_protocol=0),),
         features=tuple(
             Feature(name=name, min_supported_version=0, max_supported_version=99) for name in SUPPORTED
         ),
         log_dirs=(uuid.uuid4(),),
     )
-    while (registered := call(request)).error_code is ErrorCode.not_controller:
+    for _ in range(300):  # Kafka's controller may not be active yet
+        if (registered := call(request)).error_code is ErrorCode.none:
+            break
         time.sleep(0.1)
+    assert registered.error_code is ErrorCode.none, registered
     epoch = registered.broker_epoch
     answer = call(BrokerHeartbeatRequest(broker_id=id, broker_epoch=epoch, current_metadata_offset=epoch))
     assert not answer.is_fenced, answer
@@ -138,7 +142,7 @@ def main() -> None:
             return portal.call(client.call_at, servers[0], request, _TIMEOUT_MS)
 
         for id in (101, 102, 103):
-            _register(call, cluster_id, id)
+            _register(call, cluster_id, id, stack.enter_context(HeldPorts()).claim(random.Random()))
         for part in range(100):
             _create(call, names[part::100], PARTITIONS // len(names))
         browser = stack.enter_context(sync_playwright()).chromium.launch(executable_path=CHROMIUM)

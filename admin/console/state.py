@@ -11,7 +11,7 @@ from immutables import Map
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patch import patched
-from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, row_at, rows_of, unpack_row
+from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, row_offsets, unpack_row
 from quorate.metadata.image.topics import TopicImage
 
 _MIN_ISR: Final = "min.insync.replicas"
@@ -104,7 +104,7 @@ def changed_partitions(
 
 
 def _rows(chunk: bytes) -> dict[int, bytes]:
-    return {slot: chunk[slice(*row_at(chunk, slot))] for slot, _ in rows_of(chunk)}
+    return {slot: chunk[a:b] for slot, (a, b) in enumerate(itertools.pairwise(row_offsets(chunk))) if a != b}
 
 
 def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
