@@ -53,6 +53,10 @@ def console(
 
     Reads the metadata log of Quorate's or Kafka's controllers, running or stopped.
     """
+    if more and not directory and not more[0].exists():
+        raise WrongUsage(
+            f"{more[0]} is not a directory.", remedy="for a cluster, write --bootstrap HOST:PORT"
+        )
     paths = [*(directory or ()), *(more or ())]
     if paths and allow_changes:
         raise WrongUsage("A directory cannot be changed.", remedy="omit --allow-changes, or use --bootstrap")

@@ -4,7 +4,7 @@ import functools
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from quorate.admin.console.state import HEALTHY, State, changed_partitions, min_isr, partition_health
+from quorate.admin.console.state import HEALTHY, MIN_ISR, State, changed_partitions, min_isr, partition_health
 from quorate.admin.console.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
@@ -74,10 +74,12 @@ def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
             tone, brokers = _BROKER_TONES.get(verb, ""), _shared(key)
         case "topic" if old and old["id"] != new.get("id"):
             verb, tone = "deleted and created again" if new else verb, "warn"
-        case "config" if key == (BROKER, ""):
-            tone = "bad" if after.health.below_min_isr > before.health.below_min_isr else ""
         case "config" if key[0] == BROKER and key[1].isdecimal():
             brokers = _shared(int(key[1]))
+        case "config" if old.get(MIN_ISR) == new.get(MIN_ISR):
+            pass  # no other config changes the health
+        case "config" if key == (BROKER, ""):
+            tone = "bad" if after.health.below_min_isr > before.health.below_min_isr else ""
         case "config" if key[0] == TOPIC and after.image.topics.by_name(key[1]):
             tone = _health_tone(before, after, key[1])
         case "acl" if bool(new) == (key.permission_type == Permission.DENY):
@@ -141,16 +143,15 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
         more = len(changed) - len(lines)
     else:
         lines, more = [{"fields": _differences(FIELDS[kind](before, key), FIELDS[kind](after, key))}], 0
-    affected = topic is not None and before.health_of(topic) != after.health_of(topic)
+    shows_health = kind == "partition" or (kind == "config" and change.tone)
+    health = after.health_of(topic) if topic and shows_health else None
     return {
         "kind": kind,
         "name": name_of(kind, key),
         "topic": topic,
         "verb": change.verb,
         "tone": change.tone,
-        "health": after.health_of(topic)
-        if topic and affected and after.image.topics.by_name(topic)
-        else None,
+        "health": health if topic and health != before.health_of(topic) else None,
         "lines": lines,
         "more": more,
     }

@@ -14,7 +14,7 @@ from quorate.metadata.image.patch import patched
 from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, row_offsets, unpack_row
 from quorate.metadata.image.topics import TopicImage
 
-_MIN_ISR: Final = "min.insync.replicas"
+MIN_ISR: Final = "min.insync.replicas"
 
 
 class Health(NamedTuple):
@@ -69,7 +69,7 @@ class State:
 
 def min_isr(image: MetadataImage, topic: str) -> int:
     """As far as the log knows it: a broker's file may set a higher default."""
-    text = image.configs.of(TOPIC, topic).get(_MIN_ISR) or image.configs.of(BROKER, "").get(_MIN_ISR) or ""
+    text = image.configs.of(TOPIC, topic).get(MIN_ISR) or image.configs.of(BROKER, "").get(MIN_ISR) or ""
     return int(text) if text.strip().isdecimal() else 1
 
 

@@ -133,6 +133,14 @@ def test_a_short_outage_is_on_the_timeline_with_its_worst_partition_first(log):
     assert [line["label"] for line in changes(log, at=broken)[0]["lines"]] == ["orders-4", "orders-0"]
 
 
+def test_a_comparison_does_not_blame_a_harmless_config(log):
+    before = log.end - 1
+    log.write(config("orders", "retention.ms", "1"))
+    log.write(log.change("orders", 0, leader=-1))
+    found = ask(history_views.compare, log, **{"from": before})["changes"]
+    assert [(one["tone"], one["health"]) for one in found] == [("", None), ("bad", Health(leaderless=1))]
+
+
 def test_a_config_names_its_source(log):
     log.write(config("", MIN_ISR, "2", BROKER), config("orders", MIN_ISR, "3"))
     own, inherited = (

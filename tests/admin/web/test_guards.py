@@ -66,9 +66,10 @@ def test_a_bad_request_fails_alone(served: Served) -> None:
         assert ask(served, "POST /api/add", body).status == 400
     assert ask(served, "POST /api/add", "{}").status == 500
     with contextlib.suppress(OSError, http.client.HTTPException):
-        ask(served, "GET /", Upgrade="h2c", **{"HTTP2-Settings": "é"})
-    with contextlib.suppress(OSError):  # it may be reset with the connection above
-        ask(served, "GET /")
+        ask(served, "GET /", Connection="upgrade", Upgrade="websocket", **{"Sec-WebSocket-Protocol": "é"})
+    for _ in range(3):  # these may be reset while Hypercorn starts again
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            ask(served, "GET /")
     assert ask(served, "GET /api/notes").status == 200
 
 
