@@ -5,13 +5,13 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.lab.lesson import Lesson, Slider, Step
 from quorate.lab.model import Click, Model, Options
-from quorate.lab.models.kraft_failover import KRaftFailover
 from quorate.lab.models.takeover import Takeover
 from quorate.lab.run import Run
 from quorate.lab.scene import Scene, Table
 from quorate.metadata.image.image import MetadataImage
 
 if TYPE_CHECKING:
+    from quorate.lab.models.kraft_failover import KRaftFailover
     from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 
 _SIZES: Final = (10, 1000, 10_000, 100_000)
@@ -22,11 +22,18 @@ _SLIDERS: Final = (
 )
 
 
+def _kraft(seed: int, options: Options) -> "KRaftFailover":
+    """Imported on use, so that the lab starts without the controller."""
+    from quorate.lab.models.kraft_failover import KRaftFailover
+
+    return KRaftFailover(seed, options)
+
+
 def _cost(takeover: Takeover) -> str:
     return f"{takeover.node} is active after {takeover.requests} requests and {takeover.bytes_read:,} bytes."
 
 
-def _kraft_script(run: Run[KRaftFailover]) -> None:
+def _kraft_script(run: Run["KRaftFailover"]) -> None:
     model = run.model
     run.until(lambda: all(model.in_memory(name) == model.partitions for name in model.voters))
     run.wait(200)
@@ -63,7 +70,7 @@ def _zookeeper_script(run: Run["ZooKeeperFailover"]) -> None:
 
 @functools.lru_cache(maxsize=4)
 def _in_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
-    run = Run(KRaftFailover(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
+    run = Run(_kraft(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
     _kraft_script(run)
     return run.model.takeovers[0], run.model.controller(run.model.leader()).image
 
@@ -144,7 +151,7 @@ LESSON: Final = Lesson(
             "log, and every standby applies each change when it is committed. The reading was done "
             "before the crash.\n\n"
             "Change the number of partitions, and compare the bytes.",
-            model=KRaftFailover,
+            model=_kraft,
             script=_kraft_script,
             sliders=_SLIDERS,
         ),

@@ -2,22 +2,20 @@
 
 Safety phase: anything may fail, the laws hold after every event. Liveness phase: everything heals, and within a bounded
 time there is one leader whom all follow, a new write is acknowledged, and all nodes hold the same state.
+
+Controllers and brokers are imported on use: their schemas would double the time that `quorate lab` takes to start.
 """
 
 import itertools
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from quorate.controller.engine.events import BootstrapRead
-from quorate.lab.sim.brokers import SimBroker
 from quorate.lab.sim.clients import Clients
-from quorate.lab.sim.controllers import SimController, controller_config
 from quorate.lab.sim.disk import Disk, SimLog
-from quorate.lab.sim.ending import Ending, check_end
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.laws import Laws
 from quorate.lab.sim.machine import Machine, StateMachine, Values
@@ -26,19 +24,19 @@ from quorate.lab.sim.nemesis import Nemesis
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions, draw
-from quorate.lab.sim.parcels import Parcels
 from quorate.lab.sim.rivals import Rivals
 from quorate.lab.sim.schedule import Schedule
-from quorate.lab.sim.sessions import Sessions
 from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.voter_changes import VoterChanges
-from quorate.lab.sim.wires import Wires
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.core import QuorumConfig
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
+
+if TYPE_CHECKING:
+    from quorate.lab.sim.sessions import Sessions
 
 FIRST_SPARE: Final = 150
 FIRST_BROKER: Final = 200
@@ -144,8 +142,12 @@ class World:
             if rng.random() < self.options.slow_links:
                 self.network.slow[link] = rng.randint(*self.options.slow_link_ms)
 
-    def _whole_cluster(self) -> Sessions:
+    def _whole_cluster(self) -> "Sessions":
         """What only worlds with controllers and brokers have."""
+        from quorate.lab.sim.parcels import Parcels
+        from quorate.lab.sim.sessions import Sessions
+        from quorate.lab.sim.wires import Wires
+
         self.laws.images = self.images = ImageLaws(self.marks, brokers_are_well=self.options.brokers_are_well)
         self.parcels = Parcels()
         self.wires = Wires(self.network, self.schedule, self.marks, self._fork())
@@ -227,6 +229,10 @@ class World:
     def _machine(self, node: SimNode) -> StateMachine:
         if not self.options.is_whole:
             return Machine(self.values)
+        from quorate.controller.engine.events import BootstrapRead
+        from quorate.lab.sim.brokers import SimBroker
+        from quorate.lab.sim.controllers import SimController, controller_config
+
         if node.is_broker:
             return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork())
         config = controller_config(node.id, self.options)
@@ -360,6 +366,8 @@ class World:
         return self.clients.acknowledged if self.sessions is None else self.sessions.acknowledged
 
     def _get_going(self) -> int:
+        from quorate.lab.sim.ending import Ending, check_end
+
         self.nemesis.quiet()
         took = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
         if self.options.move_every_ms is not None:

@@ -29,6 +29,15 @@ def test_the_manual_lists_the_menu():
     assert [lesson.name for lesson in lessons() if f"| `{lesson.name}` |" not in MANUAL] == []
 
 
+def test_the_menu_does_not_wait_for_the_import_of_the_controller():
+    program = "import sys, quorate.lab.lessons.menu as menu; menu.lessons(); print(*sys.modules)"
+
+    assert (
+        "quorate.controller"
+        not in subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    )
+
+
 def test_the_manuals_scenario_gives_the_same_page_in_every_process(scenario, tmp_path):
     option, export = ["--scenario", str(scenario)], ["export", str(tmp_path)]
     app.run(["lab", *option, *export])
