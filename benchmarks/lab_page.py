@@ -1,10 +1,11 @@
 """`python -m benchmarks.lab_page`: how soon `quorate lab` shows an election, and how long its frames take."""
 
+import json
 import statistics
 import time
 from typing import Final
 
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Browser, Page, sync_playwright
 
 from quorate.lab.lessons.cluster import LESSON
 from quorate.lab.run import Run
@@ -12,17 +13,6 @@ from quorate.lab.state import State
 from tests.browser import CHROMIUM, served_command
 
 EVENTS: Final = 3000
-
-_TIME_FRAMES: Final = """() => {
-  const request = requestAnimationFrame;
-  window.frameTimes = [];
-  window.requestAnimationFrame = (draw) => request((now) => {
-    const began = performance.now();
-    draw(now);
-    document.body.getBoundingClientRect();
-    frameTimes.push(performance.now() - began);
-  });
-}"""
 
 
 def busy_state() -> State:
@@ -46,18 +36,25 @@ def start_seconds(page: Page) -> float:
         return time.monotonic() - began
 
 
-def frame_times_ms(page: Page) -> list[float]:
-    """Script, style and layout of each frame at the highest speed, where a frame changes most."""
+def traced_tasks(browser: Browser, page: Page) -> list[dict[str, int]]:
+    """Each frame's script, layout and paint at the highest speed, where a frame changes most."""
     state = busy_state()
     with served_command("lab") as served:
         page.goto(served.entry_url(state.text()))
         page.select_option("#speed", "fastest")
         page.press("#time", "Home")
-        page.evaluate(_TIME_FRAMES)
-        page.click("#play")
+        browser.start_tracing(
+            page=page, categories=["devtools.timeline", "disabled-by-default-devtools.timeline"]
+        )
+        page.keyboard.press("Space")
         while int(page.input_value("#time")) < state.at_ms:
             page.wait_for_timeout(250)
-        return page.evaluate("frameTimes")
+        events = json.loads(browser.stop_tracing())["traceEvents"]
+    frames = [one for one in events if one["name"] == "FireAnimationFrame"]
+    tasks = [
+        one for one in events if one["name"] == "RunTask" and one["tid"] == frames[0]["tid"] and "tdur" in one
+    ]
+    return [task for task in tasks if any(0 <= frame["ts"] - task["ts"] <= task["dur"] for frame in frames)]
 
 
 def main() -> None:
@@ -65,8 +62,12 @@ def main() -> None:
         page = browser.new_page(viewport={"width": 1360, "height": 900})
         starts = ", ".join(f"{start_seconds(page):.2f} s" for _ in range(3))
         print(f"From the command to the first vote request in a running browser: {starts}")
-        frames = frame_times_ms(page)
-    print(f"{len(frames)} frames: median {statistics.median(frames):.1f} ms, longest {max(frames):.1f} ms")
+        frames = traced_tasks(browser, page)
+    for clock, field in (("wall", "dur"), ("CPU", "tdur")):
+        times = [frame[field] / 1000 for frame in frames]
+        print(
+            f"{len(times)} frames, {clock}: median {statistics.median(times):.1f} ms, longest {max(times):.1f} ms"
+        )
 
 
 if __name__ == "__main__":

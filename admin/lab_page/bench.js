@@ -2,9 +2,9 @@
 
 import { canCut, nodeActions, suggestValue, systemActions } from "./actions.js";
 import { el, fill } from "./base.js";
-import { legend, line, logRow, table } from "./panels.js";
+import { legend, line, logRow, showLog, table } from "./panels.js";
 import { countUntil, seconds } from "./recording.js";
-import { byId, setText, update } from "./regions.js";
+import { byId, setText, update, updateList } from "./regions.js";
 import { RoleDiagram } from "./roles.js";
 import { Stage } from "./stage.js";
 
@@ -69,16 +69,16 @@ export class Bench {
     setText("summary", frame.summary);
     byId("summary").className = frame.tone;
     const nodes = frame.nodes.filter((node) => node.log || node.note);
-    update(byId("logs"), [nodes.length], () => nodes.map(() => el("div")));
-    nodes.forEach((node, index) => update(byId("logs").children[index],
-      [node.name, node.log, node.note, node.status, node.look], () => logRow(node, this.run.names)));
-    update(byId("tables"), frame.tables, () => frame.tables.map(table));
+    updateList(byId("logs"), nodes.map((node) => node.name), logRow);
+    nodes.forEach((node, index) => showLog(byId("logs").children[index], node, this.run.names));
+    updateList(byId("tables"), frame.tables, table);
   }
 
   #showActions(frame, clicks) {
     const { actions, state } = this.run;
     const node = frame.nodes.find((one) => one.name === this.#selected);
-    const inputs = [this.step, state.seed, frame.nodes.length, frame.cut.join(), clicks.length];
+    const settings = clicks.filter((click) => actions.find((one) => one.name === click.action).choices.length > 0);
+    const inputs = [this.step, state.seed, frame.nodes.length, frame.cut.join(), settings.length];
     update(this.#facts, [node], () => node?.facts.map(([label, value]) => `${label}: ${value}`).join(" · "));
     update(byId("node-actions"), [...inputs, node?.name, node?.status], () => node
       ? [el("b", {}, node.name), this.live && nodeActions(actions, node, frame, clicks, this.act), this.#facts]
@@ -107,6 +107,6 @@ export class Bench {
 
   // The newest line comes first.
   #showLines(lines, count) {
-    update(byId("lines"), [lines, count], () => lines.slice(Math.max(count - MOST_LINES, 0), count).reverse().map(line));
+    updateList(byId("lines"), lines.slice(Math.max(count - MOST_LINES, 0), count).reverse(), line);
   }
 }

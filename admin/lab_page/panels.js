@@ -2,8 +2,9 @@
 
 import { el } from "./base.js";
 import { seconds } from "./recording.js";
+import { update, updateList } from "./regions.js";
 
-const MOST_ENTRIES = 16;
+const MOST_ENTRIES = 12;
 const EPOCH_COLOURS = 5;
 const SIGNS = { good: "✓", bad: "✗" };
 
@@ -18,17 +19,19 @@ function stateName(state, names) {
   return { memory: "in memory", disk: "on disk", committed: names.committed }[state];
 }
 
-export function logRow(node, names) {
+export function logRow(name) {
+  return el("div", {}, el("b", {}, name), el("div", {}, el("div", { class: "cells" }), el("div", { class: "hint" })));
+}
+
+export function showLog(row, node, names) {
+  const [cells, note] = row.lastChild.children;
   const log = node.log ?? [];
   const hidden = Math.max(log.length - MOST_ENTRIES, 0);
-  return el("div", { class: `log ${node.status} ${node.look}`, "data-log": node.name },
-    el("b", {}, node.name),
-    el("div", {},
-      node.log && el("div", { class: "cells" },
-        hidden > 0 && el("span", { class: "hint" }, `${hidden} more`),
-        log.length === 0 && el("span", { class: "hint" }, "empty"),
-        log.slice(hidden).map((entry) => cell(entry, names))),
-      el("div", { class: "hint" }, node.note)));
+  const items = [hidden > 0 && `${hidden} more`, log.length === 0 && "empty", ...log.slice(hidden)].filter(Boolean);
+  row.className = `log ${node.status} ${node.look}`;
+  cells.hidden = !node.log;
+  updateList(cells, items, (item) => typeof item === "string" ? el("span", { class: "hint" }, item) : cell(item, names));
+  update(note, [node.note], () => node.note);
 }
 
 /** Explains the kinds of entries that occur in a run. */

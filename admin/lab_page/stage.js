@@ -2,6 +2,7 @@
 
 import { fill, svg } from "./base.js";
 import { arrow, between, border, distance, lane, segment, sideOf } from "./geometry.js";
+import { update } from "./regions.js";
 
 const [WIDTH, HEIGHT, RADIUS] = [520, 440, 28];
 const MOST_LABELS = 10;
@@ -110,8 +111,8 @@ export class Stage {
     element.setAttribute("aria-label", `${node.name}, ${roleOf(node)}, ${node.badge}`);
     element.setAttribute("aria-pressed", node.name === selected);
     element.querySelector(".body").setAttribute("rx", ["client", "observer"].includes(node.look) ? 12 : RADIUS);
-    element.querySelector(".role").textContent = roleOf(node);
-    element.querySelector(".badge").textContent = node.badge;
+    update(element.querySelector(".role"), [roleOf(node)], () => roleOf(node));
+    update(element.querySelector(".badge"), [node.badge], () => node.badge);
   }
 
   #message(message, time, labelled) {
