@@ -67,7 +67,7 @@ def _healing(run: Run[Raft]) -> None:
     run.caption(f"The cut heals. {minority} still have X on disk, uncommitted.")
     run.until(lambda: not raft.holders("X"))
     run.caption(
-        f"{minority} see the higher epoch and follow {raft.leader()}. They delete X, which its log lacks."
+        f"{minority} learn that {raft.leader()} leads the newer epoch. They delete X, which its log lacks."
     )
     run.until(raft.settled)
     run.caption(
@@ -100,7 +100,7 @@ def _loss(run: Run[NoMajority]) -> None:
     run.begin()
     run.wait(200)
     run.click("heal")
-    run.caption("The cut heals and the two leaders meet. In this system the one with the lower number stays.")
+    run.caption("The cut heals and the two leaders meet. In this system the lower node number wins.")
     run.until(lambda: run.model.lost)
     run.wait(700)
     run.caption(
@@ -130,8 +130,9 @@ LESSON: Final = Lesson(
         ),
         Step(
             title="Raft: the cut heals",
-            text="Every message carries its sender's epoch. A node that sees a higher epoch follows that epoch's "
-            "leader and makes its own log match.",
+            text="Every message carries its sender's epoch. The higher epoch wins: every node follows that "
+            "epoch's leader and makes its own log match.\n\nAn error does not tell a client that its write is gone. "
+            "Had X reached the next leader, it would have been committed.",
             model=search(_two_writes),
             script=_healing,
         ),
