@@ -122,7 +122,7 @@ def _secret_fields(record: Record) -> frozenset[str]:
             return frozenset({"value"})
         case UserScramCredentialRecord():
             return frozenset({"salt", "stored_key", "server_key"})
-        case DelegationTokenRecord():
+        case DelegationTokenRecord() | RemoveDelegationTokenRecord():
             return frozenset({"token_id"})
         case _:
             return frozenset()
