@@ -22,7 +22,7 @@ address that the voter advertises, the address in the log, the bootstrap servers
   log and it has not reached itself at the reported one, it resigns: observers would never find it in this epoch.
 """
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -34,6 +34,8 @@ from quorate.metadata.raft.core.voters import VoterSet
 
 if TYPE_CHECKING:
     from quorate.metadata.raft.core.core import RaftCore
+
+_FOUND_SHARE: Final = 0.9
 
 
 @attrs.define(eq=False)
@@ -54,7 +56,7 @@ class Places:
     """Consecutive failures since the last response."""
     current: Peer | None = None
     just_found: bool = False
-    """A search has found the replica at `current`: an observer without a leader fetches there next."""
+    """A search has found the replica at `current`: an observer without a leader prefers it once."""
 
 
 # ---- finding -----------------------------------------------------------------------------------------
@@ -80,13 +82,16 @@ def leader_of(core: "RaftCore", role: Follower) -> Peer:
 
 
 def any_server(core: "RaftCore") -> Peer | None:
-    """Where an observer asks for the leader: a voter that was just found, or a random bootstrap server or voter."""
+    """Where an observer asks for the leader: a voter that was just found, or a random bootstrap server or voter.
+
+    A frozen process is found too, if a connection to it is open. So every other server keeps a chance.
+    """
     voters = core.other_voters()
-    for peer in voters:
-        places = core.places[peer.id]
-        if places.just_found:
-            places.just_found = False
-            return peer
+    found = [peer for peer in voters if core.places[peer.id].just_found]
+    if found and core.rng.random() < _FOUND_SHARE:
+        chosen = core.rng.choice(found)
+        core.places[chosen.id].just_found = False
+        return chosen
     accepted = core.voters if core.voters.ids else None
     bootstrap = core.config.bootstrap
     peers = [Peer(NodeId(-2 - index), endpoint, voters=accepted) for index, endpoint in enumerate(bootstrap)]
@@ -124,8 +129,8 @@ def _candidates(core: "RaftCore", places: Places) -> list[Endpoint]:
     return list(dict.fromkeys(found))
 
 
-def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int) -> None:
-    """Asks all candidate addresses at once for their identity, unless the current one works.
+def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
+    """Asks all candidate addresses but `silent` at once for their identity, unless the current one works.
 
     A host that is down does not refuse connections: sequential tries would take a request timeout each.
     """
@@ -139,14 +144,14 @@ def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int) -> None:
         if isinstance(one.request, VersionsRequest) and one.peer.id == replica.id
     }
     for endpoint in _candidates(core, places):
-        if endpoint not in asked and (used is None or endpoint != used.endpoint):
+        if endpoint not in (*asked, silent) and (used is None or endpoint != used.endpoint):
             core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
 
 
-def look_for_voters(core: "RaftCore", now_ms: int) -> None:
+def look_for_voters(core: "RaftCore", now_ms: int, silent: Endpoint | None = None) -> None:
     for node_id, replica in core.voters.keys.items():
         if node_id != core.id:
-            look_for(core, replica, now_ms)
+            look_for(core, replica, now_ms, silent)
 
 
 # ---- learning ----------------------------------------------------------------------------------------

@@ -265,7 +265,7 @@ def on_fetch_failure(core: "RaftCore", peer: Peer, failure: Failure, now_ms: int
     elif not isinstance(role, Follower):
         core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
     if failure is Failure.TIMED_OUT and not core.is_voter:
-        addresses.look_for_voters(core, now_ms)
+        addresses.look_for_voters(core, now_ms, silent=peer.endpoint)
 
 
 def _follow_high_watermark(core: "RaftCore", reported: Offset | None) -> None:

@@ -22,6 +22,7 @@ from quorate.metadata.raft.core.messages import (
     UpdateVoterRequest,
     UpdateVoterResponse,
     VersionsRequest,
+    VersionsResponse,
     VoteRequest,
 )
 from tests.paper.rig import KEYS, Bench, endpoint
@@ -355,9 +356,11 @@ def test_an_observer_tries_another_address_that_is_reported_of_the_same_leader()
 
 def test_after_a_timeout_an_observer_searches_all_addresses_at_once() -> None:
     bench = Bench(me=4)
+    refer_to_leader(bench, NEW)
     fail(bench, next_fetch(bench), Failure.TIMED_OUT)
-    bench.find(KEYS[1], endpoint(3))
-    assert next_fetch(bench).peer == Peer(NodeId(1), endpoint(3), KEYS[1])
+    assert {one.peer.endpoint for one, _ in bench.sent(VersionsRequest)} == {*map(endpoint, (2, 3))}
+    bench.find(KEYS[2], endpoint(3))
+    assert next_fetch(bench).peer == Peer(NodeId(2), endpoint(3), KEYS[2])
 
 
 def test_a_restarted_follower_passes_on_the_address_that_its_leader_announces() -> None:
@@ -396,3 +399,21 @@ def test_a_pre_vote_has_its_full_time_after_the_leader_was_not_found(failure: Fa
     while bench.role == "prospective":
         bench.until_timeout()
     assert bench.now_ms - began >= bench.core.config.election_timeout_ms
+
+
+@pytest.mark.parametrize("frozen", [(3,), (1, 3)])
+def test_an_observer_leaves_frozen_voters_that_open_connections_still_identify(
+    frozen: tuple[int, ...],
+) -> None:
+    bench = Bench(me=4)
+    refer_to_leader(bench, endpoint(3))
+    tried = []
+    for _ in range(100):
+        request = next_fetch(bench)
+        tried.append(request.peer.endpoint)
+        fail(bench, request, Failure.TIMED_OUT)
+        for probe, _ in bench.sent(VersionsRequest):
+            if probe.peer.id in frozen and probe.peer.endpoint == endpoint(probe.peer.id):
+                identity = VersionsResponse(kraft_versions=(0, 1), replica=probe.peer.replica)
+                bench.step(ResponseReceived(probe.correlation, identity))
+    assert endpoint(2) in tried
