@@ -9,6 +9,9 @@ from typing import Final, Protocol
 
 import attrs
 
+_FEW_PIPELINES: Final = 8
+_REQUESTS_OF_MANY_PIPELINES: Final = 96
+"""Enough for large batches, and answered within a tenth of a second."""
 _MEBIBYTE: Final = 1024 * 1024
 
 
@@ -68,6 +71,8 @@ class ConnectionLimiter:
         self.unread_bytes = 0
         self.pipelined = 0
         """Requests in progress except the first of each connection."""
+        self._pipelines = 0
+        """Connections with more than one request in progress."""
         self._by_address: Counter[str] = Counter()
         self._connections: dict[LimitedConnection, str] = {}
         self._full_logged = False
@@ -112,17 +117,27 @@ class ConnectionLimiter:
             del self._by_address[address]
         self.release_unread(connection, connection.unread_bytes)
         self.pipelined -= max(0, connection.in_progress - 1)
+        self._pipelines -= connection.in_progress > 1
+
+    def has_its_share(self, connection: LimitedConnection) -> bool:
+        """Whether it must wait for a response. Many pipelines get less each: a new request queues behind all."""
+        limits = self.limits
+        if self._pipelines > _FEW_PIPELINES:
+            return connection.in_progress > max(1, _REQUESTS_OF_MANY_PIPELINES // self._pipelines)
+        return connection.in_progress >= limits.share and self.pipelined >= limits.pipelined
 
     def request_started(self, connection: LimitedConnection) -> None:
         """Another request of the connection is in progress."""
         if connection.in_progress:
             self.pipelined += 1
+            self._pipelines += connection.in_progress == 1
         connection.in_progress += 1
 
     def request_answered(self, connection: LimitedConnection) -> None:
         connection.in_progress -= 1
         if connection.in_progress:
             self.pipelined -= 1
+            self._pipelines -= connection.in_progress == 1
 
     def add_unread(self, connection: LimitedConnection, count: int) -> None:
         """A response waits to be read. Above the limit of all connections, the one with most is closed."""

@@ -513,7 +513,7 @@ class _Connection:
         return (
             len(self._pending) >= limits.pipelined
             or self.unread_bytes > limits.unread_bytes
-            or (self.in_progress >= limits.share and self._limiter.pipelined >= limits.pipelined)
+            or self._limiter.has_its_share(self)
         )
 
     async def _write(self) -> None:

@@ -129,6 +129,17 @@ async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -
 
 
 @pytest.mark.usefixtures("mock_clock")
+async def test_twenty_pipelines_divide_the_limit() -> None:
+    async with serving(at_once=False) as (desk, source):
+        shares = [256, *[SHARE] * 7, 11, 10, 9, 9, 8, 7, 7, 7, 6, 6, 6, 5]
+        for number, share in enumerate(shares, 1):
+            await pipeline(source.connect(), 300)
+            await settled(lambda number=number, share=share: len(desk.of(number)) >= share)
+
+        assert [len(desk.of(number)) for number in range(1, 21)] == shares
+
+
+@pytest.mark.usefixtures("mock_clock")
 async def test_all_connections_that_have_come_are_accepted_in_one_turn() -> None:
     accepted_in: list[int] = []
 
