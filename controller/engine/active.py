@@ -491,6 +491,8 @@ class ActiveController:
                 f"the controller's turn was {late_ms} ms late, {silence_ms} ms after the previous one; the brokers' "
                 "sessions are extended by that time"
             )
+        if late_ms > 0:  # a busy node takes its next turn without asking for a deadline
+            self._asked_for_ms = self._asked_ms = outcome.now_ms
 
     def _record_fault(self, outcome: _Outcome, fault: Fault) -> None:
         self.counters.faults += 1

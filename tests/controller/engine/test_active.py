@@ -438,6 +438,15 @@ def test_a_process_that_stood_still_fences_nobody_for_it(desk: Desk) -> None:
     assert desk.is_fenced(1)
 
 
+def test_turn_after_turn_without_a_rest_is_no_pause(desk: Desk) -> None:
+    assert desk.controller.next_deadline() is not None
+    for _ in range(300):
+        desk.now_ms += 10
+        desk.turn()
+
+    assert desk.controller.counters.silence_forgiven_ms == 0
+
+
 def test_also_not_if_the_end_of_a_session_was_its_next_deadline() -> None:
     desk = Desk(config=config(max_idle_interval_ms=0)).lead()
     desk.broker(1)
