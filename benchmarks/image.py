@@ -40,9 +40,7 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
     image_mb = resident_mb_of_self() - before_mb
     log, _ = SegmentedLog.open(RealFiles(), _fresh(directory))
     snapshot_id = OffsetAndEpoch(Offset(image.provenance.offset + 1), Epoch(1))
-    cpu_before_s = time.process_time()
     stall_ms, write_s = await _write(log, image, snapshot_id)
-    write_cpu_s = time.process_time() - cpu_before_s
     size = log.read_snapshot_chunk(snapshot_id, 0, 1)[0]
     began = time.perf_counter()
     load = SnapshotLoad(snapshot_id)
@@ -63,7 +61,6 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
         "build_s": built_s,
         "snapshot_mb": size / 1e6,
         "snapshot_write_s": write_s,
-        "snapshot_write_cpu_s": write_cpu_s,
         "snapshot_write_longest_stall_ms": stall_ms,
         "snapshot_load_s": load_s,
         "snapshot_load_longest_step_ms": longest_ms,
