@@ -14,7 +14,7 @@ from quorate.admin.cli.errors import INTERRUPTED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
-_OBJECTS_OF_A_START: Final = 300_000
+_YOUNG_OBJECTS: Final = 10_000
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -25,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     debug = _take_debug(words)
     _leave_hypothesis_out()
     if arguments is None:  # the process is ours
-        _postpone_garbage_collection()
+        _collect_garbage_less_often()
     try:
         from quorate.admin.app import run  # after the quick answers
 
@@ -59,16 +59,9 @@ def _leave_hypothesis_out() -> None:
         sys.modules["hypothesis"] = None  # type: ignore[assignment]  # None: "not installed" to an import
 
 
-def _postpone_garbage_collection() -> None:
-    """Imports leave no garbage, and neither they nor the exit need a search for it. Only the first one is postponed."""
-    usual = gc.get_threshold()
-
-    def restore(*_: object) -> None:
-        gc.set_threshold(*usual)
-        gc.callbacks.remove(restore)
-
-    gc.callbacks.append(restore)
-    gc.set_threshold(_OBJECTS_OF_A_START)
+def _collect_garbage_less_often() -> None:
+    """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
+    gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
 
 

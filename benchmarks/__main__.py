@@ -4,6 +4,7 @@ import argparse
 import functools
 import json
 import pathlib
+import signal
 import tempfile
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -19,19 +20,26 @@ from benchmarks import (
     reads,
     scale,
     security,
+    snapshots,
     startup,
     writes,
     zookeeper,
 )
+from benchmarks.peers import report, rounds, systems
 
 
 def main() -> None:
     arguments = _arguments()
     work = _WORK[arguments.what](arguments)
+    # SIGTERM acts like Ctrl-C, so that no server stays behind.
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     with tempfile.TemporaryDirectory(dir=arguments.directory, prefix="quorate-benchmark-") as directory:
         found = trio.run(work, pathlib.Path(directory))
     if arguments.output == "json":
         print(json.dumps(found))
+    elif arguments.what == "peers":
+        print(report.table(found.pop("rows")), end="\n\n")
+        _show({key: value for key, value in found.items() if value})
     else:
         _show(found)
 
@@ -43,19 +51,38 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--seconds",
         type=float,
-        default=5.0,
-        help="writes, reads, security, kafka, observers: length of each load",
+        help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1)",
     )
     parser.add_argument(
-        "--times", type=int, help="failover, startup, kafka, observers: how often (20; others 5)"
+        "--times", type=int, help="failover, startup, kafka, observers, peers: how often (20; others 5)"
     )
-    parser.add_argument("--partitions", type=int, default=1_000_000, help="image, scale: how many")
-    parser.add_argument("--kafka", default="4.3.1", help="kafka: the release of brokers and controllers")
+    parser.add_argument("--partitions", type=int, default=1_000_000, help="image, scale, snapshots: how many")
+    parser.add_argument(
+        "--kafka", default="4.3.1", help="kafka, peers: the release of brokers and controllers"
+    )
+    parser.add_argument(
+        "--parts", nargs="+", choices=kafka.PARTS, default=kafka.PARTS, help="kafka: which (all)"
+    )
+    parser.add_argument("--topics", type=int, default=500, help="kafka: how many the deletion has (500)")
+    parser.add_argument(
+        "--systems",
+        nargs="+",
+        choices=systems.SYSTEMS,
+        default=systems.DEFAULT,
+        help="peers: which (all but kafka-no-linger)",
+    )
+    parser.add_argument("--etcd", default="etcd", metavar="PATH", help="peers: etcd's program")
+    parser.add_argument(
+        "--warm-up", type=float, default=80.0, metavar="SECONDS", help="peers: limit for each cluster (80)"
+    )
     parser.add_argument("--acls", type=int, default=10_000, help="acls: how many")
     parser.add_argument(
         "--directory", type=pathlib.Path, help="where the logs lie: the disk that is measured"
     )
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.seconds is None:
+        arguments.seconds = 1.0 if arguments.what == "peers" else 5.0
+    return arguments
 
 
 Work = Callable[[pathlib.Path], Awaitable[dict[str, Any]]]
@@ -68,12 +95,30 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     "startup": lambda arguments: functools.partial(startup.run, times=arguments.times or 5),
     "image": lambda arguments: functools.partial(image.run, partitions=arguments.partitions),
     "kafka": lambda arguments: functools.partial(
-        kafka.run, version=arguments.kafka, seconds=arguments.seconds, times=arguments.times or 5
+        kafka.run,
+        version=arguments.kafka,
+        parts=arguments.parts,
+        topics=arguments.topics,
+        seconds=arguments.seconds,
+        times=arguments.times or 5,
     ),
     "observers": lambda arguments: functools.partial(
         observers.run, seconds=arguments.seconds, times=arguments.times or 5
     ),
-    "scale": lambda arguments: functools.partial(scale.run, partitions=arguments.partitions),
+    "scale": lambda arguments: functools.partial(
+        scale.run, partitions=arguments.partitions, times=arguments.times or 10
+    ),
+    "snapshots": lambda arguments: functools.partial(
+        snapshots.run, partitions=arguments.partitions, times=arguments.times or 5
+    ),
+    "peers": lambda arguments: functools.partial(
+        rounds.run,
+        names=arguments.systems,
+        programs=systems.Programs(kafka=arguments.kafka, etcd=arguments.etcd),
+        seconds=arguments.seconds,
+        times=arguments.times or 5,
+        warm_up_s=arguments.warm_up,
+    ),
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,
 }
@@ -97,4 +142,7 @@ def _text(value: Any) -> str:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except* KeyboardInterrupt:
+        raise SystemExit(130) from None

@@ -2,8 +2,10 @@
 
 import pathlib
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+
+import attrs
 
 from benchmarks import load
 from quorate.admin.cli.ports import HeldPorts
@@ -14,10 +16,16 @@ from tests.secured import Secured
 
 
 def fresh_files(
-    directory: pathlib.Path, *, controllers: int, brokers: int, guard: Secured | None = None
+    directory: pathlib.Path,
+    *,
+    controllers: int,
+    brokers: int,
+    guard: Secured | None = None,
+    settings: Mapping[str, str] | None = None,
 ) -> ClusterFiles:
-    """`guard`: what the nodes ask of their clients."""
+    """`guard`: what the nodes ask of their clients. `settings`: of the controllers."""
     wanted = (guard or Secured(mode="plaintext")).wanted(controllers=controllers, brokers=brokers)
+    wanted = attrs.evolve(wanted, controller_settings={**wanted.controller_settings, **(settings or {})})
     directory.mkdir(parents=True, exist_ok=True)
     with HeldPorts() as ports:
         return lay_out(directory / "cluster", ports, random.Random(), wanted)
@@ -25,10 +33,15 @@ def fresh_files(
 
 @asynccontextmanager
 async def fresh_cluster(
-    directory: pathlib.Path, *, controllers: int, brokers: int, guard: Secured | None = None
+    directory: pathlib.Path,
+    *,
+    controllers: int,
+    brokers: int,
+    guard: Secured | None = None,
+    settings: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Cluster[NodeProcess]]:
     """Up and ready; gone afterwards."""
-    files = fresh_files(directory, controllers=controllers, brokers=brokers, guard=guard)
+    files = fresh_files(directory, controllers=controllers, brokers=brokers, guard=guard, settings=settings)
     async with running(files) as cluster:
         await cluster.ready(within_s=30)
         yield cluster
@@ -40,8 +53,8 @@ async def leader_of(cluster: Cluster[NodeProcess]) -> Address:
     return await load.find_writer(controllers, within_s=20, login=cluster.files.login())
 
 
-def resident_mb(pid: int) -> float:
-    """Resident memory of a process, in megabytes of 10^6 bytes."""
+def resident_mb(pid: int, field: str = "VmRSS") -> float:
+    """Resident memory of a process, in megabytes of 10^6 bytes; VmHWM: its peak."""
     status = pathlib.Path(f"/proc/{pid}/status").read_text()
-    kib = next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmRSS:"))
+    kib = next(int(line.split()[1]) for line in status.splitlines() if line.startswith(field))
     return kib * 1024 / 1e6

@@ -1,4 +1,4 @@
-"""How long nobody can write after the leader is gone: killed, stopped (SIGSTOP), or stopped in order."""
+"""How long writes are unavailable after the leader is gone: killed, stopped (SIGSTOP), or stopped in order."""
 
 import pathlib
 import statistics

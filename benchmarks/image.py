@@ -16,21 +16,24 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import snapshot_records
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import LogState, QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
 from quorate.metadata.records import FeatureLevelRecord, PartitionRecord, TopicRecord
 
-_PARTITIONS_PER_TOPIC = 1_000
+_PARTITIONS_PER_TOPIC = 100
 _BROKERS = 100
 _REPLICAS = 3
-_TICK_MS = 1.0
+_TICK_MS = 20.0
 
 
 async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
-    """RF 3 over 100 brokers. The loop's longest stall is measured while the snapshot is written."""
+    """RF 3 at random over 100 brokers, with random epochs: no two rows are alike, so no cache of rows helps.
+
+    The loop's longest stall is measured while the snapshot is written."""
     yardstick = await machine.measure(directory)
     before_mb = resident_mb_of_self()
     began = time.perf_counter()
@@ -40,7 +43,10 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
     image_mb = resident_mb_of_self() - before_mb
     log, _ = SegmentedLog.open(RealFiles(), _fresh(directory))
     snapshot_id = OffsetAndEpoch(Offset(image.provenance.offset + 1), Epoch(1))
+    gc.freeze()
+    began = time.process_time()
     stall_ms, write_s = await _write(log, image, snapshot_id)
+    write_cpu_s = time.process_time() - began
     size = log.read_snapshot_chunk(snapshot_id, 0, 1)[0]
     began = time.perf_counter()
     load = SnapshotLoad(snapshot_id)
@@ -51,6 +57,7 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
         longest_ms, at = max(longest_ms, (now - at) * 1000), now
     loaded = load.image()
     load_s = time.perf_counter() - began
+    cache = await _cache(directory, log, image)
     log.close()
     if loaded.topics.partition_count != image.topics.partition_count:
         raise RuntimeError("the loaded image is not the one that was written")
@@ -61,10 +68,27 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
         "build_s": built_s,
         "snapshot_mb": size / 1e6,
         "snapshot_write_s": write_s,
+        "snapshot_write_cpu_s": write_cpu_s,
         "snapshot_write_longest_stall_ms": stall_ms,
         "snapshot_load_s": load_s,
         "snapshot_load_longest_step_ms": longest_ms,
+        **cache,
     }
+
+
+async def _cache(directory: pathlib.Path, log: SegmentedLog, image: MetadataImage) -> dict[str, float]:
+    cache, began = ImageCache(RealFiles(), directory, "benchmark"), time.process_time()
+    await cache.write(Cached(image, 0))
+    write_cpu_s, began = time.process_time() - began, time.perf_counter()
+    steps = cache.load(LogState.of(log.summary()))
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        load_s = time.perf_counter() - began
+        if end.value != Cached(image, 0):
+            raise RuntimeError("the cached image is not the one that was written") from None
+    return {"cache_write_cpu_s": write_cpu_s, "cache_load_s": load_s}
 
 
 def resident_mb_of_self() -> float:
@@ -87,7 +111,7 @@ def _image(partitions: int) -> MetadataImage:
         delta.replay(TopicRecord(name=f"topic-{number}", topic_id=topic_id))
         count = min(_PARTITIONS_PER_TOPIC, partitions - number * _PARTITIONS_PER_TOPIC)
         for index in range(count):
-            replicas = tuple(NodeId((number + index + step) % _BROKERS) for step in range(_REPLICAS))
+            replicas = tuple(rng.sample(range(_BROKERS), _REPLICAS))
             record = PartitionRecord(
                 version=1,
                 partition_id=index,
@@ -97,11 +121,13 @@ def _image(partitions: int) -> MetadataImage:
                 removing_replicas=(),
                 adding_replicas=(),
                 leader=replicas[0],
-                leader_epoch=0,
-                partition_epoch=0,
+                leader_epoch=rng.randrange(50),
+                partition_epoch=rng.randrange(300),
                 directories=tuple(directory_ids[broker] for broker in replicas),
             )
             delta.replay(record)
+        if number % 100 == 0:
+            delta = MetadataDelta(delta.apply(MetadataImage.EMPTY.provenance))
     return delta.apply(Provenance(offset=partitions + 10, epoch=1, append_time_ms=0))
 
 

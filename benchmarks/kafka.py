@@ -14,47 +14,51 @@ from typing import Any, Final
 import attrs
 import trio
 
-from benchmarks import load, machine
-from benchmarks.kafka_sides import WITHIN_S, MakeSide, Side, ours, theirs
-from quorate.admin.cli.node_client import RequestOptions, connected_node
+from benchmarks import kafka_deletion, load, machine
+from benchmarks.kafka_sides import SIDES, MakeSide, Side
+from benchmarks.kafka_topics import OPTIONS, create, delete, has_leaders, is_unknown, wait_until
+from quorate.admin.cli.node_client import connected_node
 from quorate.admin.clusters.kafka_distribution import from_maven
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.connection import Connection
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
-from quorate.metadata.protocol.topics import (
-    CreatableTopic,
-    CreateTopicsRequest,
-    DeleteTopicsRequest,
-    DeleteTopicState,
-)
 
 CLIENTS: Final = (1, 16)
 _TOPICS: Final = 100
 _AT_ONCE: Final = 1_000
-_OPTIONS: Final = RequestOptions(timeout_ms=60_000, client_id="benchmark")
+PARTS: Final = ("operations", "deletion")
+"""The first is in this file, the second in `kafka_deletion`."""
 
 
-async def run(directory: pathlib.Path, *, version: str, seconds: float, times: int) -> dict[str, Any]:
+async def run(
+    directory: pathlib.Path, *, version: str, parts: Sequence[str], seconds: float, times: int, topics: int
+) -> dict[str, Any]:
     """Each number of both, and ours over theirs."""
-    yardstick = await machine.measure(directory)
+    found = {"machine": attrs.asdict(await machine.measure(directory)), "brokers": version}
     class_path = await trio.to_thread.run_sync(from_maven, version)
-    sides: tuple[tuple[str, MakeSide], ...] = (("kafka", theirs), ("quorate", ours))
-    found = {name: await _measure(make, directory / name, class_path, seconds, times) for name, make in sides}
-    numbers = {
-        key: {
-            "kafka": value,
-            "quorate": found["quorate"][key],
-            "ratio": found["quorate"][key] / value if value else 0.0,
-        }
-        for key, value in found["kafka"].items()
+    if "operations" in parts:
+        found |= _compare(
+            {
+                name: await _measure(make, directory / name, class_path, seconds, times)
+                for name, make in SIDES.items()
+            }
+        )
+    if "deletion" in parts:
+        found |= _compare(
+            await kafka_deletion.measure(directory / "deletion", class_path, topics=topics, times=times)
+        )
+    return found
+
+
+def _compare(sides: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
+    ours = sides["quorate"]
+    return {
+        key: {"kafka": value, "quorate": ours[key], "ratio": ours[key] / value if value else 0.0}
+        for key, value in sides["kafka"].items()
     }
-    return {"machine": attrs.asdict(yardstick), "brokers": version, **numbers}
 
 
 async def _measure(
     make: MakeSide, directory: pathlib.Path, class_path: str, seconds: float, times: int
 ) -> dict[str, float]:
-    async with make(directory, class_path) as (side, start):
+    async with make(directory, class_path, {}) as (side, start):
         began = time.perf_counter()
         await start()
         active = await side.active()
@@ -79,23 +83,24 @@ async def _measure(
 async def _topics(side: Side) -> dict[str, float]:
     """CreateTopics through a broker: acknowledged, and its leader visible at that broker."""
     acknowledged, visible = [], []
-    async with connected_node(side.broker, _OPTIONS) as connection:
-        await _create(connection, ["warm-up"])
-        await _leaders(connection, ["warm-up"])
+    async with connected_node(side.broker, OPTIONS) as connection:
+        await create(connection, ["warm-up"])
+        await wait_until(has_leaders, connection, ["warm-up"])
         for number in range(_TOPICS):
             began = time.perf_counter()
-            await _create(connection, [f"one-{number}"])
+            await create(connection, [f"one-{number}"])
             acknowledged.append((time.perf_counter() - began) * 1000)
-            await _leaders(connection, [f"one-{number}"])
+            await wait_until(has_leaders, connection, [f"one-{number}"])
             visible.append((time.perf_counter() - began) * 1000)
         names = [f"many-{number}" for number in range(_AT_ONCE)]
         began = time.perf_counter()
-        await _create(connection, names)
+        await create(connection, names)
         many_acknowledged = time.perf_counter() - began
-        await _leaders(connection, names)
+        await wait_until(has_leaders, connection, names)
         many_visible = time.perf_counter() - began
         began = time.perf_counter()
-        await _delete(connection, names)
+        await delete(connection, names)
+        await wait_until(is_unknown, connection, names)
         many_gone = time.perf_counter() - began
     return {
         "CreateTopics acknowledged, p50 ms": statistics.median(acknowledged),
@@ -111,56 +116,15 @@ def _p99(values: Sequence[float]) -> float:
     return sorted(values)[int(len(values) * 0.99) - 1]
 
 
-async def _create(connection: Connection, names: Sequence[str]) -> None:
-    topics = tuple(CreatableTopic(name=name, num_partitions=1, replication_factor=2) for name in names)
-    answer = await connection.call(
-        CreateTopicsRequest(topics=topics, timeout_ms=_OPTIONS.timeout_ms), _OPTIONS.timeout_ms
-    )
-    wrong = [one for one in answer.topics if one.error_code is not ErrorCode.none]
-    if wrong:
-        raise load.Refused(str(wrong[0]))
-
-
-async def _delete(connection: Connection, names: Sequence[str]) -> None:
-    """Returns when the broker shows none of them any more."""
-    topics = tuple(DeleteTopicState(name=name) for name in names)
-    answer = await connection.call(
-        DeleteTopicsRequest(topics=topics, timeout_ms=_OPTIONS.timeout_ms), _OPTIONS.timeout_ms
-    )
-    wrong = [one for one in answer.responses if one.error_code is not ErrorCode.none]
-    if wrong:
-        raise load.Refused(str(wrong[0]))
-    request = MetadataRequest(
-        topics=tuple(MetadataRequestTopic(name=name) for name in names), allow_auto_topic_creation=False
-    )
-    with trio.fail_after(WITHIN_S):
-        while True:
-            answer = await connection.call(request, _OPTIONS.timeout_ms)
-            if all(topic.error_code is ErrorCode.unknown_topic_or_partition for topic in answer.topics):
-                return
-
-
-async def _leaders(connection: Connection, names: Sequence[str]) -> None:
-    request = MetadataRequest(
-        topics=tuple(MetadataRequestTopic(name=name) for name in names), allow_auto_topic_creation=False
-    )
-    with trio.fail_after(WITHIN_S):
-        while True:
-            answer = await connection.call(request, _OPTIONS.timeout_ms)
-            partitions = [one for topic in answer.topics for one in topic.partitions]
-            if len(partitions) == len(names) and all(one.leader_id >= 0 for one in partitions):
-                return
-
-
 async def _failover(side: Side) -> float:
     """From the kill to the answer of a write that is sent to a broker then: the broker finds the new controller."""
     active = await side.active()
     await trio.sleep(3)  # the others fetch again: the ordinary case, not a double failure
     node = side.controllers[active]
-    async with connected_node(side.broker, _OPTIONS) as connection:
+    async with connected_node(side.broker, OPTIONS) as connection:
         began = time.perf_counter()
         node.kill()
-        while not load.acknowledged(await connection.call(load.write(0), _OPTIONS.timeout_ms)):
+        while not load.acknowledged(await connection.call(load.write(0), OPTIONS.timeout_ms)):
             pass
         gap = time.perf_counter() - began
     await node.wait()

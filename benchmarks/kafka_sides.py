@@ -2,7 +2,7 @@
 
 import pathlib
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final, Protocol
 
@@ -36,6 +36,16 @@ LEVEL: Final = 25
 BROKERS: Final = (201, 202)
 _CONTROLLERS: Final = (1, 2, 3)
 WITHIN_S: Final = 90.0
+_CONTROLLER_FLAGS: Final = (
+    "-Xmx1g",
+    "-Xms1g",
+    "-XX:-UseSerialGC",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+)
+"""Heap and garbage collector as in Kafka's start scripts."""
 
 
 class Controller(Protocol):
@@ -85,14 +95,15 @@ class Side:
 
 
 MakeSide = Callable[
-    [pathlib.Path, str], AbstractAsyncContextManager[tuple[Side, Callable[[], Awaitable[None]]]]
+    [pathlib.Path, str, Mapping[str, str]],
+    AbstractAsyncContextManager[tuple[Side, Callable[[], Awaitable[None]]]],
 ]
-"""(a directory, the class path of Kafka) -> a side whose processes do not run, and what starts its controllers."""
+"""(a directory, Kafka's class path, broker settings) -> a side that does not run, and what starts its controllers."""
 
 
 @asynccontextmanager
 async def ours(
-    directory: pathlib.Path, class_path: str
+    directory: pathlib.Path, class_path: str, broker_settings: Mapping[str, str]
 ) -> AsyncIterator[tuple[Side, Callable[[], Awaitable[None]]]]:
     """Three of our controllers."""
     rng = random.Random()
@@ -100,7 +111,7 @@ async def ours(
         wanted = Wanted(controllers=3, brokers=0, metadata_version=LEVEL)
         files = lay_out(directory / "quorum", held, rng, wanted)
         ports = [held.claim(rng) for _ in BROKERS]
-    plans = _broker_plans(directory, files.cluster_id, files.bootstrap_controllers, ports)
+    plans = _broker_plans(directory, files.cluster_id, files.bootstrap_controllers, ports, broker_settings)
     brokers = [_process(lay_out_broker(plan, rng), class_path) for plan in plans]
     cluster = Cluster(files, NodeProcess)
     controllers: dict[Address, Controller] = {
@@ -110,34 +121,22 @@ async def ours(
         yield Side(controllers=controllers, brokers=brokers), cluster.start
     finally:
         with trio.CancelScope(shield=True):
-            await _stop(brokers)
+            await _kill(brokers)
             await cluster.stop()
 
 
 @asynccontextmanager
 async def theirs(
-    directory: pathlib.Path, class_path: str
+    directory: pathlib.Path, class_path: str, broker_settings: Mapping[str, str]
 ) -> AsyncIterator[tuple[Side, Callable[[], Awaitable[None]]]]:
-    """Three of Kafka's, with voters in their configuration, and what Kafka's scripts give them: 1 GiB of heap, G1."""
+    """Three of Kafka's controllers."""
     rng = random.Random()
     cluster_id = uuid_to_text(random_uuid(rng))
     with HeldPorts() as held:
         ports = {id: held.claim(rng) for id in _CONTROLLERS}
         broker_ports = [held.claim(rng) for _ in BROKERS]
-    voters = ",".join(f"{id}@{LOOPBACK}:{port}" for id, port in ports.items())
-    found = []
-    for id, port in ports.items():
-        home = directory / f"controller-{id}"
-        (home / "data").mkdir(parents=True)
-        write_meta(home / "data", cluster_id=cluster_id, broker_id=id, rng=rng)
-        (home / "data" / "bootstrap.checkpoint").write_bytes(_bootstrap())
-        files = KafkaBrokerFiles(id=id, port=port, directory=home)
-        files.config.write_text(_controller_settings(id, port, voters, home))
-        found.append(_process(files, class_path, "-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:-UseSerialGC"))
-    plans = [
-        attrs.evolve(plan, settings={"controller.quorum.voters": voters})
-        for plan in _broker_plans(directory, cluster_id, "", broker_ports)
-    ]
+    found = kafka_controllers(directory, class_path, cluster_id, ports, {})
+    plans = _broker_plans(directory, cluster_id, "", broker_ports, {**_voters(ports), **broker_settings})
     brokers = []
     for plan in plans:
         files = lay_out_broker(plan, rng)
@@ -154,8 +153,45 @@ async def theirs(
         yield Side(controllers=controllers, brokers=brokers), start
     finally:
         with trio.CancelScope(shield=True):
-            await _stop(brokers)
-            await _stop(found)
+            await _kill(brokers)
+            await _kill(found)
+
+
+SIDES: Final[Mapping[str, MakeSide]] = {"kafka": theirs, "quorate": ours}
+
+
+def kafka_controllers(
+    directory: pathlib.Path,
+    class_path: str,
+    cluster_id: str,
+    ports: Mapping[int, int],
+    settings: Mapping[str, str],
+) -> list[KafkaProcess]:
+    """A formatted static quorum that does not run yet. `ports`: by node id."""
+    found = []
+    for id, port in ports.items():
+        files = KafkaBrokerFiles(id=id, port=port, directory=directory / f"controller-{id}")
+        data = files.directory / "data"
+        data.mkdir(parents=True)
+        write_meta(data, cluster_id=cluster_id, broker_id=id, rng=random.Random())
+        (data / "bootstrap.checkpoint").write_bytes(_bootstrap())
+        values = {
+            "node.id": id,
+            "process.roles": "controller",
+            "listeners": f"CONTROLLER://{LOOPBACK}:{port}",
+            "controller.listener.names": "CONTROLLER",
+            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
+            "log.dirs": data,
+            **_voters(ports),
+            **settings,
+        }
+        files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
+        found.append(_process(files, class_path, *_CONTROLLER_FLAGS))
+    return found
+
+
+def _voters(ports: Mapping[int, int]) -> dict[str, str]:
+    return {"controller.quorum.voters": ",".join(f"{id}@{LOOPBACK}:{port}" for id, port in ports.items())}
 
 
 def _bootstrap() -> bytes:
@@ -164,21 +200,12 @@ def _bootstrap() -> bytes:
     return b"".join(in_kafkas_form(batch) for batch in decode_batches(first_snapshot(None, records)))
 
 
-def _controller_settings(id: int, port: int, voters: str, home: pathlib.Path) -> str:
-    return "\n".join([
-        f"node.id={id}",
-        "process.roles=controller",
-        f"listeners=CONTROLLER://{LOOPBACK}:{port}",
-        "controller.listener.names=CONTROLLER",
-        "listener.security.protocol.map=CONTROLLER:PLAINTEXT",
-        f"controller.quorum.voters={voters}",
-        f"log.dirs={home / 'data'}",
-        "",
-    ])  # fmt: skip
-
-
 def _broker_plans(
-    directory: pathlib.Path, cluster_id: str, controllers: str, ports: Sequence[int]
+    directory: pathlib.Path,
+    cluster_id: str,
+    controllers: str,
+    ports: Sequence[int],
+    settings: Mapping[str, str],
 ) -> list[KafkaBrokerPlan]:
     return [
         KafkaBrokerPlan(
@@ -188,6 +215,7 @@ def _broker_plans(
             cluster_id=cluster_id,
             controllers=controllers,
             replication=len(BROKERS),
+            settings=settings,
         )
         for id, port in zip(BROKERS, ports, strict=True)
     ]
@@ -202,7 +230,7 @@ def _process(files: KafkaBrokerFiles, class_path: str, *flags: str) -> KafkaProc
     )
 
 
-async def _stop(processes: Sequence[KafkaProcess]) -> None:
-    async with trio.open_nursery() as nursery:
-        for one in processes:
-            nursery.start_soon(one.stop)
+async def _kill(processes: Sequence[KafkaProcess]) -> None:
+    for one in processes:
+        one.kill()
+        await one.wait()

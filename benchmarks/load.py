@@ -52,7 +52,7 @@ class Result:
     p50_ms: float
     p99_ms: float
 
-    def told(self, what: str) -> dict[str, float]:
+    def summary(self, what: str) -> dict[str, float]:
         """Under the name of what was done."""
         return {
             "clients": self.clients,
@@ -198,7 +198,7 @@ class Writer(Asker):
 
 
 class Reader(Asker):
-    """Reads what nobody changes meanwhile."""
+    """Reads a config that does not change."""
 
     def __init__(self, stream: trio.abc.Stream, client: int) -> None:
         super().__init__(stream, read())

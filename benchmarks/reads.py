@@ -36,10 +36,10 @@ async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
             unconfirmed = await _loads(await leader_of(cluster), seconds)
     return {
         "machine": attrs.asdict(yardstick),
-        "leader": [one.told("reads") for one in confirmed],
-        "leader_without_read_index": [one.told("reads") for one in unconfirmed],
-        "follower": [one.told("reads") for one in at_follower],
-        "broker": [one.told("reads") for one in at_broker],
+        "leader": [one.summary("reads") for one in confirmed],
+        "leader_without_read_index": [one.summary("reads") for one in unconfirmed],
+        "follower": [one.summary("reads") for one in at_follower],
+        "broker": [one.summary("reads") for one in at_broker],
         "one_client_p50_over_echo": confirmed[0].p50_ms / yardstick.echo_p50_ms,
         "one_client_p50_over_echo_without_read_index": unconfirmed[0].p50_ms / yardstick.echo_p50_ms,
     }

@@ -1,71 +1,130 @@
-"""Three controllers and three lightweight brokers with many partitions, each with three replicas.
+"""The life of a cluster with many partitions: three controllers, four lightweight brokers, topics of 20 partitions with
+three replicas.
 
-The leader is killed just after one standby was restarted: that one votes, and still replays its log. Then all
-controllers are killed and started. Each time is measured to the next acknowledged write.
+The fourth broker joins late, so it has a quarter of the partitions; it is killed and returns. Before each failover both
+standbys are killed and restarted, one after the other, and the leader is killed as soon as the second has caught up.
+All the while a client asks a broker for the metadata of one topic, every 10 ms.
 """
 
 import pathlib
+import statistics
+import sys
 import time
-from typing import Any, Final
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any
 
 import attrs
 import trio
 
 from benchmarks import load, machine
-from benchmarks.clusters import fresh_cluster, leader_of, resident_mb
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from benchmarks.clusters import fresh_cluster, resident_mb
+from benchmarks.large_cluster import (
+    PARTITIONS_PER_TOPIC,
+    WITHIN_S,
+    Processes,
+    address_of,
+    ask,
+    create_topics,
+    delete_topics,
+    restart,
+    roles,
+    until_caught_up,
+    until_write,
+)
+from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 
-_PARTITIONS_PER_TOPIC: Final = 1_000
-_WITHIN_S: Final = 600
-_START_S: Final = 4
-"""A restarted controller follows the leader by then."""
 
-
-async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
+async def run(directory: pathlib.Path, *, partitions: int, times: int) -> dict[str, Any]:
     found: dict[str, Any] = {"machine": attrs.asdict(await machine.measure(directory))}
-    async with fresh_cluster(directory, controllers=3, brokers=3) as cluster:
-        began = time.perf_counter()
-        await _create(await leader_of(cluster), partitions // _PARTITIONS_PER_TOPIC)
-        found["create_s"] = time.perf_counter() - began
-        found["controller_mb"] = max(resident_mb(one.pid) for one in cluster.controllers if one.pid)
-        port = (await leader_of(cluster)).port
-        standby, _, leader = sorted(cluster.controllers, key=lambda one: one.files.port == port)
-        await _restart([standby])
-        await trio.sleep(_START_S)
-        leader.kill()
-        found["failover_s"] = await _until_write(cluster)
-        await _restart(cluster.controllers)
-        found["restart_of_all_s"] = await _until_write(cluster)
+    topics = range(1, partitions // PARTITIONS_PER_TOPIC + 1)
+    early = len(topics) * 2 // 3
+    async with fresh_cluster(directory, controllers=3, brokers=4) as cluster:
+        phase, fourth = partial(_phase, found, cluster), cluster.brokers[-1]
+        await fourth.stop(30)
+        await create_topics(cluster, range(1))
+        await until_caught_up(cluster, cluster.brokers[:1])
+        async with phase("create two thirds"):
+            await create_topics(cluster, topics[:early])
+        async with phase("the fourth broker joins"):
+            await fourth.start()
+            await cluster.ready(within_s=WITHIN_S)
+        async with phase("create the rest"):
+            await create_topics(cluster, topics[early:])
+        async with phase("the fourth broker is killed, until it is in no ISR"):
+            fourth.kill()
+            await fourth.wait()
+            await _until_isr(cluster, topics[-1], full=False)
+        async with phase("it is started, until it is in all"):
+            await fourth.start()
+            await _until_isr(cluster, topics[-1], full=True)
+        async with phase("failovers") as row:
+            row["to_next_write_s"] = [round(await _failover(cluster), 3) for _ in range(times)]
+        async with phase("all controllers killed and started, until a write"):
+            await restart(cluster.controllers)
+            await until_write(cluster)
+        async with phase("delete the topics"):
+            await delete_topics(cluster, topics)
+        fences = sum("fence broker" in line for node in cluster.controllers for line in node.lines())
+        found["sessions expired (one broker was killed)"] = fences
         cluster.kill_all()
     return found
 
 
-async def _create(leader: Address, topics: int) -> None:
-    async with open_client([leader]) as client:
-        for number in range(topics):
-            topic = CreatableTopic(
-                name=f"t{number}", num_partitions=_PARTITIONS_PER_TOPIC, replication_factor=3
-            )
-            response = await client.call_controller(CreateTopicsRequest(topics=(topic,)), 60_000)
-            if response.topics[0].error_code is not ErrorCode.none:
-                raise load.Refused(str(response))
+async def _failover(cluster: Processes) -> float:
+    leader, standbys = await roles(cluster)
+    for standby in sorted(standbys, key=lambda one: one.running):
+        await restart([standby])
+        await until_caught_up(cluster, [standby])
+    leader.kill()
+    seconds = await until_write(cluster)
+    await leader.wait()
+    return seconds
 
 
-async def _restart(nodes: list[NodeProcess]) -> None:
-    for node in nodes:
-        node.kill()
-        await node.wait()
-    for node in nodes:
-        await node.start()
+def _metadata_of(topic: int) -> MetadataRequest:
+    return MetadataRequest(topics=(MetadataRequestTopic(name=f"t{topic}"),), allow_auto_topic_creation=False)
 
 
-async def _until_write(cluster: Cluster[NodeProcess]) -> float:
-    began = time.perf_counter()
-    await load.find_writer(
-        [Address("127.0.0.1", one.files.port) for one in cluster.controllers], within_s=_WITHIN_S
-    )
-    return time.perf_counter() - began
+async def _until_isr(cluster: Processes, topic: int, *, full: bool) -> None:
+    """The controller changes topics by age, so the youngest one shows the end."""
+    with trio.fail_after(WITHIN_S):
+        while True:
+            shown = (await ask(address_of(cluster.brokers[0]), _metadata_of(topic))).topics[0].partitions
+            if shown and all(len(one.isr_nodes) == len(one.replica_nodes) for one in shown) == full:
+                return
+            await trio.sleep(0.25)
+
+
+class _MetadataReader(load.Asker):
+    def is_well(self, answer: Any) -> bool:
+        return len(answer.topics[0].partitions) == PARTITIONS_PER_TOPIC
+
+
+@asynccontextmanager
+async def _phase(found: dict[str, Any], cluster: Processes, name: str) -> AsyncIterator[dict[str, Any]]:
+    times_ms: list[float] = []
+
+    async def read(reader: load.Asker) -> None:
+        while True:
+            asked = time.perf_counter()
+            await reader.ask()
+            times_ms.append((time.perf_counter() - asked) * 1000)
+            await trio.sleep(0.01)
+
+    row = found[name] = {}
+    began, broker = time.perf_counter(), address_of(cluster.brokers[0])
+    async with await trio.open_tcp_stream(broker.host, broker.port) as stream, trio.open_nursery() as nursery:
+        nursery.start_soon(read, _MetadataReader(stream, _metadata_of(0)))
+        yield row
+        nursery.cancel_scope.cancel()
+    times_ms.sort()
+    row |= {
+        "seconds": time.perf_counter() - began,
+        "metadata_p50_ms": statistics.median(times_ms),
+        "metadata_p99_ms": times_ms[len(times_ms) * 99 // 100],
+        "metadata_longest_ms": times_ms[-1],
+        "controller_peak_mb": max(resident_mb(one.pid, "VmHWM") for one in cluster.controllers if one.pid),
+    }
+    print(f"{name}: {row}", file=sys.stderr)

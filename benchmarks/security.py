@@ -11,7 +11,8 @@ from quorate.admin.cli.client_settings import load_client_settings
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClientSecurity, open_client
+from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest
 from tests.secured import USER, Secured, login_entry, secured
 
@@ -36,8 +37,8 @@ async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
     }
     return {
         "machine": attrs.asdict(yardstick),
-        "plaintext": [one.told("writes") for one in best["plaintext"]],
-        "sasl_ssl_with_acls": [one.told("writes") for one in best["sasl_ssl"]],
+        "plaintext": [one.summary("writes") for one in best["plaintext"]],
+        "sasl_ssl_with_acls": [one.summary("writes") for one in best["sasl_ssl"]],
         "sasl_ssl_over_plaintext": {
             f"{plain.clients} clients": safe.per_s / plain.per_s
             for plain, safe in zip(best["plaintext"], best["sasl_ssl"], strict=True)

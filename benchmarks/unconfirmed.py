@@ -1,4 +1,4 @@
-"""The `quorate` command with reads that nobody confirms: what the read index costs is the difference. For benchmarks
+"""The `quorate` command with unconfirmed reads: what the read index costs is the difference. For benchmarks
 only, since such a leader denies what its successor has acknowledged."""
 
 import sys

@@ -42,9 +42,9 @@ async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
     at_64 = CLIENTS.index(64)
     return {
         "machine": attrs.asdict(yardstick),
-        "direct": [one.told("writes") for one in direct],
-        "direct_beside_broker": [one.told("writes") for one in beside_broker],
-        "through_broker": [one.told("writes") for one in forwarded],
+        "direct": [one.summary("writes") for one in direct],
+        "direct_beside_broker": [one.summary("writes") for one in beside_broker],
+        "through_broker": [one.summary("writes") for one in forwarded],
         "one_client": rounds,
         **{
             f"one_client_{name}": statistics.median(one[name] for one in rounds)

@@ -5,12 +5,11 @@ All clients of this broker share one forwarder.
 
 import itertools
 from collections.abc import Callable
-from typing import Any, Final, Protocol, assert_never
+from typing import Any, Final, assert_never
 
 from quorate.broker.controller_links import Sender
 from quorate.broker.forwarding import (
     FORWARD_TIMEOUT_MS,
-    PATIENCE_MS,
     Abandoned,
     Answered,
     Attempt,
@@ -20,8 +19,8 @@ from quorate.broker.forwarding import (
     Effect,
     Event,
     Failed,
-    Failure,
     Forwarder,
+    ForwardFailure,
     ImagePublished,
     Refuse,
     Send,
@@ -32,25 +31,14 @@ from quorate.broker.forwarding import (
 )
 from quorate.broker.loader import Publication
 from quorate.broker.step_driver import Driver
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.clock import now_ms
 from quorate.metadata.ids import Offset
-from quorate.metadata.network.connection import Failure as NoAnswer
-from quorate.metadata.network.connection import FailureKind
+from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.network.request import Call, ForwardingBroker, envelope_of
-from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.node import now_ms
 
 _NO_OFFSET_IS_HIGHER: Final = Offset(2**63 - 1)
-
-
-class Waiting(Protocol):
-    """What gets the response to a forwarded request: a `Call`, or the broker itself."""
-
-    def answer_frame(self, data: bytes) -> None: ...
-
-    def reject(self, code: ErrorCode, message: str | None = None) -> None: ...
 
 
 class Relay:
@@ -75,7 +63,7 @@ class Relay:
             carry_out=self._carry_out,
             time_passed=TimePassed(),
         )
-        self._waiting: dict[Ticket, Waiting] = {}
+        self._waiting: dict[Ticket, Call] = {}
         self._tickets = itertools.count(1)
 
     @property
@@ -89,20 +77,11 @@ class Relay:
 
     def forward(self, call: Call) -> None:
         """Forwards a client's request to the active controller."""
-        reads = APIS[call.api_key].reads
+        is_read = APIS[call.api_key].reads
         patience = patience_ms(getattr(call.request, "timeout_ms", None))
-        ticket = self.submit(
-            envelope_of(call, self._asked_at(call)), call, is_read=reads, patience_ms=patience
-        )
-        if not call.answered:
-            call.on_gone = lambda: self._abandon(ticket)
-
-    def submit(
-        self, envelope: EnvelopeRequest, waiting: Waiting, *, is_read: bool, patience_ms: int = PATIENCE_MS
-    ) -> Ticket:
-        """Sends an envelope to the active controller."""
+        envelope = envelope_of(call, self._asked_at(call))
         ticket = Ticket(next(self._tickets))
-        self._waiting[ticket] = waiting
+        self._waiting[ticket] = call
         if not is_read:
             self._await_commit()
         now = now_ms()
@@ -111,11 +90,12 @@ class Relay:
                 ticket=ticket,
                 envelope=envelope,
                 deadline_ms=now + FORWARD_TIMEOUT_MS,
-                unsent_deadline_ms=now + patience_ms,
+                unsent_deadline_ms=now + patience,
                 is_read=is_read,
             )
         )
-        return ticket
+        if not call.answered:
+            call.on_gone = lambda: self._abandon(ticket)
 
     def leader_changed(self, leader: LeaderAndEpoch) -> None:
         """The active controller changed."""
@@ -158,7 +138,7 @@ class Relay:
 
     def _outcome_of(self, attempt: Attempt) -> Callable[[Any], None]:
         def on_reply(reply: Any) -> None:
-            if isinstance(reply, NoAnswer):
+            if isinstance(reply, Failure):
                 self._driver.take(Failed(attempt, _failure(reply)))
             else:
                 self._driver.take(Answered(attempt, reply))
@@ -166,9 +146,9 @@ class Relay:
         return on_reply
 
 
-def _failure(reply: NoAnswer) -> Failure:
+def _failure(reply: Failure) -> ForwardFailure:
     if reply.kind is FailureKind.UNSUPPORTED_VERSION:
-        return Failure.UNSUPPORTED
+        return ForwardFailure.UNSUPPORTED
     if not reply.written:
-        return Failure.NOT_WRITTEN
-    return Failure.TIMED_OUT if reply.kind is FailureKind.TIMED_OUT else Failure.LOST
+        return ForwardFailure.NOT_WRITTEN
+    return ForwardFailure.TIMED_OUT if reply.kind is FailureKind.TIMED_OUT else ForwardFailure.LOST

@@ -48,7 +48,7 @@ Attempt = NewType("Attempt", int)
 """Identifies one attempt to send a request, so that responses to abandoned attempts are recognised."""
 
 
-class Failure(enum.Enum):
+class ForwardFailure(enum.Enum):
     """Why an envelope got no response."""
 
     NOT_WRITTEN = "it could not be sent"
@@ -94,7 +94,7 @@ class Answered:
 @attrs.frozen
 class Failed:
     attempt: Attempt
-    failure: Failure
+    failure: ForwardFailure
 
 
 @attrs.frozen
@@ -314,15 +314,15 @@ class Forwarder:
             return
         ticket = request.submitted.ticket
         match event.failure:
-            case Failure.NOT_WRITTEN:
+            case ForwardFailure.NOT_WRITTEN:
                 self._send_again(request, now_ms)
-            case Failure.LOST | Failure.TIMED_OUT:
+            case ForwardFailure.LOST | ForwardFailure.TIMED_OUT:
                 if request.submitted.is_read:
                     self._send_again(request, now_ms)
                 else:
                     text = f"{event.failure.value} ({request.sent_to}): {_UNKNOWN_OUTCOME}"
                     self._refuse(ticket, ErrorCode.request_timed_out, text)
-            case Failure.UNSUPPORTED:
+            case ForwardFailure.UNSUPPORTED:
                 text = f"{request.sent_to} does not support forwarded requests; upgrade it"
                 self._refuse(ticket, ErrorCode.unsupported_version, text)
             case _:
@@ -415,7 +415,7 @@ class Forwarder:
             elif request.attempt is None:
                 self._refuse_unsent(request)
             else:
-                text = f"{Failure.TIMED_OUT.value} ({request.sent_to}): {_UNKNOWN_OUTCOME}"
+                text = f"{ForwardFailure.TIMED_OUT.value} ({request.sent_to}): {_UNKNOWN_OUTCOME}"
                 self._refuse(ticket, ErrorCode.request_timed_out, text)
 
     def _expire_unsent(self, now_ms: int) -> None:

@@ -5,11 +5,9 @@ its listeners and when it must stop.
 """
 
 import random
-import uuid
 from collections.abc import Callable
 from typing import Any, Final, assert_never
 
-import attrs
 import structlog
 import trio
 
@@ -40,39 +38,12 @@ from quorate.broker.lifecycle import (
 from quorate.broker.loader import Cause, Publication
 from quorate.broker.step_driver import Driver
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Endpoint, NodeId, Offset
+from quorate.metadata.ids import Endpoint, Offset
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _log = structlog.get_logger("broker")
-
-
-@attrs.frozen(kw_only=True)
-class BrokerIdentity:
-    """What a broker process registers with."""
-
-    broker_id: NodeId
-    cluster_id: str
-    incarnation_id: uuid.UUID
-    listeners: tuple[brokers.Listener, ...]
-    features: tuple[brokers.Feature, ...]
-    rack: str | None
-    log_dirs: tuple[uuid.UUID, ...]
-    is_migrating_zk_broker: bool = False
-    """It is in ZooKeeper mode, and its cluster is to be migrated to the quorum (KIP-866)."""
-
-    def registration(self) -> brokers.BrokerRegistrationRequest:
-        return brokers.BrokerRegistrationRequest(
-            broker_id=self.broker_id,
-            cluster_id=self.cluster_id,
-            incarnation_id=self.incarnation_id,
-            listeners=self.listeners,
-            features=self.features,
-            rack=self.rack,
-            log_dirs=self.log_dirs,
-            is_migrating_zk_broker=self.is_migrating_zk_broker,
-        )
 
 
 NOTHING_TO_READ: Final = Offset(2**62)
@@ -84,7 +55,7 @@ class BrokerLife:
 
     def __init__(
         self,
-        identity: BrokerIdentity,
+        identity: brokers.BrokerRegistrationRequest,
         settings: LifecycleSettings,
         sender: Sender,
         rng: random.Random,
@@ -126,7 +97,7 @@ class BrokerLife:
 
     def published(self, publication: Publication) -> None:
         """A publisher: the image must be in effect, because the next heartbeat reports its offset."""
-        seen = publication.image.cluster.brokers.get(self._identity.broker_id)
+        seen = publication.image.cluster.broker(self._identity.broker_id)
         registration = (
             None if seen is None else SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)
         )
@@ -159,7 +130,7 @@ class BrokerLife:
     def _carry_out(self, effect: Effect) -> None:
         match effect:
             case SendRegistration():
-                self._send(effect.attempt, self._identity.registration(), effect.timeout_ms, _registered)
+                self._send(effect.attempt, self._identity, effect.timeout_ms, _registered)
             case SendHeartbeat():
                 heartbeat = brokers.BrokerHeartbeatRequest(
                     broker_id=self._identity.broker_id,

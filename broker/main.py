@@ -1,11 +1,10 @@
 """A broker's process: composes log, observer, lifecycle and listeners, and stops them in order (shell)."""
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
-from typing import Final
 
-import attrs
 import structlog
 import trio
 
@@ -13,62 +12,47 @@ from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Relay
 from quorate.broker.health import broker_checks
-from quorate.broker.heartbeat import BrokerIdentity, BrokerLife
+from quorate.broker.heartbeat import BrokerLife
 from quorate.broker.lifecycle import LifecycleSettings
 from quorate.broker.metrics import broker_samples
 from quorate.broker.publishers import Publishers, log_changes
 from quorate.broker.server import BrokerServer
 from quorate.broker.state_machine import BrokerMachine
+from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.listener import Listener
+from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.log.directory import OpenDirectory
-from quorate.metadata.raft.node import now_ms, wall_ms
 from quorate.metadata.records import FeatureRange, features
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.one_quorum import WAY_OUT
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.queries.quorum_status import quorum_status
 from quorate.metadata.server.startup import (
+    DRAIN_MS,
     Assembled,
     BoundListener,
     BoundMetrics,
+    Running,
     assemble,
-    bind_listeners,
-    bind_metrics,
-    close_listeners,
-    connection_limiter,
+    bound_sockets,
     controller_login,
-    known_users,
-    listener_security,
+    make_listeners,
     open_node_directory,
     registered_features,
     registered_listeners,
     restart_after_recovery,
+    stop_listeners,
 )
 from quorate.metadata.server.which_quorum import objection_to
-
-_DRAIN_MS: Final = 1_000
-"""How long clients still get responses after the controlled shutdown has completed."""
 
 _log = structlog.get_logger("broker")
 
 
 class CannotJoin(Exception):
     """The broker could not register; the text says why and what to do."""
-
-
-@attrs.frozen(kw_only=True)
-class Running:
-    """What a broker reports once its listeners are bound."""
-
-    cluster_id: str
-    endpoints: Mapping[str, Endpoint]
-    """By listener, as advertised."""
-    metrics: Address | None = None
-    """The address of the metrics endpoint."""
 
 
 async def run_broker(
@@ -102,27 +86,14 @@ async def run_broker(
 
 async def _live(config: BrokerConfig, stop: trio.Event, tell: Callable[[Running], None]) -> None:
     """One run, from opening the directory to closing it."""
-    bound = await bind_listeners(config)
-    metrics = await bind_metrics(config, bound)
-    try:
-        directory = open_node_directory(config, is_controller=False)
-        try:
+    async with bound_sockets(config) as (bound, metrics):
+        with closing(open_node_directory(config, is_controller=False)) as directory:
             broker = _Broker(config, directory, bound, metrics)
             async with trio.open_nursery() as nursery:
                 await broker.start(stop, nursery)
-                tell(
-                    Running(
-                        cluster_id=directory.meta.cluster_id,
-                        endpoints={one.name: one.advertised for one in bound},
-                        metrics=None if metrics is None else metrics.address,
-                    )
-                )
+                tell(Running.of(directory.meta.cluster_id, bound, metrics))
                 await broker.live(stop, nursery)
                 nursery.cancel_scope.cancel()
-        finally:
-            directory.close()
-    finally:
-        await close_listeners(bound, metrics)
     _log.info("stopped", node=config.node_id)
     broker.check_ending()
 
@@ -148,7 +119,7 @@ class _Broker:
         self._relay = Relay(self._forwarding, await_commit=lambda: self._parts.node.await_commit())
         self._slow = SlowReads()
         self._life = BrokerLife(
-            _identity(config, directory, bound, rng), _lifecycle_settings(config), self._heartbeats, rng
+            _identity(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng
         )
         self._asked_to_stop = False
         self._leader_endpoint: Endpoint | None = None
@@ -167,16 +138,11 @@ class _Broker:
             published=lambda: self._machine.loader.published,
             relay=self._relay,
             slow=self._slow,
-            kraft_version=lambda: self._parts.node.core.log.voters.kraft_version,
+            kraft_version=lambda: self._parts.node.voters.kraft_version,
             quorum=lambda: quorum_status(self._parts.node.core, now_ms(), wall_ms()),
             controller_versions=self._versions_of_controller,
         )
-        room = connection_limiter(config)
-        known = known_users(config, lambda: self._machine.image)
-        self._listeners = [
-            Listener(one.name, self._server, security=listener_security(config, one.name, known), room=room)
-            for one in bound
-        ]
+        self._listeners = make_listeners(config, self._server, lambda: self._machine.image)
 
     async def start(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Starts everything but the listeners. Metrics are served already: they help when the broker cannot join."""
@@ -209,10 +175,8 @@ class _Broker:
         nursery.start_soon(self._serve_when_running)
         nursery.start_soon(self._leave_when_asked, stop)
         await self._life.ended.wait()
-        with trio.move_on_after(_DRAIN_MS * 2 / 1000):
-            async with trio.open_nursery() as stopping:
-                for listener in self._listeners:
-                    stopping.start_soon(listener.stop, _DRAIN_MS)
+        with trio.move_on_after(DRAIN_MS * 2 / 1000):
+            await stop_listeners(self._listeners)
         self._parts.node.stop()
 
     def check_ending(self) -> None:
@@ -262,7 +226,7 @@ class _Broker:
         return self._controller_versions
 
 
-def _lifecycle_settings(config: BrokerConfig) -> LifecycleSettings:
+def lifecycle_settings(config: BrokerConfig) -> LifecycleSettings:
     return LifecycleSettings(
         heartbeat_interval_ms=config.heartbeat_interval_ms,
         session_timeout_ms=config.session_timeout_ms,
@@ -274,10 +238,10 @@ def _lifecycle_settings(config: BrokerConfig) -> LifecycleSettings:
 
 def _identity(
     config: BrokerConfig, directory: OpenDirectory, bound: list[BoundListener], rng: random.Random
-) -> BrokerIdentity:
+) -> BrokerRegistrationRequest:
     supported = features.supported_ranges()
     lightweight = FeatureRange(name=features.LIGHTWEIGHT, min_supported_version=1, max_supported_version=1)
-    return BrokerIdentity(
+    return BrokerRegistrationRequest(
         broker_id=config.node_id,
         cluster_id=directory.meta.cluster_id,
         incarnation_id=random_uuid(rng),

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.broker.lifecycle import BrokerLifecycle, BrokerState
-from quorate.metadata.server.metrics.declared import Family, Sample, counter, gauge, state_set
+from quorate.metadata.server.metrics.declared import Sample, counter, gauge, state_set
 
 STATE: Final = state_set(
     "broker_state",
@@ -24,16 +24,6 @@ SILENCE: Final = gauge(
     "broker_heartbeat_age_seconds",
     "Time since the last accepted heartbeat; absent before the first. After the session timeout the broker is fenced.",
     unit="seconds",
-)
-
-FAMILIES: Final[tuple[Family, ...]] = (
-    STATE,
-    EPOCH,
-    REGISTRATIONS,
-    HEARTBEATS,
-    ACCEPTED,
-    FAILURES,
-    SILENCE,
 )
 
 

@@ -21,17 +21,13 @@ from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries import (
-    AtBroker,
-    DescribingNode,
-    QuorumStatus,
-    answer_api_versions,
-    answer_describe_quorum,
-    answer_find_coordinator,
-    refuse_api_versions,
-)
+from quorate.metadata.server.queries.api_versions import answer_api_versions, refuse_api_versions
+from quorate.metadata.server.queries.configs import DescribingNode
+from quorate.metadata.server.queries.coordinators import answer_find_coordinator
 from quorate.metadata.server.queries.large_queries import SlowReads
+from quorate.metadata.server.queries.quorum import QuorumStatus, answer_describe_quorum
 from quorate.metadata.server.queries.service import ImageReads, Reader
+from quorate.metadata.server.queries.viewpoint import AtBroker
 
 _OF_CLIENTS_OF_DATA: Final = frozenset(
     kind.api_key

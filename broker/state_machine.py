@@ -36,7 +36,10 @@ class BrokerMachine:
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
         load = SnapshotLoad(snapshot_id)
         yield from load.steps(batches)
-        self._hand_on(self.loader.load(load.image(), snapshot_id.offset))
+        self.load_image(snapshot_id, load.image())
+
+    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
+        self._hand_on(self.loader.load(image, end.offset))
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self._leader_changed(leader)

@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 import trio
 
-from quorate.metadata.raft.node import now_ms
+from quorate.metadata.clock import now_ms
 
 Event = TypeVar("Event")
 Effect = TypeVar("Effect")

@@ -1,12 +1,12 @@
 """A controller's process: composes log, Raft core, controller and listeners, and stops them in order (shell)."""
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from itertools import chain
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-import attrs
 import structlog
 import trio
 
@@ -16,23 +16,20 @@ from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.health import controller_checks
 from quorate.controller.metrics import controller_samples
-from quorate.controller.migration.controller_access import MachineAccess
-from quorate.controller.migration.driver import ConnectZooKeeper, DriverSettings, MigrationDriver
-from quorate.controller.migration.requests import MigrationRequests
 from quorate.controller.partition_health import PartitionHealth
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.protocol import brokers
+from quorate.metadata.protocol import brokers, cluster, raft
+from quorate.metadata.protocol.table import prepare_codecs
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.directory import OpenDirectory
-from quorate.metadata.raft.node import now_ms, wall_ms
 from quorate.metadata.records import features
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.queries.large_queries import SlowReads
@@ -40,45 +37,39 @@ from quorate.metadata.server.startup import (
     Assembled,
     BoundListener,
     BoundMetrics,
+    Running,
     assemble,
-    bind_listeners,
-    bind_metrics,
-    close_listeners,
-    connection_limiter,
-    known_users,
-    listener_security,
+    bound_sockets,
+    make_listeners,
     open_node_directory,
     registered_features,
     registered_listeners,
     restart_after_recovery,
+    stop_listeners,
 )
 from quorate.metadata.server.which_quorum import tell_of_other_quorums
-from quorate.metadata.zookeeper.client import connected
 
-_DRAIN_MS: Final = 1_000
-"""How long clients still get responses after the leadership transfer."""
+if TYPE_CHECKING:
+    from quorate.controller.migration.driver import ConnectZooKeeper
+    from quorate.controller.migration.requests import MigrationRequests
 
+_OF_A_FAILOVER: Final = (
+    cluster.ApiVersionsRequest,
+    raft.VoteRequest,
+    raft.BeginQuorumEpochRequest,
+    raft.FetchRequest,
+    brokers.BrokerHeartbeatRequest,
+)
 _EVERYWHERE: Final = ("", "0.0.0.0", "::")
 
 _log = structlog.get_logger("controller")
-
-
-@attrs.frozen(kw_only=True)
-class Running:
-    """What a controller reports once its listeners are open."""
-
-    cluster_id: str
-    endpoints: Mapping[str, Endpoint]
-    """By listener, as advertised."""
-    metrics: Address | None = None
-    """The address of the metrics endpoint."""
 
 
 async def run_controller(
     config: ControllerConfig,
     *,
     stop: trio.Event,
-    zookeeper: ConnectZooKeeper | None = None,
+    zookeeper: "ConnectZooKeeper | None" = None,
     task_status: trio.TaskStatus[Running] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs a controller until `stop` is set, then shuts it down: a leader first transfers its leadership.
@@ -92,35 +83,21 @@ async def run_controller(
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     policies = load_policies(config)
-    connect = zookeeper or partial(connected, config.zookeeper)
-    await restart_after_recovery(config, partial(_live, config, policies, connect, stop), task_status)
+
+    async def live(tell: Callable[[Running], None]) -> None:
+        async with bound_sockets(config) as (bound, metrics):
+            with closing(open_node_directory(config, is_controller=True)) as directory:
+                await _run(config, policies, zookeeper, directory, bound, metrics, stop, tell)
+
+    prepare_codecs(*[kind.api_key for kind in _OF_A_FAILOVER])
+    await restart_after_recovery(config, live, task_status)
     _log.info("stopped", node=config.node_id)
-
-
-async def _live(
-    config: ControllerConfig,
-    policies: Policies,
-    zookeeper: ConnectZooKeeper,
-    stop: trio.Event,
-    tell: Callable[[Running], None],
-) -> None:
-    """One run, from binding the listeners and opening the directory to closing both."""
-    bound = await bind_listeners(config)
-    metrics = await bind_metrics(config, bound)
-    try:
-        directory = open_node_directory(config, is_controller=True)
-        try:
-            await _run(config, policies, zookeeper, directory, bound, metrics, stop, tell)
-        finally:
-            directory.close()
-    finally:
-        await close_listeners(bound, metrics)
 
 
 async def _run(
     config: ControllerConfig,
     policies: Policies,
-    zookeeper: ConnectZooKeeper,
+    zookeeper: "ConnectZooKeeper | None",
     directory: OpenDirectory,
     bound: list[BoundListener],
     metrics: BoundMetrics | None,
@@ -154,8 +131,8 @@ async def _run(
         cluster_id=parts.cluster_id,
         migration_requests=migration,
     )
-    listeners = _listeners(config, machine, server, bound)
-    running = _running(parts, bound, metrics)
+    with_fetch_codec = partial(Listener, decoder=lambda: RequestReader().decode)
+    listeners = make_listeners(config, server, lambda: machine.image, with_fetch_codec)
     async with trio.open_nursery() as nursery:
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
@@ -167,49 +144,30 @@ async def _run(
             await nursery.start(listener.serve, one.sources)
         registration = _registration(config, bound, rng)
         nursery.start_soon(keep_registered, machine, registration, rng, parts.login)
-        nursery.start_soon(tell_of_other_quorums, config, parts.login, machine)
+        nursery.start_soon(tell_of_other_quorums, config, parts.login, parts.node)
         if metrics is not None:
             await _serve_metrics(nursery, metrics, parts, machine, listeners, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
-        tell(running)
+        tell(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
         await _take_down(config, parts, listeners)
         nursery.cancel_scope.cancel()
 
 
-def _running(parts: Assembled, bound: list[BoundListener], metrics: BoundMetrics | None) -> Running:
-    return Running(
-        cluster_id=parts.cluster_id,
-        endpoints={one.name: one.advertised for one in bound},
-        metrics=None if metrics is None else metrics.address,
-    )
-
-
-def _listeners(
-    config: ControllerConfig, machine: ControllerMachine, server: ControllerServer, bound: list[BoundListener]
-) -> list[Listener]:
-    room = connection_limiter(config)
-    known = known_users(config, lambda: machine.image)
-    return [
-        Listener(
-            one.name,
-            server,
-            security=listener_security(config, one.name, known),
-            room=room,
-            decoder=lambda: RequestReader().decode,
-        )
-        for one in bound
-    ]
-
-
 def _migration(
     config: ControllerConfig,
-    connect: ConnectZooKeeper,
+    zookeeper: "ConnectZooKeeper | None",
     directory: OpenDirectory,
     machine: ControllerMachine,
     rng: random.Random,
-) -> MigrationRequests:
-    """This node's migration driver, and the handler of its requests."""
+) -> "MigrationRequests":
+    """This node's migration driver, and the handler of its requests. Other controllers do not load these modules."""
+    from quorate.controller.migration.controller_access import MachineAccess
+    from quorate.controller.migration.driver import DriverSettings, MigrationDriver
+    from quorate.controller.migration.requests import MigrationRequests
+    from quorate.metadata.zookeeper.client import connected
+
+    connect = zookeeper or partial(connected, config.zookeeper)
     controller = MachineAccess(machine, config.node_id)
     machine.follow(controller.notify)
     secrets = (config.password_encoder_secret, config.password_encoder_old_secret)
@@ -253,9 +211,7 @@ async def _take_down(config: ControllerConfig, parts: Assembled, listeners: list
     with trio.move_on_after(config.shutdown_timeout_ms / 1000):
         _log.info("stopping", node=config.node_id)
         await parts.node.hand_over()
-        async with trio.open_nursery() as nursery:
-            for listener in listeners:
-                nursery.start_soon(listener.stop, _DRAIN_MS)
+        await stop_listeners(listeners)
     parts.node.stop()
 
 

@@ -69,8 +69,6 @@ COUNTERS: Final[Mapping[str, Family]] = {
 }
 """By field of `Counters`. Fields in milliseconds become metrics in seconds."""
 
-FAMILIES: Final[tuple[Family, ...]] = (ACTIVE, QUEUE, PARKED, *COUNTERS.values())
-
 
 def controller_samples(active: ActiveController) -> Iterator[Sample]:
     yield ACTIVE.of(active.active_epoch is not None)

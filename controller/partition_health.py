@@ -14,7 +14,7 @@ import trio
 
 from quorate.metadata.image.rows import row_leaders, rows_of
 from quorate.metadata.image.topics import TopicImage, TopicsImage
-from quorate.metadata.server.metrics.declared import Family, Sample, gauge
+from quorate.metadata.server.metrics.declared import Sample, gauge
 
 _INTERVAL_S: Final = 1.0
 _SLICE_S: Final = 0.002
@@ -34,8 +34,6 @@ AGE: Final = gauge(
     "How old these two numbers may be: they are counted in the background, and absent before the first count.",
     unit="seconds",
 )
-
-FAMILIES: Final[tuple[Family, ...]] = (OFFLINE, NOT_PREFERRED, AGE)
 
 
 @attrs.define

@@ -5,11 +5,12 @@ active controller. Repeated registrations are harmless.
 """
 
 import random
-from typing import Final, Protocol
+from typing import Final
 
 import structlog
 import trio
 
+from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
@@ -27,18 +28,8 @@ _LOOK_AGAIN_S: Final = 1.0
 _log = structlog.get_logger("controller")
 
 
-class Quorum(Protocol):
-    """This node's view of the cluster."""
-
-    @property
-    def image(self) -> MetadataImage: ...
-
-    @property
-    def leader(self) -> LeaderAndEpoch: ...
-
-
 async def keep_registered(
-    quorum: Quorum,
+    machine: ControllerMachine,
     registration: ControllerRegistrationRequest,
     rng: random.Random,
     security: ClientSecurity | None = None,
@@ -46,10 +37,10 @@ async def keep_registered(
     """Runs until cancelled."""
     pause = _FIRST_PAUSE_S
     while True:
-        if _is_registered(quorum.image, registration):
+        if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
             await trio.sleep(_LOOK_AGAIN_S)
-        elif await _register(quorum.leader, registration, security):
+        elif await _register(machine.node.leader, registration, security):
             await trio.sleep(pause)
         else:
             await trio.sleep(pause * rng.uniform(0.8, 1.2))

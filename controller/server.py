@@ -9,7 +9,7 @@ reads                            from the committed image: the active controller
 """
 
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -17,28 +17,27 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
-from quorate.controller.migration.requests import MigrationRequests
 from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call, open_envelope
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
-from quorate.metadata.raft.core.messages import FetchResponse, LeaderAndEpoch, Response
+from quorate.metadata.raft.core.messages import FetchResponse, Response
 from quorate.metadata.raft.fetch_codec import AnswerWriter
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
-from quorate.metadata.raft.node import RaftNode, wall_ms
+from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
-from quorate.metadata.server.queries import SAME_EVERYWHERE
 from quorate.metadata.server.queries.api_versions import Speaker, answer_api_versions
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.queries.quorum import answer_describe_quorum
 from quorate.metadata.server.queries.quorum_status import observers_heard, quorum_status
-from quorate.metadata.server.queries.service import ImageReads, Reader
+from quorate.metadata.server.queries.service import SAME_EVERYWHERE, ImageReads, Reader
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from quorate.metadata.server.shared_ids import (
     OBSERVED_REFUSED_BROKERS,
@@ -47,6 +46,9 @@ from quorate.metadata.server.shared_ids import (
     observed,
     shared_ids,
 )
+
+if TYPE_CHECKING:
+    from quorate.controller.migration.requests import MigrationRequests
 
 _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 """Half a heartbeat interval: a later response would overlap with the next heartbeat (as in Kafka)."""
@@ -110,7 +112,7 @@ class ControllerServer:
         slow: SlowReads,
         kafka: KafkaServing,
         cluster_id: str,
-        migration_requests: MigrationRequests | None = None,
+        migration_requests: "MigrationRequests | None" = None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
@@ -160,7 +162,7 @@ class ControllerServer:
         return answer_api_versions(
             self._machine.image,
             (*self.serves, cluster.ApiVersionsRequest.api_key),
-            kraft_version=self._node.core.log.voters.kraft_version,
+            kraft_version=self._node.voters.kraft_version,
             speaker=self._speaker,
         )
 
@@ -267,7 +269,7 @@ class ControllerServer:
     def _lacks_room(self) -> bool:
         """Whether to reject writes because the disk is almost full. If another controller leads the response is
         NOT_CONTROLLER, so that the client retries there: with an error about this disk it would retry here for ever."""
-        return self._node.core.disk_low and self._machine.leader.leader_id in (None, self._node.core.id)
+        return self._node.core.disk_low and self._node.leader.leader_id in (None, self._node.core.id)
 
     # ---- reads ---------------------------------------------------------------------------------------
 
@@ -300,18 +302,8 @@ class ControllerServer:
                 listener_name=call.forwarded_by.listener_name,
             )
         return AtController(
-            cluster_id=self._cluster_id, leader=self._active_controller(), listener_name=call.listener_name
+            cluster_id=self._cluster_id, leader=self._node.active_controller, listener_name=call.listener_name
         )
-
-    def _active_controller(self) -> LeaderAndEpoch:
-        """The active controller, as far as this node knows. It names itself only once it is active: before that its
-        image may lack the last records that former leaders acknowledged. It stops as soon as it is not the leader:
-        unconfirmed reads are answered in the turn that ends its leadership, before the machine gets LeaderChanged."""
-        leader = self._machine.leader
-        is_active = self._node.core.leads and self._node.claimed_epoch == leader.epoch
-        if leader.leader_id == self._node.core.id and not is_active:
-            return LeaderAndEpoch(leader.epoch)
-        return leader
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
         status = quorum_status(self._node.core, self._node.now_ms(), wall_ms())

@@ -24,7 +24,6 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.committed import Publication
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -41,6 +40,9 @@ class Node(Protocol):
     @property
     def voters(self) -> VoterHistory: ...
 
+    @property
+    def leader(self) -> LeaderAndEpoch: ...
+
     def now_ms(self) -> int: ...
 
     def request_turn(self) -> None: ...
@@ -55,17 +57,9 @@ class ControllerMachine:
 
     node: Node
 
-    def __init__(
-        self,
-        active: ActiveController,
-        *,
-        wall_ms: Callable[[], int],
-        published: Callable[[Sequence[Publication]], None] = lambda publications: None,
-    ) -> None:
+    def __init__(self, active: ActiveController, *, wall_ms: Callable[[], int]) -> None:
         self.active = active
-        self.leader = LeaderAndEpoch(Epoch(0))
         self._wall_ms = wall_ms
-        self._published = published
         self._moved: Callable[[], None] = lambda: None
         self._caught_up = False
 
@@ -102,10 +96,12 @@ class ControllerMachine:
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
         load = SnapshotLoad(snapshot_id)
         yield from load.steps(batches)
-        self._step(SnapshotLoaded(snapshot_id, load.image()), self.node.now_ms())
+        self.load_image(snapshot_id, load.image())
+
+    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
+        self._step(SnapshotLoaded(end, image), self.node.now_ms())
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        self.leader = leader
         self._step(LeaderChanged(leader), self.node.now_ms())
         self._moved()
 
@@ -133,9 +129,8 @@ class ControllerMachine:
         for warning in effects.warnings:
             _log.warning(warning)
         if effects.resign is not None:
-            self.node.resign(self.leader.epoch, effects.resign)
+            self.node.resign(self.node.leader.epoch, effects.resign)
         if effects.publications:
-            self._published(effects.publications)
             self._moved()
         for answer in effects.answers:
             if answer.unless_replaced is None:

@@ -215,7 +215,20 @@ def test_folders_can_be_surveyed() -> None:
 
     counts = {_name(folder): len([*folder.glob("[!_]*.py")]) for folder in folders}
     assert {name: count for name, count in counts.items() if count > FILES_OF_A_FOLDER} == {}
-    assert sorted(path.stem for path in (ROOT / "metadata").glob("[!_]*.py")) == ["errors", "ids", "values"]
+    assert sorted(path.stem for path in (ROOT / "metadata").glob("[!_]*.py")) == [
+        "clock",
+        "errors",
+        "ids",
+        "values",
+    ]
+
+
+def test_every_folder_with_subfolders_has_exhaustive_layers() -> None:
+    contracts = _project()["tool"]["importlinter"]["contracts"]
+    layered = {name for one in contracts if one.get("exhaustive") for name in one["containers"]}
+    parents = {path.parent.parent for path in OURS} - {ROOT}
+
+    assert layered == {f"quorate.{_name(folder).replace('/', '.')}" for folder in parents}
 
 
 def test_every_tool_looks_at_every_package() -> None:

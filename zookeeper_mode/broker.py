@@ -12,25 +12,22 @@ import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Relay
-from quorate.broker.main import Running
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.listener import Listener
+from quorate.metadata.network.background import background_tasks, first_error
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.node import wall_ms
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.metrics.health import Checks
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.startup import (
     BoundListener,
     BoundMetrics,
-    bind_listeners,
-    bind_metrics,
-    close_listeners,
-    connection_limiter,
+    Running,
+    bound_sockets,
     controller_login,
-    known_users,
-    listener_security,
+    make_listeners,
+    stop_listeners,
 )
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
@@ -48,8 +45,6 @@ from quorate.zookeeper_mode.migrating_broker import HybridMembership, QuorumFoll
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
 from quorate.zookeeper_mode.users import UserFollower, needs_users
 
-_DRAIN_MS: Final = 1_000
-"""How long clients are still answered after this broker has deregistered."""
 _SESSION_GRACE: Final = 2.0
 """A former process's session expires within this many session timeouts: servers count in ticks."""
 
@@ -74,23 +69,11 @@ async def run_zookeeper_broker(
     Raises:
         CannotListen, CannotRegister, StorageRefused, CannotConnect: it cannot start or continue.
     """
-    bound = await bind_listeners(config)
-    metrics = await bind_metrics(config, bound)
-    monitoring = _Monitoring(metrics)
-    failure: Exception | None = None
-    try:
-        async with trio.open_nursery() as nursery:
-            await monitoring.start(nursery, stop)
-            try:
-                async with connect() as zookeeper:
-                    await _live(config, zookeeper, make_controller, bound, monitoring, stop, task_status)
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
-            nursery.cancel_scope.cancel()
-    finally:
-        await close_listeners(bound, metrics)
-    if failure is not None:
-        raise failure
+    async with bound_sockets(config) as (bound, metrics), background_tasks() as nursery:
+        monitoring = _Monitoring(metrics)
+        await monitoring.start(nursery, stop)
+        async with connect() as zookeeper:
+            await _live(config, zookeeper, make_controller, bound, monitoring, stop, task_status)
     _log.info("stopped", node=config.node_id)
 
 
@@ -99,15 +82,14 @@ class _Monitoring:
 
     def __init__(self, bound: BoundMetrics | None) -> None:
         self.broker: _ZooKeeperBroker | None = None
-        self.address = None if bound is None else bound.address
-        self._bound = bound
+        self.bound = bound
 
     async def start(self, nursery: trio.Nursery, stop: trio.Event) -> None:
-        if self._bound is not None:
+        if self.bound is not None:
             await nursery.start(
                 partial(
                     serve_metrics,
-                    self._bound,
+                    self.bound,
                     image=lambda: self.broker.controller.image() if self.broker else None,
                     listeners=lambda: self.broker.listeners if self.broker else (),
                     of_the_role=lambda: self.broker.controller.samples() if self.broker else (),
@@ -140,29 +122,18 @@ async def _live(
     directory_id = claim_directory(config, cluster_id, rng)
     broker = _ZooKeeperBroker(config, zookeeper, make_controller, cluster_id, directory_id, bound, rng)
     monitoring.broker = broker
-    failure: CannotRegister | None = None
+    failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:
             await broker.start(nursery)
-            task_status.started(
-                Running(
-                    cluster_id=cluster_id,
-                    endpoints={one.name: one.advertised for one in bound},
-                    metrics=monitoring.address,
-                )
-            )
+            task_status.started(Running.of(cluster_id, bound, monitoring.bound))
             await stop.wait()
             await broker.stop()
             nursery.cancel_scope.cancel()
     except* CannotRegister as group:
-        failure = _first(group)  # raised without the exception group
+        failure = first_error(group)  # raised without the exception group
     if failure is not None:
         raise failure
-
-
-def _first(group: BaseExceptionGroup[CannotRegister]) -> CannotRegister:
-    one = group.exceptions[0]
-    return _first(one) if isinstance(one, BaseExceptionGroup) else one
 
 
 async def _found(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng: random.Random) -> str:
@@ -231,13 +202,8 @@ class _ZooKeeperBroker:
         server = ZooKeeperBrokerServer(
             config=config, cluster_id=cluster_id, relay=self._relay, controller=self.controller
         )
-        room = connection_limiter(config)
         self._users = UserFollower(zookeeper) if needs_users(config) else None
-        known = known_users(config, self._known_users)
-        self.listeners = [
-            Listener(one.name, server, security=listener_security(config, one.name, known), room=room)
-            for one in bound
-        ]
+        self.listeners = make_listeners(config, server, self._known_users)
 
     def _known_users(self) -> MetadataImage:
         return MetadataImage.EMPTY if self._users is None else self._users.image
@@ -273,9 +239,7 @@ class _ZooKeeperBroker:
             if self._membership is not None:
                 await self._membership.leave()
             await self._registration.leave()
-            async with trio.open_nursery() as nursery:
-                for listener in self.listeners:
-                    nursery.start_soon(listener.stop, _DRAIN_MS)
+            await stop_listeners(self.listeners)
 
     def _controller_changed(self, leader: LeaderAndEpoch) -> None:
         _log.info("controller", node=leader.leader_id, at=str(leader.endpoint))

@@ -11,6 +11,7 @@ from typing import Any, Final
 from quorate.broker.controller_links import Sender
 from quorate.broker.forwarder import Relay
 from quorate.broker.log_dirs import describe_log_dirs
+from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.connection import OnReply
@@ -18,7 +19,6 @@ from quorate.metadata.network.request import Call, ForwardingBroker, answer_read
 from quorate.metadata.protocol import cluster, configs, log_dirs
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import encode_request, offered
-from quorate.metadata.raft.node import now_ms
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.queries.api_versions import refuse_api_versions
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig

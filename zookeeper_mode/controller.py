@@ -27,14 +27,15 @@ from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import active_controller_samples
 from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.request import Call, open_envelope
-from quorate.metadata.raft.node import now_ms, wall_ms
 from quorate.metadata.server.metrics.declared import Sample
 from quorate.metadata.server.queries.large_queries import SlowReads
+from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
 from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
@@ -42,7 +43,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.live_tree import read_tree
 from quorate.metadata.zookeeper.znodes import MultiFailed, SessionState, ZooKeeperError
-from quorate.zookeeper_mode.claim import Claim, Taken, claim_controller, is_still_controller, resign
+from quorate.zookeeper_mode.claim import Taken, claim_controller, resign
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.controller_server import ZooKeeperControllerServer
 from quorate.zookeeper_mode.core import Turn, ZooKeeperCore
@@ -78,7 +79,7 @@ class _End:
 class _Active:
     """State of the active controller since it last loaded the metadata."""
 
-    claim: Claim
+    claim: Fence
     core: ZooKeeperCore
     known: KnownZnodes
     options: WriteOptions
@@ -256,7 +257,7 @@ class ZooKeeperController:
             with trio.move_on_after(_RESIGN_S, shield=True):
                 await self._resign(claim)
 
-    async def _resign(self, claim: Claim) -> None:
+    async def _resign(self, claim: Fence) -> None:
         if self._zookeeper.state is not SessionState.CONNECTED:
             return
         try:
@@ -264,7 +265,7 @@ class ZooKeeperController:
         except ZooKeeperError as error:
             _log.info("could not delete /controller; it ends with the session", why=str(error))
 
-    async def _lead(self, claim: Claim) -> bool:
+    async def _lead(self, claim: Fence) -> bool:
         """Loads the metadata and serves, again after each reload, until resignation. Returns whether it ever served."""
         former: ZooKeeperCore | None = None
         pause_s = FIRST_PAUSE_S
@@ -289,7 +290,7 @@ class ZooKeeperController:
             for answer in () if former is None else former.leave():
                 answer.token.answer(answer.response)
 
-    async def _load(self, claim: Claim) -> tuple[ZooKeeperCore, Loaded]:
+    async def _load(self, claim: Fence) -> tuple[ZooKeeperCore, Loaded]:
         """Reads the znodes, and completes what former controllers and tools left unfinished.
 
         Raises:
@@ -318,7 +319,7 @@ class ZooKeeperController:
             loaded = loading()
         _log_issues(loaded)
         for ops in loaded.repairs:
-            await self._zookeeper.multi([claim.fence, *ops])
+            await self._zookeeper.multi([claim.check, *ops])
         image = loaded.image
         _log.info(
             "controller in ZooKeeper mode",
@@ -347,7 +348,7 @@ class ZooKeeperController:
 
     # ---- serving -----------------------------------------------------------------------------------------
 
-    async def _serve(self, claim: Claim, core: ZooKeeperCore, loaded: Loaded) -> _End:
+    async def _serve(self, claim: Fence, core: ZooKeeperCore, loaded: Loaded) -> _End:
         scope = trio.CancelScope()
         active = _Active(claim, core, loaded.known, self._write_options(claim, loaded.kept), scope)
         if self._zookeeper.state is not SessionState.CONNECTED:
@@ -415,7 +416,7 @@ class ZooKeeperController:
         claim = active.claim
         try:
             check_room(turn.steps, active.known)
-            planned = [*multis(turn.steps, active.known, active.options, claim.fence)]
+            planned = [*multis(turn.steps, active.known, active.options, claim.check)]
         except Unwritable as error:
             active.end(str(error), resigned=False)
             self._retry_alone(active, turn, RequestRejected(error.code, f"{error}. Nothing was done."))
@@ -430,7 +431,7 @@ class ZooKeeperController:
             for ops in planned:
                 watcher.wrote(await self._zookeeper.multi(ops))
                 done = True
-            if done or await is_still_controller(self._zookeeper, claim):
+            if done or await claim.holds(self._zookeeper):
                 active.core.written(turn)
                 for answer in turn.answers:
                     answer.token.answer(answer.response)
@@ -469,7 +470,7 @@ class ZooKeeperController:
         else:
             active.core.take_back(turn.waiting)
 
-    def _write_options(self, claim: Claim, kept: Kept) -> WriteOptions:
+    def _write_options(self, claim: Fence, kept: Kept) -> WriteOptions:
         return WriteOptions(
             controller_epoch=claim.epoch,
             secret=self._config.password_encoder_secret,
@@ -485,7 +486,7 @@ class ZooKeeperController:
                 await active.asked.wait()
             waiting = len(active.reads)
             try:
-                still_controller = await is_still_controller(self._zookeeper, active.claim)
+                still_controller = await active.claim.holds(self._zookeeper)
             except ZooKeeperError as error:
                 active.end(f"cannot verify the controller epoch ({error})", resigned=True)
                 return

@@ -7,20 +7,22 @@ are answered from its image on behalf of the forwarding broker, once this broker
 from collections.abc import Callable, Mapping
 from typing import Final
 
+import attrs
 import structlog
 
 from quorate.controller.engine.requests import DEFAULT_TIMEOUT_MS, PendingRequest, timeout_ms
 from quorate.controller.handlers.context import NEWEST_API_VERSION
+from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
-from quorate.metadata.raft.node import now_ms
 from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries import AtBroker, DescribingNode
+from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.queries.service import ImageReads, Reader
+from quorate.metadata.server.queries.viewpoint import AtBroker
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.core import CHANGES
 
@@ -104,16 +106,12 @@ class ZooKeeperControllerServer:
             replication_factor=self._config.default_replication_factor,
         )
         submit(
-            PendingRequest(
+            attrs.evolve(
+                self.pending(call),
                 request=CreateTopicsRequest(topics=(topic,), timeout_ms=DEFAULT_TIMEOUT_MS),
                 token=_OnDemand(name, self._making),
                 deadline_ms=now_ms() + DEFAULT_TIMEOUT_MS,
                 api_version=NEWEST_API_VERSION,
-                principal=call.principal,
-                by_token=call.by_token,
-                client_id=call.client_id,
-                client_host=call.client_host,
-                permits=self.gate.permits(call),
             )
         )
 

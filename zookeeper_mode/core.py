@@ -13,7 +13,7 @@ as its broker epoch.
 
 import random
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -24,16 +24,17 @@ from quorate.controller.engine.events import Fault
 from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.engine.tasks import Task, Tasks
+from quorate.controller.engine.tasks import Task
+from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.handlers import isr
-from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
-from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
+from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.table import HANDLERS, STRICT_SINCE
-from quorate.metadata.errors import RequestRejected, check
-from quorate.metadata.ids import NodeId, Offset
+from quorate.controller.handlers.table import HANDLERS
+from quorate.metadata.errors import check
+from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.image.changes import Changes
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol.brokers import (
@@ -46,7 +47,7 @@ from quorate.metadata.protocol.brokers import (
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.features import UpdateFeaturesRequest
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.records import RegisterBrokerRecord
+from quorate.metadata.records import AnyDataRecord, RegisterBrokerRecord
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.limits import refuse_unwritable
 
@@ -73,11 +74,8 @@ CHANGES: Final = frozenset(
 )
 """Request classes that it handles: those of clients. Brokers that hold messages would need more."""
 
-_Run = Callable[[Context], ControllerResult[None]]
 
 _NEVER_MS: Final = 2**60
-_NO_CALLER: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
-"""Stands for the request of the controller's own tasks, which are always authorized."""
 
 
 @attrs.frozen(kw_only=True)
@@ -106,27 +104,39 @@ class Turn:
 
 
 @attrs.define
-class _Outcome:
-    """Results of the turn in progress."""
+class _Unwritten:
+    """The steps of the turn in progress, and the image after them."""
 
     image: MetadataImage
-    now_ms: int
-    wall_ms: int
+    epoch: int
     steps: list[Step] = attrs.Factory(list)
-    answers: list[Answer] = attrs.Factory(list)
-    waiting: list[PendingRequest] = attrs.Factory(list)
-    notes: list[str] = attrs.Factory(list)
-    warnings: list[str] = attrs.Factory(list)
-    faults: list[Fault] = attrs.Factory(list)
-    operations: int = 0
-    records: int = 0
 
     @property
-    def is_full(self) -> bool:
-        return self.operations >= MAX_OPERATIONS_PER_TURN or self.records >= MAX_RECORDS_PER_TURN
+    def next_offset(self) -> Offset:
+        return Offset(self.image.offset + 1)
+
+    def add(
+        self,
+        records: Sequence[AnyDataRecord],
+        *,
+        atomic: bool,
+        wall_ms: int,
+        validate: Callable[[Changes], None] = lambda changes: None,
+    ) -> Sequence[MetadataDelta]:
+        """Makes one step of an operation's records, atomic or not, unless `validate` raises."""
+        if not records:
+            return ()
+        delta = MetadataDelta(self.image)
+        delta.replay_all(records)
+        end = Provenance(offset=self.image.offset + len(records), epoch=self.epoch, append_time_ms=wall_ms)
+        step = Step(before=self.image, after=delta.apply(end), changes=delta.changes())
+        validate(step.changes)
+        self.steps.append(step)
+        self.image = step.after
+        return (delta,)
 
 
-class ZooKeeperCore:
+class ZooKeeperCore(Operations[_Unwritten]):
     """Lasts from one load of the metadata to the next. It has no clock and no ZooKeeper session."""
 
     def __init__(
@@ -142,43 +152,36 @@ class ZooKeeperCore:
         counters: Counters | None = None,
     ) -> None:
         """`image`: read from the znodes. `epoch`: the controller epoch."""
-        self.counters = counters or Counters()
-        self.epoch: Final = epoch
-        self._config = config
-        self._cluster_id = cluster_id
-        self._rng = rng
-        self._policies = policies
-        self._image = image
-        self._queue: deque[PendingRequest] = deque()
+        super().__init__(
+            _Unwritten(image, epoch),
+            BrokerSessions(_NEVER_MS),
+            epoch=Epoch(epoch),
+            config=attrs.evolve(config, max_idle_interval_ms=0),  # no NoOps: there is no log
+            cluster_id=cluster_id,
+            rng=rng,
+            policies=policies,
+            counters=counters or Counters(),
+            now_ms=now_ms,
+        )
+        self.image = image
+        """The last image that is written to ZooKeeper."""
+        self._validate = partial(refuse_unwritable, with_secret=config.password_encoder_secret is not None)
         self._live: Mapping[NodeId, RegisterBrokerRecord] | None = None
         self._alone: deque[PendingRequest] = deque()
         self._turn: Turn | None = None
-        self._sessions = BrokerSessions(_NEVER_MS)
-        self._sessions.restart(image.cluster.brokers.values(), now_ms)
-        # No NoOps: there is no log.
-        self._tasks = Tasks(attrs.evolve(config, max_idle_interval_ms=0), self._sessions, now_ms)
-        self._quotas = MutationQuotas(config)
-        self.counters.times_active += 1
-        for broker_id in isr.brokers_to_settle(image):
-            self._tasks.add_remaining_partitions(broker_id, image)
-
-    @property
-    def image(self) -> MetadataImage:
-        """The last image that is written to ZooKeeper."""
-        return self._image
 
     @property
     def queue_length(self) -> int:
-        return len(self._queue) + len(self._alone)
+        return len(self.queue) + len(self._alone)
 
     # ---- events ------------------------------------------------------------------------------------------
 
     def submit(self, pending: PendingRequest) -> Answer | None:
         """Queues a request; returns a response if it is refused at once."""
-        if len(self._queue) >= self._config.max_queued_requests:
+        if len(self.queue) >= self._config.max_queued_requests:
             self.counters.requests_turned_away += 1
             return pending.refuse_for(Situation.TOO_BUSY)
-        self._queue.append(pending)
+        self.queue.append(pending)
         return None
 
     def set_live_brokers(self, live: Mapping[NodeId, RegisterBrokerRecord]) -> None:
@@ -192,215 +195,103 @@ class ZooKeeperCore:
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next turn is due: now if requests wait."""
-        if self._queue or self._alone or self._live is not None:
+        if self.queue or self._alone or self._live is not None:
             return now_ms
-        return self._tasks.next_deadline_ms(now_ms)
+        return self.tasks.next_deadline_ms(now_ms)
 
     def turn(self, now_ms: int, wall_ms: int) -> Turn | None:
         """Runs due tasks and waiting requests; None: there were none. `written` must be called before the next turn."""
         check(self._turn is None, "a turn is already in progress")
-        outcome = _Outcome(self._image, now_ms, wall_ms)
+        outcome = Outcome(now_ms, wall_ms)
         if self._alone:
-            self._run_request(self._alone.popleft(), outcome)
+            waiting = [self._take(self._alone, outcome)]
         else:
-            self._run_all(outcome)
+            self.run_tasks(self._broker_tasks(), outcome)
+            self.run_tasks(self.tasks.due(self.uncommitted.image, now_ms), outcome)
+            waiting = []
+            while (
+                self.queue
+                and outcome.operations < MAX_OPERATIONS_PER_TURN
+                and outcome.records < MAX_RECORDS_PER_TURN
+            ):
+                waiting.append(self._take(self.queue, outcome))
         if not outcome.operations:
             return None
+        self.counters.records_appended += outcome.records
+        steps, self.uncommitted.steps = self.uncommitted.steps, []
         self._turn = Turn(
-            image=outcome.image,
-            steps=tuple(outcome.steps),
+            image=self.uncommitted.image,
+            steps=tuple(steps),
             answers=tuple(outcome.answers),
-            waiting=tuple(outcome.waiting),
+            waiting=tuple(waiting),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),
             faults=tuple(outcome.faults),
         )
         return self._turn
 
-    def _run_all(self, outcome: _Outcome) -> None:
-        self._take_brokers(outcome)
-        for task in self._tasks.due(outcome.image, outcome.now_ms):
-            self._operate(task, outcome)
-        while self._queue and not outcome.is_full:
-            self._run_request(self._queue.popleft(), outcome)
-
     def written(self, turn: Turn) -> None:
         """All of the turn is in ZooKeeper."""
         check(turn is self._turn, "another turn is in progress")
         self._turn = None
-        self._image = turn.image
+        self.image = turn.image
         self.counters.batches_appended += bool(turn.steps)
 
     def leave(self) -> tuple[Answer, ...]:
         """On resignation: NOT_CONTROLLER responses for all waiting requests."""
-        waiting = (*self._alone, *self._queue)
+        waiting = (*self._alone, *self.queue)
         self._alone.clear()
-        self._queue.clear()
+        self.queue.clear()
         return tuple(pending.refuse_for(Situation.NOT_ACTIVE) for pending in waiting)
 
     def hand_over(self, successor: "ZooKeeperCore") -> None:
         """On reload, in the same controller epoch: moves the waiting requests to the new core."""
         successor._alone += self._alone
-        successor._queue += self._queue
+        successor.queue += self.queue
         self._alone.clear()
-        self._queue.clear()
-
-    # ---- brokers -----------------------------------------------------------------------------------------
-
-    def _take_brokers(self, outcome: _Outcome) -> None:
-        live, self._live = self._live, None
-        if live is None:
-            return
-        known = outcome.image.cluster.brokers
-        for broker_id in sorted(known):
-            if broker_id not in live or live[broker_id].broker_epoch != known[broker_id].epoch:
-                self._operate(Task(f"broker {broker_id} is gone", _leave(broker_id)), outcome)
-        for broker_id in sorted(live):
-            if outcome.image.cluster.broker(broker_id) is None:
-                self._operate(
-                    Task(f"broker {broker_id} is here", partial(_register, live[broker_id])), outcome
-                )
-                self._operate(Task(f"broker {broker_id} may lead", _enter(broker_id)), outcome)
-
-    def _operate(self, task: Task, outcome: _Outcome) -> None:
-        outcome.notes.append(task.name)
-        self._run_task(task, outcome)
+        self.queue.clear()
 
     # ---- operations --------------------------------------------------------------------------------------
 
-    def _run_request(self, pending: PendingRequest, outcome: _Outcome) -> None:
-        outcome.operations += 1
+    def _take(self, queue: deque[PendingRequest], outcome: Outcome) -> PendingRequest:
+        """Runs the first request of the queue."""
+        pending = queue.popleft()
         if pending.deadline_ms <= outcome.now_ms:
-            self.counters.operations_timed_out += 1
-            self._answer(pending, pending.refuse_for(Situation.EXPIRED), outcome)
+            outcome.operations += 1
+            outcome.answers.append(self.expire(pending))
+        else:
+            outcome.answers.append(self.run_request(pending, outcome))
+        return pending
+
+    def _handle(self, context: Context, request: Any) -> Handled:
+        result = HANDLERS[type(request)](context, request)
+        return result, self.uncommitted.add(
+            result.records, atomic=result.atomic, wall_ms=context.wall_ms, validate=self._validate
+        )
+
+    def _broker_tasks(self) -> Iterator[Task]:
+        """Makes the registrations match the brokers' znodes. Each task runs before the next is chosen."""
+        live, self._live = self._live, None
+        if live is None:
             return
-        context = self._context(pending, outcome)
-        self.counters.operations_started += 1
-        try:
-            result = HANDLERS[type(pending.request)](context, pending.request)
-            step = self._step(result, outcome)
-            if step is not None:
-                refuse_unwritable(step.changes, with_secret=self._config.password_encoder_secret is not None)
-        except RequestRejected as refusal:
-            self.counters.requests_rejected += 1
-            answer = pending.refuse(refusal)
-        except Exception as error:  # noqa: BLE001  a bug in any handler must not depose the controller
-            self._record_fault(Fault(str(pending), error), outcome)
-            answer = pending.refuse_for(Situation.FAULT)
-        else:
-            self._done(result, step, outcome)
-            answer = pending.answer(result.response)
-        self._quotas.keep(context.allowance)
-        self._answer(pending, answer, outcome)
-
-    def _answer(self, pending: PendingRequest, answer: Answer, outcome: _Outcome) -> None:
-        outcome.answers.append(answer)
-        outcome.waiting.append(pending)
-
-    def _run_task(self, task: Task, outcome: _Outcome) -> None:
-        outcome.operations += 1
-        self.counters.operations_started += 1
-        try:
-            result = task.run(self._context(_NO_CALLER, outcome))
-            step = self._step(result, outcome)
-        except Exception as error:  # noqa: BLE001  as for requests; the task is tried again later
-            self._record_fault(Fault(task.name, error), outcome)
-            self._tasks.failed(outcome.now_ms)
-        else:
-            self._done(result, step, outcome)
-
-    def _step(self, result: ControllerResult[Any], outcome: _Outcome) -> Step | None:
-        """Replays the records on the newest image; None: no records."""
-        if not result.records:
-            return None
-        before = outcome.image
-        delta = MetadataDelta(before)
-        delta.replay_all(result.records)
-        after = delta.apply(
-            Provenance(
-                offset=before.offset + len(result.records),
-                epoch=self.epoch,
-                append_time_ms=outcome.wall_ms,
-            )
-        )
-        return Step(before=before, after=after, changes=delta.changes())
-
-    def _done(self, result: ControllerResult[Any], step: Step | None, outcome: _Outcome) -> None:
-        """Updates the image, sessions and tasks."""
-        if step is not None:
-            outcome.steps.append(step)
-            outcome.image = step.after
-            outcome.records += len(result.records)
-            self.counters.records_appended += len(result.records)
-            for broker_id, broker in step.changes.changed_brokers.items():
-                self._sessions.follow(broker_id, broker, outcome.now_ms)
-            if step.changes.changed_configs:
-                self._tasks.configs_changed(step.changes.changed_configs, outcome.now_ms)
-        if result.more_partitions_of is not None:
-            self._tasks.add_remaining_partitions(result.more_partitions_of, outcome.image)
-        if result.warning is not None:
-            outcome.warnings.append(result.warning)
-
-    def _record_fault(self, fault: Fault, outcome: _Outcome) -> None:
-        self.counters.faults += 1
-        outcome.faults.append(fault)
-
-    def _context(self, pending: PendingRequest, outcome: _Outcome) -> Context:
-        return Context(
-            image=outcome.image,
-            next_offset=Offset(outcome.image.offset + 1),
-            now_ms=outcome.now_ms,
-            wall_ms=outcome.wall_ms,
-            rng=self._rng,
-            config=self._config,
-            cluster_id=self._cluster_id,
-            sessions=self._sessions,
-            api_version=pending.api_version,
-            permits=pending.permits,
-            principal=pending.principal,
-            by_token=pending.by_token,
-            policies=self._policies,
-            allowance=self._partition_budget(pending, outcome),
-        )
-
-    def _partition_budget(self, pending: PendingRequest, outcome: _Outcome) -> PartitionBudget:
-        strict_since = STRICT_SINCE.get(type(pending.request))
-        if strict_since is None:
-            return PartitionBudget()
-        return self._quotas.allowance(
-            outcome.image.quotas,
-            pending.principal,
-            pending.client_id,
-            outcome.now_ms,
-            strict=pending.api_version >= strict_since,
-        )
-
-
-def _leave(broker_id: NodeId) -> _Run:
-    """Moves leaderships and ISR memberships away from a broker, and unregisters it."""
-
-    def run(context: Context) -> ControllerResult[None]:
-        broker = context.broker(broker_id)
-        change = isr.NO_CHANGE if broker is None else isr.unregister(context, broker)
-        return ControllerResult(
-            change.records, None, atomic=False, more_partitions_of=change.more_partitions_of
-        )
-
-    return run
+        known = self.uncommitted.image.cluster.brokers
+        for broker_id in sorted(known):
+            if broker_id not in live or live[broker_id].broker_epoch != known[broker_id].epoch:
+                yield Task(f"broker {broker_id} is gone", partial(_change, isr.unregister, broker_id))
+        for broker_id in sorted(live):
+            if self.uncommitted.image.cluster.broker(broker_id) is None:
+                yield Task(f"broker {broker_id} is here", partial(_register, live[broker_id]))
+                yield Task(f"broker {broker_id} may lead", partial(_change, isr.unfence, broker_id))
 
 
 def _register(record: RegisterBrokerRecord, _: Context) -> ControllerResult[None]:
     return ControllerResult([attrs.evolve(record, fenced=True)], None)
 
 
-def _enter(broker_id: NodeId) -> _Run:
-    """Unfences a broker after registration: it may lead, and joins ISRs if it holds no messages."""
-
-    def run(context: Context) -> ControllerResult[None]:
-        broker = context.broker(broker_id)
-        change = isr.NO_CHANGE if broker is None else isr.unfence(context, broker)
-        return ControllerResult(
-            change.records, None, atomic=False, more_partitions_of=change.more_partitions_of
-        )
-
-    return run
+def _change(
+    transition: Callable[[Context, BrokerRegistration], isr.BrokerChange], broker_id: NodeId, context: Context
+) -> ControllerResult[None]:
+    """Changes the state of a broker, and with it the leaders and ISRs of its partitions."""
+    broker = context.broker(broker_id)
+    change = isr.NO_CHANGE if broker is None else transition(context, broker)
+    return ControllerResult(change.records, None, atomic=False, more_partitions_of=change.more_partitions_of)

@@ -111,14 +111,14 @@ def load(
     if records.repairs:
         notes.append(f"{len(records.repairs)} partitions had no state")
     family = ChildIndex(known)
-    there = KnownZnodes(tree, (one.path for one in reading.troubles if _would_be_lost(one)))
+    there = KnownZnodes(tree, (one.path for one in reading.issues if _would_be_lost(one)))
     for ops in repairs:
         there.apply(ops)
     return Loaded(
         image=delta.apply(Provenance(offset=0, epoch=epoch, append_time_ms=wall_ms)),
         repairs=tuple(repairs),
         notes=tuple(notes),
-        issues=reading.troubles,
+        issues=reading.issues,
         kept=reading.kept,
         known=there,
         children={path: frozenset(family.children(path)) for path in (paths.TOPICS, *NOTIFICATIONS)},

@@ -10,18 +10,19 @@ import uuid
 from collections.abc import Callable, Sequence
 from typing import Final
 
+import attrs
 import structlog
 import trio
 
-from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
-from quorate.broker.heartbeat import BrokerIdentity, BrokerLife
-from quorate.broker.lifecycle import LifecycleSettings
+from quorate.broker.heartbeat import BrokerLife
+from quorate.broker.main import lifecycle_settings
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, random_uuid
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
 from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol import brokers
+from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import features
 from quorate.metadata.server.startup import BoundListener, registered_listeners
@@ -103,7 +104,13 @@ class HybridMembership:
             opener(f"broker-{config.node_id}-heartbeat", security), distrust_silence=True
         )
         identity = _identity(config, cluster_id, directory_id, bound, rng)
-        self.life = BrokerLife(identity, _settings(config), self._links, rng, follows_log=False)
+        self.life = BrokerLife(
+            identity,
+            attrs.evolve(lifecycle_settings(config), initial_registration_timeout_ms=_FOR_EVER_MS),
+            self._links,
+            rng,
+            follows_log=False,
+        )
         quorum.on_change(self.life.leader_changed)
 
     async def run(self) -> None:
@@ -119,25 +126,15 @@ class HybridMembership:
             await self.life.ended.wait()
 
 
-def _settings(config: BrokerConfig) -> LifecycleSettings:
-    return LifecycleSettings(
-        heartbeat_interval_ms=config.heartbeat_interval_ms,
-        session_timeout_ms=config.session_timeout_ms,
-        initial_registration_timeout_ms=_FOR_EVER_MS,
-        controlled_shutdown_enable=config.controlled_shutdown_enable,
-        controlled_shutdown_grace_ms=config.controlled_shutdown_grace_ms,
-    )
-
-
 def _identity(
     config: ZooKeeperBrokerConfig,
     cluster_id: str,
     directory_id: uuid.UUID,
     bound: Sequence[BoundListener],
     rng: random.Random,
-) -> BrokerIdentity:
+) -> BrokerRegistrationRequest:
     level = config.metadata_version
-    return BrokerIdentity(
+    return BrokerRegistrationRequest(
         broker_id=config.node_id,
         cluster_id=cluster_id,
         incarnation_id=random_uuid(rng),

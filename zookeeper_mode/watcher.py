@@ -14,13 +14,13 @@ import trio
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import RegisterBrokerRecord
+from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import BrokerNode
 from quorate.metadata.zookeeper.znodes import ErrorCode, Result, ZooKeeperError
-from quorate.zookeeper_mode.claim import Claim
 from quorate.zookeeper_mode.loading import NOTIFICATIONS, registrations
 
 LOOK_PAUSE_S: Final = 1.0
@@ -58,7 +58,7 @@ class Watcher:
         now_s = trio.current_time()
         self._notifications = {f"{path}/{name}": now_s for path in NOTIFICATIONS for name in children[path]}
 
-    async def run(self, claim: Claim) -> None:
+    async def run(self, claim: Fence) -> None:
         """Until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
@@ -164,7 +164,7 @@ class Watcher:
             self._set_live_brokers(registrations(brokers, self._level))
             await changed.wait()
 
-    async def _follow_controller(self, claim: Claim) -> None:
+    async def _follow_controller(self, claim: Fence) -> None:
         """Resigns when another controller, of ZooKeeper mode or of a quorum, replaces `/controller`."""
         changed = trio.Event()
         stat = await self._zookeeper.exists(paths.CONTROLLER, lambda _: changed.set())
@@ -172,7 +172,7 @@ class Watcher:
             await changed.wait()
         self._lost(f"{paths.CONTROLLER} was changed")
 
-    async def _clean_up(self, claim: Claim) -> None:
+    async def _clean_up(self, claim: Fence) -> None:
         """Deletes old notifications."""
         while True:
             await trio.sleep(KEEP_NOTIFICATIONS_S / 15)

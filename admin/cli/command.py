@@ -17,13 +17,14 @@ import trio
 
 from quorate.admin.cli import options
 from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
 from quorate.admin.cli.node_client import RequestOptions
 from quorate.admin.cli.output import Printer
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
-from quorate.metadata.network.cluster_client import ClientSecurity, ClusterClient, NeedsBroker, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NeedsBroker, open_client
+from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 P = ParamSpec("P")
@@ -119,14 +120,8 @@ def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[
                 remedy="add --bootstrap HOST:PORT of a broker or controller; for a local cluster, run `quorate dev`",
             )
         return configured
-    try:
+    with option_value("--bootstrap", remedy="write HOST:PORT, comma-separated"):
         return parse_servers(text) or (parse_server(text),)
-    except ValueError as error:
-        raise WrongUsage(
-            "Invalid --bootstrap.",
-            why=str(error),
-            remedy="write HOST:PORT, comma-separated",
-        ) from error
 
 
 def _timeout_ms(seconds: float, configured_ms: int | None) -> int:

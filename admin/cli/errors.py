@@ -9,6 +9,8 @@
 The text says what, where, why, and what to do. Only `explain` translates errors of other packages.
 """
 
+import contextlib
+from collections.abc import Iterator
 from typing import Any, ClassVar, Final
 
 DONE: Final = 0
@@ -89,3 +91,12 @@ class Unhealthy(CommandError):
 
     exit_code = UNHEALTHY
     kind = "unhealthy"
+
+
+@contextlib.contextmanager
+def option_value(option: str, remedy: str | None = None) -> Iterator[None]:
+    """The block parses the value of an option: its ValueError is wrong usage."""
+    try:
+        yield
+    except ValueError as error:
+        raise WrongUsage(f"Invalid {option}.", why=str(error), remedy=remedy) from error

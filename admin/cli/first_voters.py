@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.errors import option_value
 from quorate.admin.cli.node_files import warn
 from quorate.metadata.ids import Endpoint, uuid_from_text
 from quorate.metadata.raft.log.initial_voters import InitialVoter, doubts
@@ -23,28 +23,21 @@ InitialControllersOption = Annotated[
 
 
 def check_cluster_id(text: str) -> None:
-    try:
+    with option_value(
+        "--cluster-id", remedy="generate one with `quorate storage random-uuid`, and use it for every node"
+    ):
         uuid_from_text(text)
-    except ValueError as error:
-        raise WrongUsage(
-            "Invalid --cluster-id.",
-            why=str(error),
-            remedy="generate one with `quorate storage random-uuid`, and use it for every node",
-        ) from error
 
 
 def initial_voters(text: str | None) -> Sequence[InitialVoter]:
     if text is None:
         return []
-    try:
+    with option_value(
+        "--initial-controllers",
+        remedy="write ID@HOST:PORT:DIRECTORY_ID for each, comma-separated; generate the directory ids with\n"
+        "`quorate storage random-uuid`",
+    ):
         return [InitialVoter.parse(part) for part in text.removesuffix(",").split(",")]
-    except ValueError as error:
-        raise WrongUsage(
-            "Invalid --initial-controllers.",
-            why=str(error),
-            remedy="write ID@HOST:PORT:DIRECTORY_ID for each, comma-separated; generate the directory ids with\n"
-            "`quorate storage random-uuid`",
-        ) from error
 
 
 def warn_of_doubts(initial: Sequence[InitialVoter], node: NodeConfig) -> None:

@@ -28,6 +28,10 @@ Common = tuple[str, Any, Any]
 OUTPUT: Final[Common] = ("output", OutputOption, Form.TABLE)
 
 
+class OptionGroup:
+    """The base of attrs classes whose fields are options. A parameter of such a class stands for all of them."""
+
+
 def looks_offline(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
     """Makes a command of a function that needs no cluster."""
 
@@ -43,7 +47,10 @@ def make_command(
     run: Callable[[Printer, dict[str, Any], dict[str, Any]], None],
 ) -> Callable[..., None]:
     """A function with the signature for the parser: the command's own options, then the common ones."""
-    _, *own = inspect.signature(function, eval_str=True).parameters.values()
+    _, *declared = inspect.signature(function, eval_str=True).parameters.values()
+    groups = {one.name: one.annotation for one in declared if one.annotation in OptionGroup.__subclasses__()}
+    fields = {name: inspect.signature(group).parameters for name, group in groups.items()}
+    own = [part for one in declared for part in (fields[one.name].values() if one.name in groups else [one])]
     added = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
         for name, annotation, default in common
@@ -51,6 +58,8 @@ def make_command(
 
     def command(**values: Any) -> None:
         given = {name: values.pop(name) for name, _, _ in common}
+        for name, group in groups.items():
+            values[name] = group(**{field: values.pop(field) for field in fields[name]})
         printer = Printer(given["output"])
         try:
             run(printer, given, values)

@@ -80,3 +80,7 @@ DirectoryOption = Annotated[
         help="Read a node's metadata.log.dir, or a file in it, instead of a running cluster.",
     ),
 ]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+ValidateOnly = Annotated[
+    bool, typer.Option("--validate-only", help="Have the controller validate the request; change nothing.")
+]

@@ -6,7 +6,7 @@ ambiguous text is refused, and the error says what to type.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
@@ -198,3 +198,9 @@ def _is_balanced(text: str) -> bool:
 def _depths(text: str) -> list[int]:
     """The bracket depth after each character."""
     return list(accumulate((letter == "[") - (letter == "]") for letter in text))
+
+
+def check_once(names: Sequence[str]) -> None:
+    """Raises WrongUsage if one change names a key twice."""
+    if twice := [name for name in names if names.count(name) > 1]:
+        raise WrongUsage(f"{min(twice)} is given twice.", remedy="give it once")

@@ -40,7 +40,7 @@ from quorate.metadata.protocol.raft import (
 from quorate.metadata.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH, is_slow, verdict
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM, WAY_OUT, Quorum, objection, quorums
 
-NOBODY: Final = ReplicaKey(NodeId(-1))
+NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
 BEHIND_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
@@ -310,7 +310,7 @@ async def recovery_id(
     )
     request = FetchRequest(
         cluster_id=await session.cluster_id(),
-        replica_state=FetchReplicaState(replica_id=NOBODY.id),
+        replica_state=FetchReplicaState(replica_id=NO_REPLICA.id),
         max_wait_ms=0,
         min_bytes=0,
         max_bytes=1,

@@ -1,6 +1,6 @@
 """Changes of the voter set from the command line: plan the steps, carry them out, wait until they are committed.
 
-The leader checks each change (`metadata.quorum.membership`). If it cannot make one at the moment, it answers
+The leader checks each change (`metadata.raft.core.membership`). If it cannot make one at the moment, it answers
 REQUEST_TIMED_OUT, and the command retries until its own timeout. After a lost answer the command looks at the quorum to
 see whether the change was made, so every command can be repeated.
 """

@@ -1,12 +1,18 @@
 """Answers with an error for each item: as documents, and as the command's error."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from quorate.admin.cli.errors import CommandError, NoAnswer, Refused
 from quorate.metadata.errors import ErrorCode
+
+_REMEDIES: Final = {
+    ErrorCode.delegation_token_auth_disabled: "set the same delegation.token.secret.key on all nodes",
+    ErrorCode.delegation_token_request_not_allowed: "log in with a password or certificate (--command-config)",
+}
+"""For responses that have no field for a message."""
 
 
 @attrs.frozen(kw_only=True)
@@ -61,7 +67,9 @@ def check_whole(what: str, code: ErrorCode, message: str | None) -> None:
     """
     if code is not ErrorCode.none:
         kind: type[CommandError] = NoAnswer if code is ErrorCode.request_timed_out else Refused
-        raise kind(what, why=ItemError(item="", code=code, message=message).text())
+        raise kind(
+            what, why=ItemError(item="", code=code, message=message).text(), remedy=_REMEDIES.get(code)
+        )
 
 
 def _capital(text: str) -> str:

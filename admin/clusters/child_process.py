@@ -36,7 +36,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
     def __init__(self, files: AnyFiles) -> None:
         self.files = files
         self._process: trio.Process | None = None
-        self._told_to_end = False
+        self._stop_requested = False
 
     @abc.abstractmethod
     def _command(self) -> list[str]: ...
@@ -61,13 +61,13 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
     @property
     def ended_by_itself(self) -> bool:
         """It was started and has ended, but not by this launcher."""
-        return self._process is not None and not self.running and not self._told_to_end
+        return self._process is not None and not self.running and not self._stop_requested
 
     async def start(self) -> None:
         """Starts the process unless it is running. Does not wait until it is ready."""
         if self.running:
             return
-        self._told_to_end = False
+        self._stop_requested = False
         with self.files.log.open("ab") as log:
             self._process = await trio.lowlevel.open_process(
                 self._command(),
@@ -80,7 +80,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
 
     def kill(self) -> None:
         """SIGKILL: like a power failure."""
-        self._told_to_end = True
+        self._stop_requested = True
         self._signal(signal.SIGKILL)
 
     def suspend(self) -> None:
@@ -92,7 +92,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
 
     def terminate(self) -> None:
         """SIGTERM: a controlled shutdown."""
-        self._told_to_end = True
+        self._stop_requested = True
         self._signal(signal.SIGTERM)
 
     async def wait(self) -> int:

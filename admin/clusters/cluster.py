@@ -20,7 +20,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 import trio
 
@@ -215,6 +215,33 @@ async def running(files: ClusterFiles) -> AsyncIterator[Cluster[NodeProcess]]:
     finally:
         with trio.CancelScope(shield=True):
             await cluster.stop()
+
+
+Launched = TypeVar("Launched", bound=Node | ChildProcess[Any])
+
+
+async def stop_on_signals(
+    signals: AsyncIterator[int], stopping: trio.CancelScope, nodes: Iterable[Node | ChildProcess[Any]]
+) -> None:
+    """The first signal cancels `stopping`; the second one kills the nodes."""
+    async for _ in signals:
+        if stopping.cancel_called:
+            for node in nodes:
+                node.kill()
+        stopping.cancel()
+
+
+async def report_ends(nodes: Iterable[Launched], message: Callable[[Launched, int], Refused]) -> None:
+    """Reports nodes that end; the others keep running. Never returns."""
+
+    async def watch(node: Launched) -> None:
+        code = await node.wait()
+        sys.stderr.write(message(node, code).text() + "\n")
+
+    async with trio.open_nursery() as nursery:
+        for node in nodes:
+            nursery.start_soon(watch, node)
+        await trio.sleep_forever()
 
 
 async def _all_at_once(nodes: Sequence[Node]) -> None:

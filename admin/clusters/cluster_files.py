@@ -31,7 +31,8 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.network.connection import ClientSecurity
-from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, format_directory
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import occupants
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features
@@ -348,11 +349,17 @@ def _begin(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted
 
 
 def _plan(directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng: random.Random) -> NodeFiles:
-    name = f"{role}-{id}"
+    return node_files(directory, f"{role}-{id}", id, ports.claim(rng), role)
+
+
+def node_files(
+    directory: pathlib.Path, name: str, node_id: NodeId, port: int, role: Role = "broker"
+) -> NodeFiles:
+    """The files of one process of that name."""
     return NodeFiles(
         role=role,
-        id=id,
-        port=ports.claim(rng),
+        id=node_id,
+        port=port,
         config=directory / f"{name}.toml",
         data=directory / name,
         log=directory / f"{name}.log",

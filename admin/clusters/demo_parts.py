@@ -19,11 +19,13 @@ from quorate.admin.cli.output import Form, Printer
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.cli.quorum_view import describe_quorum
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
-from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
+from quorate.admin.directories.image import LoadedSnapshot
+from quorate.admin.directories.live_log import LiveLog
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address, parse_servers
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import ClusterClient, OutcomeUnknown, open_client
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
@@ -75,18 +77,11 @@ class Writer:
     @contextlib.asynccontextmanager
     async def writing(cls, files: ClusterFiles) -> AsyncIterator[Self]:
         """A writer that works from `go` to `stop`."""
-        failure: Exception | None = None
         async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
             writer = cls(client)
-            async with trio.open_nursery() as nursery:
-                try:
-                    nursery.start_soon(writer._run)
-                    yield writer
-                except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                    failure = error
-                nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
+            async with background_tasks() as nursery:
+                nursery.start_soon(writer._run)
+                yield writer
 
     def go(self) -> None:
         self._go.set()
@@ -122,11 +117,7 @@ class Writer:
         self._stopped.set()
 
     async def _write(self, value: str) -> None:
-        change = IncrementalAlterableConfig(name=_KEY, config_operation=AlterOperation.SET, value=value)
-        resource = IncrementalAlterConfigsResource(
-            resource_type=ResourceType.TOPIC, resource_name=TOPIC, configs=(change,)
-        )
-        request = IncrementalAlterConfigsRequest(resources=(resource,))
+        request = config_request(TOPIC, _KEY, value)
         sent = time.monotonic()
         while True:
             try:
@@ -145,6 +136,14 @@ class Writer:
         self.acknowledged.append(Acknowledged(value, sent, time.monotonic()))
         news, self._news = self._news, trio.Event()
         news.set()
+
+
+def config_request(topic: str, key: str, value: str) -> IncrementalAlterConfigsRequest:
+    change = IncrementalAlterableConfig(name=key, config_operation=AlterOperation.SET, value=value)
+    resource = IncrementalAlterConfigsResource(
+        resource_type=ResourceType.TOPIC, resource_name=topic, configs=(change,)
+    )
+    return IncrementalAlterConfigsRequest(resources=(resource,))
 
 
 async def create_topics(files: ClusterFiles) -> list[tuple[str, int]]:
@@ -182,17 +181,10 @@ class LeaderWatch:
     @contextlib.asynccontextmanager
     async def watching(cls, survivors: Sequence[NodeFiles], dead: NodeId) -> AsyncIterator[Self]:
         watch = cls(dead)
-        failure: Exception | None = None
-        async with trio.open_nursery() as nursery:
+        async with background_tasks() as nursery:
             for node in survivors:
                 nursery.start_soon(watch._ask, node)
-            try:
-                yield watch
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
-            nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
+            yield watch
 
     def new_leader_text(self) -> str:
         return f"clients see controller {self._leader} as the active one"
@@ -249,13 +241,13 @@ def _seconds(timestamp: str) -> float:
 
 
 @contextlib.asynccontextmanager
-async def _session(files: ClusterFiles) -> AsyncIterator[Session]:
+async def controller_session(files: ClusterFiles, timeout_ms: int = _TIMEOUT_MS) -> AsyncIterator[Session]:
     servers = parse_servers(files.bootstrap_controllers.split(","))
     security = files.login()
     async with open_client(servers, security=security) as client:
         yield Session(
             servers=servers,
-            timeout_ms=_TIMEOUT_MS,
+            timeout_ms=timeout_ms,
             client_id="quorate-demo",
             security=security,
             client=client,
@@ -269,7 +261,7 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
     Raises:
         NoAnswer: timeout.
     """
-    async with _session(files) as session:
+    async with controller_session(files) as session:
         _, first = await describe_quorum(session, _TIMEOUT_MS)
         goal = first.high_watermark
         ends: dict[int, int] = {}
@@ -290,7 +282,7 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
 async def values_in_log(files: ClusterFiles) -> set[str]:
     """All values of the writer's config in the committed log."""
     values: set[str] = set()
-    async with _session(files) as session:
+    async with controller_session(files) as session:
         log = LiveLog(session)
         while (piece := await log.next(wait=False)) is not None:
             batches = piece.batches if isinstance(piece, LoadedSnapshot) else (piece,)

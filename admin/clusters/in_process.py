@@ -21,6 +21,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.server.config.node import NodeConfig
 
 LOG: Final = "nodes.log"
@@ -40,7 +41,7 @@ class NodeTask:
         self._stop = trio.Event()
         self._ended = trio.Event()
         self._last_words = ""
-        self._told_to_end = False
+        self._stop_requested = False
 
     @property
     def name(self) -> str:
@@ -56,23 +57,23 @@ class NodeTask:
 
     @property
     def ended_by_itself(self) -> bool:
-        return self._ended.is_set() and not self._told_to_end
+        return self._ended.is_set() and not self._stop_requested
 
     async def start(self) -> None:
         await trio.lowlevel.checkpoint()
         if self.running:
             return
-        self._told_to_end = False
+        self._stop_requested = False
         self._stop, self._ended, self._life = trio.Event(), trio.Event(), trio.CancelScope()
         self._nursery.start_soon(self._live, self._life, self._stop, self._ended)
 
     def kill(self) -> None:
-        self._told_to_end = True
+        self._stop_requested = True
         if self._life is not None:
             self._life.cancel()
 
     def terminate(self) -> None:
-        self._told_to_end = True
+        self._stop_requested = True
         self._stop.set()
 
     async def wait(self) -> int:
@@ -123,17 +124,12 @@ class NodeTask:
 @contextlib.asynccontextmanager
 async def running_in_process(files: ClusterFiles) -> AsyncIterator[Cluster[NodeTask]]:
     """As `cluster.running`, in this event loop."""
-    failure: Exception | None = None
     with (files.directory / LOG).open("a", buffering=1) as log:
-        async with trio.open_nursery() as nursery:
+        async with background_tasks() as nursery:
             cluster = Cluster(files, lambda node: NodeTask(node, nursery, log))
             try:
                 await cluster.start()
                 yield cluster
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
             finally:
                 with trio.CancelScope(shield=True):
                     await cluster.stop()
-    if failure is not None:
-        raise failure

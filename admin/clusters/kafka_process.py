@@ -18,7 +18,7 @@ _FLAGS: Final = (
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
 )
 _LAST_WORDS: Final = 12
-_TROUBLE: Final = ("ERROR", "FATAL", "Exception")
+_ERROR_WORDS: Final = ("ERROR", "FATAL", "Exception")
 
 
 class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
@@ -51,7 +51,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
     def last_words(self) -> str:
         """Its error messages, or else the end of its output."""
         lines = self.lines()[self._said_before :]
-        errors = [line for line in lines if any(word in line for word in _TROUBLE)]
+        errors = [line for line in lines if any(word in line for word in _ERROR_WORDS)]
         return "\n".join((errors or lines)[-_LAST_WORDS:])
 
 

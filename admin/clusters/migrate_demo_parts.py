@@ -11,12 +11,11 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import NoAnswer, Refused
-from quorate.admin.cli.output import Form, Printer
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import NodeFiles, Wanted, lay_out
+from quorate.admin.clusters.demo_parts import config_request, controller_session
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, ServerProcess, running_on_zookeeper
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
 from quorate.admin.directories.log_source import ClusterSource
@@ -27,9 +26,10 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import ClusterClient, open_client
-from quorate.metadata.network.cluster_client import NoAnswer as NobodyAnswered
-from quorate.metadata.protocol import acls, configs, migration, quotas, topics
+from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
+from quorate.metadata.protocol import acls, migration, quotas, topics
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -96,16 +96,7 @@ class Scene:
     async def image(self, last: Offset | None = None) -> MetadataImage:
         """The committed metadata up to an offset."""
         assert self.controllers is not None
-        servers = tuple(Address(LOOPBACK, node.port) for node in self.controllers.files.controllers)
-        async with open_client(servers) as client:
-            session = Session(
-                servers=servers,
-                timeout_ms=_TIMEOUT_MS,
-                client_id="quorate-demo",
-                security=self.controllers.files.login(),
-                client=client,
-                printer=Printer(Form.JSON),
-            )
+        async with controller_session(self.controllers.files, _TIMEOUT_MS) as session:
             return await ClusterSource(session).image(last)
 
     async def both_sides(self) -> Verification:
@@ -141,7 +132,7 @@ class Scene:
         found: dict[str, Any] = {}
         with trio.move_on_after(within_s):
             while True:
-                with contextlib.suppress(NobodyAnswered, Refused):
+                with contextlib.suppress(NoNodeAnswered, Refused):
                     found = await self.steer(migration.STATUS)
                     if found["state"] in states:
                         return found
@@ -255,7 +246,7 @@ async def fill(scene: Scene) -> None:
         )
         await _all_done(client, topics.CreateTopicsRequest(topics=wanted), lambda answer: answer.topics)
         await _all_done(
-            client, _config_request("payments", "cleanup.policy", "compact"), lambda answer: answer.responses
+            client, config_request("payments", "cleanup.policy", "compact"), lambda answer: answer.responses
         )
         entity = (quotas.EntityData(entity_type="user", entity_name="alice"),)
         entry = quotas.AlteredEntry(
@@ -279,7 +270,7 @@ async def fill(scene: Scene) -> None:
 async def write_once(scene: Scene) -> None:
     """A change that must succeed."""
     async with open_client(scene.addresses) as client:
-        await _all_done(client, _config_request(*WRITTEN, str(_FIRST_VALUE)), lambda answer: answer.responses)
+        await _all_done(client, config_request(*WRITTEN, str(_FIRST_VALUE)), lambda answer: answer.responses)
 
 
 async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], Any]) -> None:
@@ -296,14 +287,6 @@ async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], 
         if tries == _TRIED_AT_MOST:
             raise NoAnswer("There was no active controller.", why=why)
         await trio.sleep(0.1)
-
-
-def _config_request(topic: str, name: str, value: str) -> configs.IncrementalAlterConfigsRequest:
-    change = configs.IncrementalAlterableConfig(name=name, config_operation=0, value=value)
-    resource = configs.IncrementalAlterConfigsResource(
-        resource_type=2, resource_name=topic, configs=(change,)
-    )
-    return configs.IncrementalAlterConfigsRequest(resources=(resource,))
 
 
 class Client:
@@ -323,17 +306,10 @@ class Client:
 
     @contextlib.asynccontextmanager
     async def working(self) -> AsyncIterator["Client"]:
-        failure: Exception | None = None
-        async with trio.open_nursery() as nursery:
+        async with background_tasks() as nursery:
             nursery.start_soon(self._run)
-            try:
-                yield self
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
-                nursery.cancel_scope.cancel()
-            self._stopping.set()
-        if failure is not None:
-            raise failure
+            yield self
+            await self.stop()
 
     async def stop(self) -> None:
         self._stopping.set()
@@ -375,11 +351,11 @@ class Client:
         news.set()
 
     async def _write(self, client: ClusterClient, value: int) -> bool:
-        request = _config_request(*WRITTEN, str(value))
+        request = config_request(*WRITTEN, str(value))
         while True:
             try:
                 answer = (await client.call_controller(request, _TIMEOUT_MS)).responses[0]
-            except NobodyAnswered:
+            except NoNodeAnswered:
                 answer = None  # even if it was carried out: setting the same value again is harmless
             if answer is not None and answer.error_code is ErrorCode.none:
                 return True
@@ -392,7 +368,7 @@ class Client:
             await trio.sleep(0.05)
 
     async def _read(self, client: ClusterClient) -> None:
-        with contextlib.suppress(NobodyAnswered):
+        with contextlib.suppress(NoNodeAnswered):
             found = await client.call_any(
                 MetadataRequest(topics=None, allow_auto_topic_creation=False), _TIMEOUT_MS
             )

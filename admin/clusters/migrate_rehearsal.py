@@ -197,8 +197,8 @@ class _Rehearsing:
         status = await self._until(lambda now: now["state"] == "ROLLED_BACK")
         self._done("give back", began, "ZooKeeper was equal to the log, and was released")
         every = self._changed()
-        foretold = plan(self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)) if every else None
-        removed = tuple(path for path in every if foretold is not None and foretold.removes(path))
+        planned = plan(self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)) if every else None
+        removed = tuple(path for path in every if planned is not None and planned.removes(path))
         led = tuple(path for path in every if path.endswith("/state") and path not in removed)
         changed = tuple(path for path in every if path not in {*led, *removed})
         words = "all znodes are unchanged" if not changed else f"{plural(len(changed), 'znode')} changed"

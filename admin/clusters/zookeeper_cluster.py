@@ -22,7 +22,7 @@ import trio
 from quorate.admin.cli.errors import NoAnswer, Refused
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import STOP_AT_EOF, Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
+from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, node_files
 from quorate.metadata.ids import NodeId
 from quorate.metadata.server.config.files import read
 
@@ -137,18 +137,6 @@ async def running_on_zookeeper(
         with trio.CancelScope(shield=True):
             await cluster.stop()
             await server.stop()
-
-
-def node_files(directory: pathlib.Path, name: str, node_id: NodeId, port: int) -> NodeFiles:
-    """The files of one process of that name."""
-    return NodeFiles(
-        role="broker",
-        id=node_id,
-        port=port,
-        config=directory / f"{name}.toml",
-        data=directory / name,
-        log=directory / f"{name}.log",
-    )
 
 
 def _known(directory: pathlib.Path, config: pathlib.Path) -> NodeFiles:

@@ -9,7 +9,7 @@ import typer
 from quorate.admin.cli import doubts, parsing
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.make_command import confirm
+from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
@@ -37,92 +37,109 @@ from quorate.metadata.protocol.acls import (
 app = command_group("List, add and remove ACLs.")
 
 _TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION", "PERMISSION")
-_EVERY: Final = WILDCARD
-
-TopicOption = Annotated[
-    list[str] | None, typer.Option("--topic", metavar="NAME", help="ACLs of this topic; * means all topics.")
-]
-GroupOption = Annotated[
-    list[str] | None,
-    typer.Option("--group", metavar="NAME", help="ACLs of this consumer group; * means all groups."),
-]
-ClusterOption = Annotated[bool, typer.Option("--cluster", help="ACLs of the cluster itself.")]
-TransactionalOption = Annotated[
-    list[str] | None, typer.Option("--transactional-id", metavar="ID", help="ACLs of this transactional id.")
-]
-TokenOption = Annotated[
-    list[str] | None, typer.Option("--delegation-token", metavar="ID", help="ACLs of this delegation token.")
-]
-UserOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--user-principal", metavar="USER", help="ACLs of this user as a resource (for delegation tokens)."
-    ),
-]
-PatternOption = Annotated[
-    str,
-    typer.Option(
-        "--resource-pattern-type",
-        metavar="TYPE",
-        help="Pattern type: literal or prefixed. To list and remove also match (every ACL that applies to the name) "
-        "or any.",
-    ),
-]
-OperationOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--operation", metavar="OPERATION", help="Read, Write, Describe, …; comma-separated or repeated."
-    ),
-]
-AllowPrincipal = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--allow-principal", metavar="TYPE:NAME", help="Principal to allow; User:* means all users."
-    ),
-]
-DenyPrincipal = Annotated[
-    list[str] | None,
-    typer.Option("--deny-principal", metavar="TYPE:NAME", help="Principal to deny. Deny overrides allow."),
-]
-AllowHost = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--allow-host",
-        metavar="HOST",
-        help="Host to allow: an address or a network. Default: all hosts.",
-    ),
-]
-DenyHost = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--deny-host",
-        metavar="HOST",
-        help="Host to deny: an address or a network. Default: all hosts.",
-    ),
-]
-ProducerOption = Annotated[
-    bool,
-    typer.Option(
-        "--producer",
-        help="ACLs for a producer: Write, Describe, Create on --topic; Write, Describe on --transactional-id.",
-    ),
-]
-ConsumerOption = Annotated[
-    bool,
-    typer.Option("--consumer", help="ACLs for a consumer: Read, Describe on --topic, Read on --group."),
-]
-IdempotentOption = Annotated[
-    bool,
-    typer.Option("--idempotent", help="With --producer: also IdempotentWrite on the cluster."),
-]
 
 
 @attrs.frozen
 class _Target:
-    """The resources of ACLs."""
+    """One resource."""
 
     type: Resource
     name: str
+
+
+@attrs.frozen
+class _Resources(OptionGroup):
+    """The resources of ACLs."""
+
+    topic: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="NAME", help="ACLs of this topic; * means all topics."),
+    ] = None
+    group: Annotated[
+        list[str] | None,
+        typer.Option("--group", metavar="NAME", help="ACLs of this consumer group; * means all groups."),
+    ] = None
+    cluster: Annotated[bool, typer.Option("--cluster", help="ACLs of the cluster itself.")] = False
+    transactional_id: Annotated[
+        list[str] | None,
+        typer.Option("--transactional-id", metavar="ID", help="ACLs of this transactional id."),
+    ] = None
+    delegation_token: Annotated[
+        list[str] | None,
+        typer.Option("--delegation-token", metavar="ID", help="ACLs of this delegation token."),
+    ] = None
+    user_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--user-principal",
+            metavar="USER",
+            help="ACLs of this user as a resource (for delegation tokens).",
+        ),
+    ] = None
+    resource_pattern_type: Annotated[
+        str,
+        typer.Option(
+            "--resource-pattern-type",
+            metavar="TYPE",
+            help="Pattern type: literal or prefixed. To list and remove also match (every ACL that applies to the "
+            "name) or any.",
+        ),
+    ] = "literal"
+
+
+@attrs.frozen
+class _Access(OptionGroup):
+    """The principals, hosts and operations of ACLs."""
+
+    allow_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-principal", metavar="TYPE:NAME", help="Principal to allow; User:* means all users."
+        ),
+    ] = None
+    deny_principal: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--deny-principal", metavar="TYPE:NAME", help="Principal to deny. Deny overrides allow."
+        ),
+    ] = None
+    allow_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-host",
+            metavar="HOST",
+            help="Host to allow: an address or a network. Default: all hosts.",
+        ),
+    ] = None
+    deny_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--deny-host",
+            metavar="HOST",
+            help="Host to deny: an address or a network. Default: all hosts.",
+        ),
+    ] = None
+    operation: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--operation", metavar="OPERATION", help="Read, Write, Describe, …; comma-separated or repeated."
+        ),
+    ] = None
+    producer: Annotated[
+        bool,
+        typer.Option(
+            "--producer",
+            help="ACLs for a producer: Write, Describe, Create on --topic; Write, Describe on --transactional-id.",
+        ),
+    ] = False
+    consumer: Annotated[
+        bool,
+        typer.Option("--consumer", help="ACLs for a consumer: Read, Describe on --topic, Read on --group."),
+    ] = False
+    idempotent: Annotated[
+        bool,
+        typer.Option("--idempotent", help="With --producer: also IdempotentWrite on the cluster."),
+    ] = False
 
 
 # --- list
@@ -132,21 +149,15 @@ class _Target:
 @asks_cluster
 async def list_acls(
     session: Session,
-    topic: TopicOption = None,
-    group: GroupOption = None,
-    cluster: ClusterOption = False,
-    transactional_id: TransactionalOption = None,
-    delegation_token: TokenOption = None,
-    user_principal: UserOption = None,
-    resource_pattern_type: PatternOption = "literal",
+    resources: _Resources,
     principal: Annotated[
         list[str] | None,
         typer.Option("--principal", metavar="TYPE:NAME", help="Only ACLs of this principal."),
     ] = None,
 ) -> None:
     """Lists all ACLs, or those that match the options."""
-    targets = _targets(topic, group, cluster, transactional_id, delegation_token, user_principal)
-    pattern = _pattern(resource_pattern_type)
+    targets = _targets(resources)
+    pattern = _pattern(resources.resource_pattern_type)
     acls = await _found(session, _questions(targets, pattern, _principals("--principal", principal)))
     session.printer.warn(unheeded(acls, at_most=len(acls)))
     session.printer.show(
@@ -174,7 +185,7 @@ async def _found(session: Session, requests: Iterable[DescribeAclsRequest]) -> l
                     permission_type=one.permission_type,
                 )
                 found[acl] = None
-    return sorted(found, key=_in_order)
+    return sorted(found, key=attrs.astuple)
 
 
 def _questions(
@@ -197,38 +208,21 @@ def _questions(
 
 @app.command("add")
 @asks_cluster
-async def add_acls(
-    session: Session,
-    topic: TopicOption = None,
-    group: GroupOption = None,
-    cluster: ClusterOption = False,
-    transactional_id: TransactionalOption = None,
-    delegation_token: TokenOption = None,
-    user_principal: UserOption = None,
-    resource_pattern_type: PatternOption = "literal",
-    allow_principal: AllowPrincipal = None,
-    deny_principal: DenyPrincipal = None,
-    allow_host: AllowHost = None,
-    deny_host: DenyHost = None,
-    operation: OperationOption = None,
-    producer: ProducerOption = False,
-    consumer: ConsumerOption = False,
-    idempotent: IdempotentOption = False,
-) -> None:
+async def add_acls(session: Session, resources: _Resources, access: _Access) -> None:
     """Adds ACLs. Existing ones are left unchanged.
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
     """
-    pattern = _pattern(resource_pattern_type)
+    pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
         raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL is literal or prefixed")
-    who = _who(allow_principal, deny_principal, allow_host, deny_host)
+    who = _who(access)
     if not who:
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
-    targets = _required(_targets(topic, group, cluster, transactional_id, delegation_token, user_principal))
-    rights = _rights(targets, operation, producer=producer, consumer=consumer, idempotent=idempotent)
+    targets = _required(_targets(resources))
+    rights = _rights(targets, access)
     acls = _combined(rights, pattern, who)
     session.printer.warn(_doubts(rights, pattern, who))
     response = await session.write(CreateAclsRequest(creations=tuple(map(_creation, acls))))
@@ -252,21 +246,8 @@ async def add_acls(
 @asks_cluster
 async def remove_acls(
     session: Session,
-    topic: TopicOption = None,
-    group: GroupOption = None,
-    cluster: ClusterOption = False,
-    transactional_id: TransactionalOption = None,
-    delegation_token: TokenOption = None,
-    user_principal: UserOption = None,
-    resource_pattern_type: PatternOption = "literal",
-    allow_principal: AllowPrincipal = None,
-    deny_principal: DenyPrincipal = None,
-    allow_host: AllowHost = None,
-    deny_host: DenyHost = None,
-    operation: OperationOption = None,
-    producer: ProducerOption = False,
-    consumer: ConsumerOption = False,
-    idempotent: IdempotentOption = False,
+    resources: _Resources,
+    access: _Access,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would be removed; change nothing.")
     ] = False,
@@ -276,13 +257,13 @@ async def remove_acls(
 
     Without a principal, removes all ACLs of the given resources.
     """
-    pattern = _pattern(resource_pattern_type)
-    targets = _required(_targets(topic, group, cluster, transactional_id, delegation_token, user_principal))
-    who = _who(allow_principal, deny_principal, allow_host, deny_host)
+    pattern = _pattern(resources.resource_pattern_type)
+    targets = _required(_targets(resources))
+    who = _who(access)
     if who:
-        rights = _rights(targets, operation, producer=producer, consumer=consumer, idempotent=idempotent)
+        rights = _rights(targets, access)
         filters = tuple(_exactly(acl) for acl in _combined(rights, pattern, who))
-    elif operation or producer or consumer or idempotent:
+    elif access.operation or access.producer or access.consumer or access.idempotent:
         raise WrongUsage(
             "No principal given.",
             why="without a principal, all ACLs of a resource are removed, whatever the operation",
@@ -291,7 +272,7 @@ async def remove_acls(
     else:
         filters = tuple(_all_of(target, pattern) for target in targets)
     if dry_run:
-        acls = await _found(session, (_question(one) for one in filters))
+        acls = await _found(session, (DescribeAclsRequest(**attrs.asdict(one)) for one in filters))
         session.printer.show(
             {"acls": [_document(acl) for acl in acls]},
             _table(acls),
@@ -316,7 +297,7 @@ async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> No
                 ItemError(item=item, code=result.error_code, message=result.error_message, many=True)
             )
         gone.update((_matched(match), None) for match in result.matching_acls)
-    acls = sorted(gone, key=_in_order)
+    acls = sorted(gone, key=attrs.astuple)
     absent = ["No ACL matched."] if not errors else []
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
@@ -329,22 +310,15 @@ async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> No
 # --- options
 
 
-def _targets(
-    topics: list[str] | None,
-    groups: list[str] | None,
-    cluster: bool,
-    transactional_ids: list[str] | None,
-    tokens: list[str] | None,
-    users: list[str] | None,
-) -> list[_Target]:
+def _targets(resources: _Resources) -> list[_Target]:
     """Names are taken literally: unlike topic names, other names may contain commas."""
     named = (
-        (Resource.TOPIC, topics),
-        (Resource.GROUP, groups),
-        (Resource.CLUSTER, [CLUSTER_NAME] if cluster else None),
-        (Resource.TRANSACTIONAL_ID, transactional_ids),
-        (Resource.DELEGATION_TOKEN, tokens),
-        (Resource.USER, users),
+        (Resource.TOPIC, resources.topic),
+        (Resource.GROUP, resources.group),
+        (Resource.CLUSTER, [CLUSTER_NAME] if resources.cluster else None),
+        (Resource.TRANSACTIONAL_ID, resources.transactional_id),
+        (Resource.DELEGATION_TOKEN, resources.delegation_token),
+        (Resource.USER, resources.user_principal),
     )
     found = [_Target(kind, name) for kind, names in named for name in names or ()]
     for target in found:
@@ -401,14 +375,10 @@ def _principals(option: str, texts: list[str] | None) -> list[str]:
     return list(dict.fromkeys(texts or ()))
 
 
-def _who(
-    allow: list[str] | None,
-    deny: list[str] | None,
-    allow_hosts: list[str] | None,
-    deny_hosts: list[str] | None,
-) -> list[tuple[Permission, str, str]]:
+def _who(access: _Access) -> list[tuple[Permission, str, str]]:
     """(permission, principal, host)"""
-    for hosts, principals, name in ((allow_hosts, allow, "allow"), (deny_hosts, deny, "deny")):
+    allow, deny = access.allow_principal, access.deny_principal
+    for hosts, principals, name in ((access.allow_host, allow, "allow"), (access.deny_host, deny, "deny")):
         if hosts and not principals:
             raise WrongUsage(
                 f"--{name}-host requires --{name}-principal.",
@@ -420,26 +390,20 @@ def _who(
     return [
         (permission, principal, host)
         for permission, principals, hosts in (
-            (Permission.ALLOW, allowed, allow_hosts),
-            (Permission.DENY, denied, deny_hosts),
+            (Permission.ALLOW, allowed, access.allow_host),
+            (Permission.DENY, denied, access.deny_host),
         )
         for principal in principals
-        for host in dict.fromkeys(hosts or (_EVERY,))
+        for host in dict.fromkeys(hosts or (WILDCARD,))
     ]
 
 
-def _rights(
-    targets: Sequence[_Target],
-    operations: list[str] | None,
-    *,
-    producer: bool,
-    consumer: bool,
-    idempotent: bool,
-) -> list[tuple[_Target, Operation]]:
+def _rights(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
     """The resources and operations. Without --operation and the short forms: All (Kafka's default)."""
-    named = [_operation(text) for text in parsing.names(operations or ())]
+    named = [_operation(text) for text in parsing.names(access.operation or ())]
+    producer, consumer = access.producer, access.consumer
     if not (producer or consumer):
-        if idempotent:
+        if access.idempotent:
             raise WrongUsage("--idempotent requires --producer.", remedy="add --producer")
         return [(target, one) for target in targets for one in named or (Operation.ALL,)]
     if named:
@@ -455,7 +419,7 @@ def _rights(
         needed += [(Resource.TOPIC, one) for one in (Operation.READ, Operation.DESCRIBE)]
         needed += [(Resource.GROUP, Operation.READ)]
     rights = [(target, one) for kind, one in needed for target in targets if target.type is kind]
-    if idempotent:
+    if access.idempotent:
         rights.append((_Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
     return list(dict.fromkeys(rights))
 
@@ -544,19 +508,6 @@ def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
     )
 
 
-def _question(one: DeleteAclsFilter) -> DescribeAclsRequest:
-    """The JSON document of an ACL filter."""
-    return DescribeAclsRequest(
-        resource_type_filter=one.resource_type_filter,
-        resource_name_filter=one.resource_name_filter,
-        pattern_type_filter=one.pattern_type_filter,
-        principal_filter=one.principal_filter,
-        host_filter=one.host_filter,
-        operation=one.operation,
-        permission_type=one.permission_type,
-    )
-
-
 def _matched(match: DeleteAclsMatchingAcl) -> Acl:
     return Acl(
         resource_type=match.resource_type,
@@ -599,7 +550,3 @@ def _text(acl: Acl) -> str:
 
 def _table(acls: Sequence[Acl]) -> Table:
     return Table(_TITLES, [tuple(_document(acl).values()) for acl in acls])
-
-
-def _in_order(acl: Acl) -> tuple[Any, ...]:
-    return tuple(getattr(acl, field.name) for field in attrs.fields(Acl))

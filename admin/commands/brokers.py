@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
-import attrs
 import typer
 
 from quorate.admin.cli import parsing
@@ -39,14 +38,6 @@ IdsOption = Annotated[
 ]
 
 
-@attrs.frozen
-class _Load:
-    """A broker's partitions."""
-
-    leads: int
-    holds: int
-
-
 @app.command("list")
 @asks_cluster
 async def list_brokers(session: Session) -> None:
@@ -65,9 +56,12 @@ async def list_brokers(session: Session) -> None:
 @asks_cluster
 async def describe_brokers(session: Session, id: IdsOption = None) -> None:
     """Describes all or the given brokers, and their partitions."""
-    wanted = _ids(id)
+    wanted = parsing.broker_ids("--id", id) if id else None
     registered = {one.broker_id: one for one in await _registered(session)}
-    loads = await _loads(session)
+    found = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    partitions = [partition for topic in found.topics for partition in topic.partitions]
+    leads = Counter(partition.leader_id for partition in partitions)
+    holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
     problems = await _problems(session)
     shown = sorted(registered) if wanted is None else wanted
     documents: list[dict[str, Any]] = []
@@ -80,16 +74,15 @@ async def describe_brokers(session: Session, id: IdsOption = None) -> None:
             errors.append(ItemError(item=f"broker {broker_id}", code=code, message=why))
             documents.append({"id": broker_id, "error": error_document(code, why)})
             continue
-        load = loads.get(broker_id, _Load(0, 0))
         said = {
-            "leads": load.leads,
-            "holds": load.holds,
+            "leads": leads[broker_id],
+            "holds": holds[broker_id],
             "problems": problems.get(broker_id, []),
             "error": None,
         }
         documents.append({**_document(broker), **said})
         address = f"{broker.host}:{broker.port}"
-        rows.append((broker_id, address, broker.rack, _state(broker), load.leads, load.holds))
+        rows.append((broker_id, address, broker.rack, _state(broker), leads[broker_id], holds[broker_id]))
     session.printer.show(
         {"brokers": documents},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS"), rows),
@@ -161,18 +154,6 @@ async def _problems(session: Session) -> dict[int, list[str]]:
         for node_id, text in read_observed(config.value).items():
             found.setdefault(node_id, []).append(text)
     return found
-
-
-async def _loads(session: Session) -> dict[int, _Load]:
-    found = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-    partitions = [partition for topic in found.topics for partition in topic.partitions]
-    leads = Counter(partition.leader_id for partition in partitions)
-    holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
-    return {broker: _Load(leads[broker], holds[broker]) for broker in holds}
-
-
-def _ids(texts: list[str] | None) -> list[int] | None:
-    return parsing.broker_ids("--id", texts) if texts else None
 
 
 def _document(broker: DescribeClusterBroker) -> dict[str, Any]:

@@ -10,7 +10,8 @@ import typer
 from quorate.admin.cli import completion, doubts, parsing
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.options import command_group
+from quorate.admin.cli.make_command import OptionGroup
+from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.output import Table
 from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
@@ -90,43 +91,6 @@ class _Entity:
         return f"{_WORDS[self.type]} {self.name}"
 
 
-EntityType = Annotated[
-    str | None,
-    typer.Option(
-        metavar="TYPE",
-        help="topics, brokers, client-metrics or groups.",
-        autocompletion=completion.entity_type,
-    ),
-]
-EntityName = Annotated[
-    list[str] | None, typer.Option(metavar="NAME", help="Entity name; comma-separated or repeated.")
-]
-EntityDefault = Annotated[
-    bool, typer.Option("--entity-default", help="The cluster-wide broker default, instead of a name.")
-]
-TopicOption = Annotated[
-    list[str] | None,
-    typer.Option("--topic", metavar="NAME", help="Short for --entity-type topics --entity-name NAME."),
-]
-BrokerOption = Annotated[
-    list[str] | None,
-    typer.Option("--broker", metavar="ID", help="Short for --entity-type brokers --entity-name ID."),
-]
-BrokerDefaults = Annotated[
-    bool, typer.Option("--broker-defaults", help="Short for --entity-type brokers --entity-default.")
-]
-GroupOption = Annotated[
-    list[str] | None,
-    typer.Option("--group", metavar="NAME", help="Short for --entity-type groups --entity-name NAME."),
-]
-MetricsOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--client-metrics", metavar="NAME", help="Short for --entity-type client-metrics --entity-name NAME."
-    ),
-]
-
-
 AddConfig = Annotated[
     list[str] | None,
     typer.Option(
@@ -145,6 +109,49 @@ DeleteConfig = Annotated[
 ]
 
 
+@attrs.frozen
+class _EntityOptions(OptionGroup):
+    """The options that name entities."""
+
+    entity_type: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TYPE",
+            help="topics, brokers, client-metrics or groups.",
+            autocompletion=completion.entity_type,
+        ),
+    ] = None
+    entity_name: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Entity name; comma-separated or repeated.")
+    ] = None
+    entity_default: Annotated[
+        bool, typer.Option("--entity-default", help="The cluster-wide broker default, instead of a name.")
+    ] = False
+    topic: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="NAME", help="Short for --entity-type topics --entity-name NAME."),
+    ] = None
+    broker: Annotated[
+        list[str] | None,
+        typer.Option("--broker", metavar="ID", help="Short for --entity-type brokers --entity-name ID."),
+    ] = None
+    broker_defaults: Annotated[
+        bool, typer.Option("--broker-defaults", help="Short for --entity-type brokers --entity-default.")
+    ] = False
+    group: Annotated[
+        list[str] | None,
+        typer.Option("--group", metavar="NAME", help="Short for --entity-type groups --entity-name NAME."),
+    ] = None
+    client_metrics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--client-metrics",
+            metavar="NAME",
+            help="Short for --entity-type client-metrics --entity-name NAME.",
+        ),
+    ] = None
+
+
 # --- describe
 
 
@@ -152,14 +159,7 @@ DeleteConfig = Annotated[
 @asks_cluster
 async def describe_configs(
     session: Session,
-    entity_type: EntityType = None,
-    entity_name: EntityName = None,
-    entity_default: EntityDefault = False,
-    topic: TopicOption = None,
-    broker: BrokerOption = None,
-    broker_defaults: BrokerDefaults = False,
-    group: GroupOption = None,
-    client_metrics: MetricsOption = None,
+    named: _EntityOptions,
     all: Annotated[
         bool, typer.Option("--all", help="Show all effective values, not only dynamic ones.")
     ] = False,
@@ -168,8 +168,7 @@ async def describe_configs(
     ] = False,
 ) -> None:
     """Describes configs. A type without a name means all its entities."""
-    short = _short(topic, broker, broker_defaults, group, client_metrics)
-    entities = await _all_of_type(session, _entities(entity_type, entity_name, entity_default, short))
+    entities = await _all_of_type(session, _entities(named))
     results = await _describe(session, entities, documentation=documentation)
     documents, parts, errors = [], [], []
     for entity, result in zip(entities, results, strict=True):
@@ -295,14 +294,7 @@ def _source(number: int) -> str:
 @asks_cluster
 async def alter_configs(
     session: Session,
-    entity_type: EntityType = None,
-    entity_name: EntityName = None,
-    entity_default: EntityDefault = False,
-    topic: TopicOption = None,
-    broker: BrokerOption = None,
-    broker_defaults: BrokerDefaults = False,
-    group: GroupOption = None,
-    client_metrics: MetricsOption = None,
+    named: _EntityOptions,
     add_config: AddConfig = None,
     add_config_file: Annotated[
         pathlib.Path | None, typer.Option(metavar="FILE", help="Set all values of a .properties file.")
@@ -314,14 +306,10 @@ async def alter_configs(
     subtract_config: Annotated[
         list[str] | None, typer.Option(metavar="KEY=VALUE,…", help="Remove from a list value.")
     ] = None,
-    validate_only: Annotated[
-        bool,
-        typer.Option("--validate-only", help="Have the controller validate the request; change nothing."),
-    ] = False,
+    validate_only: ValidateOnly = False,
 ) -> None:
     """Alters configs. Other keys keep their values."""
-    short = _short(topic, broker, broker_defaults, group, client_metrics)
-    entities = _entities(entity_type, entity_name, entity_default, short)
+    entities = _entities(named)
     if any(entity.name == _ALL for entity in entities):
         raise WrongUsage("No entity given.", remedy="add --entity-name, or for brokers --entity-default")
     changes = (
@@ -443,10 +431,7 @@ def _from_file(path: pathlib.Path | None, type: ResourceType) -> list[Incrementa
 def _check_changes(changes: Sequence[IncrementalAlterableConfig]) -> None:
     if not changes:
         raise WrongUsage("No change given.", remedy="add --add-config KEY=VALUE or --delete-config KEY")
-    named = [change.name for change in changes]
-    twice = sorted({name for name in named if named.count(name) > 1})
-    if twice:
-        raise WrongUsage(f"{twice[0]} is given twice.", remedy="give it once")
+    parsing.check_once([change.name for change in changes])
 
 
 # --- entities
@@ -454,27 +439,21 @@ def _check_changes(changes: Sequence[IncrementalAlterableConfig]) -> None:
 _ALL: Final = "\x00all"
 
 
-def _short(
-    topic: list[str] | None,
-    broker: list[str] | None,
-    broker_defaults: bool,
-    group: list[str] | None,
-    client_metrics: list[str] | None,
-) -> list[_Entity]:
+def _short(options: _EntityOptions) -> list[_Entity]:
     named = (
-        (ResourceType.TOPIC, topic),
-        (ResourceType.BROKER, broker),
-        (ResourceType.GROUP, group),
-        (ResourceType.CLIENT_METRICS, client_metrics),
+        (ResourceType.TOPIC, options.topic),
+        (ResourceType.BROKER, options.broker),
+        (ResourceType.GROUP, options.group),
+        (ResourceType.CLIENT_METRICS, options.client_metrics),
     )
     found = [_Entity(type, name) for type, texts in named for name in parsing.names(texts or ())]
-    return [*found, _Entity(ResourceType.BROKER, "")] if broker_defaults else found
+    return [*found, _Entity(ResourceType.BROKER, "")] if options.broker_defaults else found
 
 
-def _entities(
-    type_word: str | None, names: list[str] | None, default: bool, short: list[_Entity]
-) -> list[_Entity]:
+def _entities(options: _EntityOptions) -> list[_Entity]:
     """The entities that the options name; at least one."""
+    type_word, names, default = options.entity_type, options.entity_name, options.entity_default
+    short = _short(options)
     if type_word is None:
         if not short or names or default:
             raise WrongUsage(

@@ -10,7 +10,7 @@ import random
 import signal
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import trio
@@ -20,7 +20,7 @@ from quorate.admin.cli.errors import CommandError, Interrupted, Refused
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
+from quorate.admin.clusters.cluster import Cluster, NodeProcess, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import ClusterFiles, Wanted, lay_out
 from quorate.admin.clusters.demo_parts import (
     TOPIC,
@@ -35,6 +35,7 @@ from quorate.admin.clusters.demo_parts import (
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
+from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
@@ -58,36 +59,25 @@ def demo() -> None:
             random.SystemRandom(),
             Wanted(controller_settings=settings, broker_settings=settings),
         )
-        trio.run(told_until_stopped, _Demo(files).tell, _AT_MOST_S)
+        trio.run(run_until_stopped, _Demo(files).tell, _AT_MOST_S)
 
 
-async def told_until_stopped(tell: Callable[[], Awaitable[None]], at_most_s: float) -> None:
+async def run_until_stopped(tell: Callable[[], Awaitable[None]], at_most_s: float) -> None:
     """Runs a demo. Ctrl-C and SIGTERM end it early and stop all nodes.
 
     Raises:
         CommandError: it failed, took too long, or was stopped.
     """
-    failure: Exception | None = None
-    interrupted = False
+    stopping = trio.CancelScope()
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        async with trio.open_nursery() as nursery:
-            telling = trio.CancelScope()
-
-            async def stop_on_signal(signals: AsyncIterator[int]) -> None:
-                async for _ in signals:
-                    telling.cancel()
-
-            nursery.start_soon(stop_on_signal, signals)
+        async with background_tasks() as nursery:
+            nursery.start_soon(stop_on_signals, signals, stopping, ())
             try:
-                with telling, trio.fail_after(at_most_s):
+                with stopping, trio.fail_after(at_most_s):
                     await tell()
-            except Exception as error:  # noqa: BLE001 - reported below, after the nursery has closed
-                failure = error
-            interrupted = telling.cancelled_caught
-            nursery.cancel_scope.cancel()
-    if failure is not None:
-        raise unexpected(failure, at_most_s) from failure
-    if interrupted:
+            except Exception as error:
+                raise unexpected(error, at_most_s) from error
+    if stopping.cancelled_caught:
         raise Interrupted("Stopped. All processes and files were removed.")
 
 

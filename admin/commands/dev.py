@@ -4,7 +4,6 @@ import pathlib
 import random
 import shlex
 import signal
-import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -19,7 +18,7 @@ from quorate.admin.cli.make_command import looks_offline
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import zookeeper_cluster
-from quorate.admin.clusters.cluster import Cluster, Node, ended, running
+from quorate.admin.clusters.cluster import Cluster, ended, report_ends, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import (
     DEFAULT_BROKERS,
     DEFAULT_CONTROLLERS,
@@ -30,6 +29,7 @@ from quorate.admin.clusters.cluster_files import (
 )
 from quorate.admin.clusters.readiness import Readiness
 from quorate.admin.clusters.security_files import ADMIN, APP
+from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
@@ -148,44 +148,16 @@ async def _run(
     """Until the first signal. After a second one the nodes are not waited for."""
     began = time.monotonic()
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        failure: Exception | None = None
-        async with trio.open_nursery() as nursery:
-            stopping = trio.CancelScope()
-            try:
-                with stopping:
-                    async with start(files) as cluster:
-                        nursery.start_soon(_on_signals, signals, stopping, cluster)
-                        found = await cluster.ready(within_s=_READY_WITHIN_S)
-                        printer.line(
-                            ready_document(files, cluster, zookeeper),
-                            _ready_text(files, found, time.monotonic() - began, zookeeper),
-                        )
-                        await _tell_who_ends(cluster)
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
-            nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
-
-
-async def _on_signals(signals: AsyncIterator[int], stopping: trio.CancelScope, cluster: Cluster[Any]) -> None:
-    async for _ in signals:
-        if stopping.cancel_called:
-            cluster.kill_all()
-        stopping.cancel()
-
-
-async def _tell_who_ends(cluster: Cluster[Any]) -> None:
-    """Reports nodes that end. The others keep running; the ended one can be restarted by hand. Never returns."""
-
-    async def watch(node: Node) -> None:
-        code = await node.wait()
-        sys.stderr.write(ended(node, code).text() + "\n")
-
-    async with trio.open_nursery() as nursery:
-        for node in cluster.nodes.values():
-            nursery.start_soon(watch, node)
-        await trio.sleep_forever()
+        async with background_tasks() as nursery:
+            with trio.CancelScope() as stopping:
+                async with start(files) as cluster:
+                    nursery.start_soon(stop_on_signals, signals, stopping, cluster.nodes.values())
+                    found = await cluster.ready(within_s=_READY_WITHIN_S)
+                    printer.line(
+                        ready_document(files, cluster, zookeeper),
+                        _ready_text(files, found, time.monotonic() - began, zookeeper),
+                    )
+                    await report_ends(cluster.nodes.values(), ended)
 
 
 def ready_document(

@@ -3,9 +3,8 @@
 import pathlib
 import random
 import signal
-import sys
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 import attrs
@@ -20,6 +19,7 @@ from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.cli.results import check_whole
 from quorate.admin.clusters import kafka_distribution
+from quorate.admin.clusters.cluster import report_ends, stop_on_signals
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import (
     KafkaBrokerFiles,
@@ -29,7 +29,8 @@ from quorate.admin.directories.kafka_broker_files import (
 )
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer as NobodyAnswered
+from quorate.metadata.network.background import background_tasks
+from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
@@ -169,13 +170,11 @@ def _laid_out(
 async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProcess]) -> None:
     """Until the first signal. After a second one the brokers are not waited for."""
     began = time.monotonic()
-    failure: Exception | None = None
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        async with trio.open_nursery() as nursery:
-            stopping = trio.CancelScope()
+        async with background_tasks() as nursery:
             try:
-                with stopping:
-                    nursery.start_soon(_on_signals, signals, stopping, processes)
+                with trio.CancelScope() as stopping:
+                    nursery.start_soon(stop_on_signals, signals, stopping, processes)
                     for one in processes:
                         await one.start()
                     await _ready(session, processes)
@@ -183,25 +182,10 @@ async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProce
                     took_s = time.monotonic() - began
                     session.printer.line(_document(quorum, processes), _text(quorum, processes, took_s))
                     session.printer.warn(doubts)
-                    await _tell_who_ends(processes)
-            except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-                failure = error
+                    await report_ends(processes, _ended)
             finally:
                 with trio.CancelScope(shield=True):
                     await _stop(processes)
-            nursery.cancel_scope.cancel()
-    if failure is not None:
-        raise failure
-
-
-async def _on_signals(
-    signals: AsyncIterator[int], stopping: trio.CancelScope, processes: Sequence[KafkaProcess]
-) -> None:
-    async for _ in signals:
-        if stopping.cancel_called:
-            for one in processes:
-                one.kill()
-        stopping.cancel()
 
 
 async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
@@ -231,7 +215,7 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
 async def _unfenced(session: Session) -> set[int]:
     try:
         found = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
-    except (NobodyAnswered, RequestRejected):  # no leader at the moment; retried
+    except (NoNodeAnswered, RequestRejected):  # no leader at the moment; retried
         return set()
     if found.error_code is not ErrorCode.none:
         return set()
@@ -268,19 +252,6 @@ def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
     kinds = ", ".join(f"{_GROUPS[name]} ({name} is 0)" for name in missing)
     options = " ".join(f"--feature {name}={level}" for name, level in missing.items())
     return [f"not available: {kinds}; to enable: quorate features upgrade --bootstrap {bootstrap} {options}"]
-
-
-async def _tell_who_ends(processes: Sequence[KafkaProcess]) -> None:
-    """Reports brokers that end. The others keep running. Never returns."""
-
-    async def watch(one: KafkaProcess) -> None:
-        code = await one.wait()
-        sys.stderr.write(_ended(one, code).text() + "\n")
-
-    async with trio.open_nursery() as nursery:
-        for one in processes:
-            nursery.start_soon(watch, one)
-        await trio.sleep_forever()
 
 
 async def _stop(processes: Sequence[KafkaProcess]) -> None:

@@ -32,7 +32,7 @@ from quorate.admin.directories.log_source import LogSource, newest, reads_log
 from quorate.admin.directories.offline_log import LogFiles, described, is_kafkas, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.image import ReplayError
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch

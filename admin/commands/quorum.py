@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli import quorum_voters as voters
 from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.errors import CommandError, NoAnswer, Refused, Unhealthy, WrongUsage
+from quorate.admin.cli.errors import CommandError, NoAnswer, Refused, Unhealthy, option_value
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
@@ -26,7 +26,7 @@ from quorate.admin.cli.results import check_whole, error_document
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.network import cluster_client
-from quorate.metadata.network.addresses import parse_server
+from quorate.metadata.network.addresses import Address, parse_server
 from quorate.metadata.protocol.brokers import UnregisterControllerRequest
 
 app = command_group("Show quorum status; add, remove and replace voters.")
@@ -107,7 +107,7 @@ async def describe(
     response, partition = await describe_quorum(session, session.timeout_ms)
     cluster_id = await session.cluster_id()
     addresses = {
-        node.node_id: cluster_client.Address(node.listeners[0].host, node.listeners[0].port)
+        node.node_id: Address(node.listeners[0].host, node.listeners[0].port)
         for node in response.nodes
         if node.listeners
     }
@@ -401,19 +401,15 @@ async def _change(
 def _directory_id(text: str | None) -> uuid.UUID | None:
     if text is None:
         return None
-    try:
+    with option_value("--directory-id"):
         return uuid_from_text(text)
-    except ValueError as error:
-        raise WrongUsage("Invalid --directory-id.", why=str(error)) from error
 
 
-def _address(text: str | None) -> cluster_client.Address | None:
+def _address(text: str | None) -> Address | None:
     if text is None:
         return None
-    try:
+    with option_value("--address", remedy="write HOST:PORT"):
         return parse_server(text)
-    except ValueError as error:
-        raise WrongUsage("Invalid --address.", why=str(error), remedy="write HOST:PORT") from error
 
 
 def _now() -> str:

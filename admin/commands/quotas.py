@@ -4,12 +4,14 @@ from collections.abc import Iterable, Sequence
 from itertools import product
 from typing import Annotated, Any, Final, TypeAlias
 
+import attrs
 import typer
 
 from quorate.admin.cli import doubts, parsing
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.options import command_group
+from quorate.admin.cli.make_command import OptionGroup
+from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
 from quorate.metadata.errors import ErrorCode
@@ -42,19 +44,28 @@ _DEFAULT_MATCH: Final = 1
 _Parts: TypeAlias = tuple[tuple[str, str | None], ...]
 """(type, name) of a quota entity; no name is the default entity of the type."""
 
-UserOption = Annotated[
-    list[str] | None, typer.Option("--user", metavar="NAME", help="User name without type: alice.")
-]
-UserDefaults = Annotated[bool, typer.Option("--user-defaults", help="The default for all users.")]
-ClientOption = Annotated[
-    list[str] | None,
-    typer.Option("--client", metavar="ID", help="Client id. With --user: only for that user's client."),
-]
-ClientDefaults = Annotated[bool, typer.Option("--client-defaults", help="The default for all client ids.")]
-IpOption = Annotated[
-    list[str] | None, typer.Option("--ip", metavar="ADDRESS", help="IP address of the clients.")
-]
-IpDefaults = Annotated[bool, typer.Option("--ip-defaults", help="The default for all IP addresses.")]
+
+@attrs.frozen
+class _EntityOptions(OptionGroup):
+    """The options that name entities."""
+
+    user: Annotated[
+        list[str] | None, typer.Option("--user", metavar="NAME", help="User name without type: alice.")
+    ] = None
+    user_defaults: Annotated[bool, typer.Option("--user-defaults", help="The default for all users.")] = False
+    client: Annotated[
+        list[str] | None,
+        typer.Option("--client", metavar="ID", help="Client id. With --user: only for that user's client."),
+    ] = None
+    client_defaults: Annotated[
+        bool, typer.Option("--client-defaults", help="The default for all client ids.")
+    ] = False
+    ip: Annotated[
+        list[str] | None, typer.Option("--ip", metavar="ADDRESS", help="IP address of the clients.")
+    ] = None
+    ip_defaults: Annotated[bool, typer.Option("--ip-defaults", help="The default for all IP addresses.")] = (
+        False
+    )
 
 
 # --- list, describe
@@ -69,20 +80,12 @@ async def list_quotas(session: Session) -> None:
 
 @app.command("describe")
 @asks_cluster
-async def describe_quotas(
-    session: Session,
-    user: UserOption = None,
-    user_defaults: UserDefaults = False,
-    client: ClientOption = None,
-    client_defaults: ClientDefaults = False,
-    ip: IpOption = None,
-    ip_defaults: IpDefaults = False,
-) -> None:
+async def describe_quotas(session: Session, named: _EntityOptions) -> None:
     """Describes all quotas, or those of the given entities.
 
     A quota of a user and client id is shown only if both are given.
     """
-    await _show(session, _entities(user, user_defaults, client, client_defaults, ip, ip_defaults))
+    await _show(session, _entities(named))
 
 
 async def _show(session: Session, named: Sequence[_Parts]) -> None:
@@ -122,12 +125,7 @@ def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str
 @asks_cluster
 async def alter_quotas(
     session: Session,
-    user: UserOption = None,
-    user_defaults: UserDefaults = False,
-    client: ClientOption = None,
-    client_defaults: ClientDefaults = False,
-    ip: IpOption = None,
-    ip_defaults: IpDefaults = False,
+    named: _EntityOptions,
     add_config: Annotated[
         list[str] | None,
         typer.Option(
@@ -139,13 +137,10 @@ async def alter_quotas(
     delete_config: Annotated[
         list[str] | None, typer.Option(metavar="QUOTA,…", help="Remove values; the defaults apply again.")
     ] = None,
-    validate_only: Annotated[
-        bool,
-        typer.Option("--validate-only", help="Have the controller validate the request; change nothing."),
-    ] = False,
+    validate_only: ValidateOnly = False,
 ) -> None:
     """Alters quotas. Other quotas keep their values."""
-    entities = _entities(user, user_defaults, client, client_defaults, ip, ip_defaults)
+    entities = _entities(named)
     if not entities:
         raise WrongUsage(
             "No entity given.",
@@ -211,27 +206,17 @@ def _removed(texts: list[str] | None) -> list[OpData]:
 def _check_ops(ops: Sequence[OpData]) -> None:
     if not ops:
         raise WrongUsage("No change given.", remedy="add --add-config QUOTA=NUMBER or --delete-config QUOTA")
-    keys = [op.key for op in ops]
-    twice = sorted({key for key in keys if keys.count(key) > 1})
-    if twice:
-        raise WrongUsage(f"{twice[0]} is given twice.", remedy="give it once")
+    parsing.check_once([op.key for op in ops])
 
 
 # --- quota entities
 
 
-def _entities(
-    users: list[str] | None,
-    user_defaults: bool,
-    clients: list[str] | None,
-    client_defaults: bool,
-    ips: list[str] | None,
-    ip_defaults: bool,
-) -> list[_Parts]:
+def _entities(named: _EntityOptions) -> list[_Parts]:
     """Each user with each client id if both are given. Names are taken literally: they may contain commas."""
-    named_users = _named("--user", users, user_defaults)
-    named_clients = _named("--client", clients, client_defaults)
-    named_ips = _named("--ip", ips, ip_defaults)
+    named_users = _named("--user", named.user, named.user_defaults)
+    named_clients = _named("--client", named.client, named.client_defaults)
+    named_ips = _named("--ip", named.ip, named.ip_defaults)
     if named_ips and (named_users or named_clients):
         raise WrongUsage(
             "Invalid --ip.", why="a quota applies to an IP address, or to a user, a client id, or both"

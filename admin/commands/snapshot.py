@@ -9,8 +9,8 @@ from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.make_command import looks_offline
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
+from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
+from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.restore import read_backup, write_backup
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records

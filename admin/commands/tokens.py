@@ -15,13 +15,12 @@ from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.parsing import principal
 from quorate.admin.cli.results import check_whole
 from quorate.metadata.protocol.tokens import (
-    CreatableRenewers,
     CreateDelegationTokenRequest,
     DescribedDelegationToken,
-    DescribeDelegationTokenOwner,
     DescribeDelegationTokenRequest,
     ExpireDelegationTokenRequest,
     RenewDelegationTokenRequest,
+    TokenPrincipal,
 )
 
 app = command_group("Create, renew, expire and describe delegation tokens.")
@@ -62,7 +61,7 @@ async def create_token(
             owner_principal_type=kind,
             owner_principal_name=name,
             renewers=tuple(
-                CreatableRenewers(principal_type=kind, principal_name=name) for kind, name in renewers
+                TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in renewers
             ),
             max_lifetime_ms=max_life_time_period,
         )
@@ -127,7 +126,7 @@ async def describe_tokens(session: Session, owner_principal: OwnerOption = None)
     These are your own tokens, tokens you may renew, and tokens that an ACL on them or their owners lets you describe.
     """
     owners = [principal("--owner-principal", text) for text in owner_principal or ()]
-    asked = (DescribeDelegationTokenOwner(principal_type=kind, principal_name=name) for kind, name in owners)
+    asked = (TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in owners)
     response = await session.read(DescribeDelegationTokenRequest(owners=tuple(asked) or None))
     check_whole("Could not describe the tokens.", response.error_code, None)
     titles = ("TOKEN", "OWNER", "RENEWERS", "ISSUED", "EXPIRES", "ENDS", "HMAC")

@@ -274,9 +274,7 @@ def _check(added: Sequence[ScramText], removed: Iterable[int]) -> None:
     if any(text.name is not None for text in added):
         raise WrongUsage("name= is not allowed here.", why="--user names the user")
     mechanisms = [*(text.mechanism for text in added), *removed]
-    twice = sorted({one for one in mechanisms if mechanisms.count(one) > 1})
-    if twice:
-        raise WrongUsage(f"{_word(twice[0])} is given twice.", remedy="give it once")
+    parsing.check_once([_word(one) for one in mechanisms])
 
 
 def _required(user: list[str] | None) -> list[str]:

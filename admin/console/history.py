@@ -19,7 +19,7 @@ from quorate.metadata import records as r
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.transactions import TransactionGate
+from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
 
 _Run = Sequence[tuple[int, r.AnyRecord]]
@@ -89,7 +89,8 @@ class History:
     def _restart(self, state: State, offset: int, time_ms: int) -> None:
         self._state = state
         self._steps = [Step(first=offset, last=offset, time_ms=time_ms, state=state)]
-        self._gate = TransactionGate()
+        self._transactions = TransactionReader()
+        self._held: list[tuple[int, r.AnyRecord]] = []
         self._size = 0
         self.end_offset, self._end_ms = offset, time_ms
         self.trimmed = False
@@ -133,10 +134,20 @@ class History:
                 quorum = _after_control(quorum, record, batch.epoch)
             numbered = list(enumerate(records, batch.base_offset))
             self._append(batch, numbered, attrs.evolve(self._state, quorum=quorum), [("quorum", "")])
-        elif release := self._gate.offer(batch.base_offset, records):
-            for run in _runs(release.records):
+        else:
+            for run in _runs(self._visible(batch, records)):
                 self._replay(batch, run)
         self.end_offset, self._end_ms = batch.end_offset - 1, max(self._end_ms, batch.append_time_ms)
+
+    def _visible(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
+        visible: list[tuple[int, r.AnyRecord]] = []
+        for part, first, _, run in self._transactions.split(batch.base_offset, records):
+            self._held += enumerate(run, first)
+            if part in ("visible", "end"):
+                visible += self._held
+            if part != "held":
+                self._held = []
+        return visible
 
     def _replay(self, batch: RecordBatch, run: _Run) -> None:
         delta = MetadataDelta(self._state.image)

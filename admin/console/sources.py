@@ -3,7 +3,6 @@
 import abc
 import pathlib
 import sys
-import time
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -17,9 +16,11 @@ from quorate.admin.cli.explain import translate
 from quorate.admin.cli.quorum_view import quorum_view
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
-from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
+from quorate.admin.directories.image import LoadedSnapshot
+from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.stored_log import StoredLog
-from quorate.metadata.image import ReplayError
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 
@@ -194,6 +195,6 @@ class LiveSource(Source):
                 for node in self._quorum["nodes"]
                 if node["role"] == "voter"
             }
-            self.samples.append({"time": int(time.time() * 1000), "voters": voters})
+            self.samples.append({"time": wall_ms(), "voters": voters})
             self._announce()
             await trio.sleep(_SAMPLE_INTERVAL_S)

@@ -20,14 +20,10 @@ from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.recovery import RecoveryReport
-from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import decoded, encode_batch
 
 FIRST_SHOWN: Final = 20
-_OF_THE_QUORUM: Final = frozenset(
-    type_name(kind) for kind in (LeaderChangeRecord, KRaftVersionRecord, VotersRecord, NoOpRecord)
-)
 
 
 @attrs.define(kw_only=True)
@@ -45,11 +41,6 @@ class Tail:
     @property
     def count(self) -> int:
         return sum(self.types.values())
-
-    @property
-    def data_count(self) -> int:
-        """Without control records, which no client wrote."""
-        return sum(count for name, count in self.types.items() if name not in _OF_THE_QUORUM)
 
     def add(self, batch: RecordBatch) -> None:
         if batch.epoch not in self.epochs:

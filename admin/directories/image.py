@@ -1,14 +1,14 @@
 """Builds an image from batches: an optional snapshot and the log after it, as every node does."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import attrs
 
-from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.image.committed import Batch, CommittedImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.transactions import TransactionGate
+from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 
 
@@ -23,8 +23,9 @@ class LoadedSnapshot:
 class ImageBuilder:
     """Replays a snapshot and then batches, in the order of the log; `image` is the result."""
 
-    def __init__(self) -> None:
-        self._start_from(MetadataImage.EMPTY)
+    def __init__(self, start: MetadataImage = MetadataImage.EMPTY) -> None:
+        self._committed = CommittedImage()
+        self._committed.load(start, Offset(start.offset + 1))
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         """Starts again from a snapshot.
@@ -35,7 +36,7 @@ class ImageBuilder:
         load = SnapshotLoad(snapshot_id)
         for _ in load.steps(batches):
             pass
-        self._start_from(load.image())
+        self._committed.load(load.image(), snapshot_id.offset)
 
     def add(self, batch: RecordBatch) -> None:
         """Replays one more batch of the log.
@@ -44,28 +45,20 @@ class ImageBuilder:
             ReplayError: an inconsistent record.
             MalformedRecord: unreadable records.
         """
-        last = batch.end_offset - 1
-        if not batch.is_control:
-            release = self._gate.offer(batch.base_offset, batch.records())
-            if release is None:
-                return
-            last = release.last_offset
-            for offset, record in release.records:
-                self._delta.replay(record, offset)
-        elif self._gate.is_open:
-            return
-        self._provenance = Provenance(offset=last, epoch=batch.epoch, append_time_ms=batch.append_time_ms)
+        self.add_records(batch, () if batch.is_control else batch.records())
+
+    def add_records(self, batch: Batch, records: Sequence[AnyRecord]) -> None:
+        """As `add`, for a decoded batch of either format."""
+        for _ in self._committed.replay(batch, records):
+            pass
 
     @property
     def transaction_open(self) -> bool:
         """A transaction is still open: its records are not in `image`."""
-        return self._gate.is_open
+        return self._committed.transaction_open
 
     def image(self) -> MetadataImage:
         """The image of all replayed records, without those of an open transaction."""
-        return self._delta.apply(self._provenance)
-
-    def _start_from(self, image: MetadataImage) -> None:
-        self._delta = MetadataDelta(image)
-        self._gate = TransactionGate()
-        self._provenance = image.provenance
+        for _ in self._committed.flush():
+            pass
+        return self._committed.image

@@ -1,8 +1,7 @@
 """`quorate storage export-kraft`: a directory for Apache Kafka's controllers, made from one of a Quorate controller.
 
 dynamic   the newest snapshot and the log after it, with the batches that brokers have; then a new epoch without a
-leader,
-          with Kafka's controllers as voters, and a NoOp. Brokers continue at their offset.
+          leader, with Kafka's controllers as voters, and a NoOp. Brokers continue at their offset.
 static    one snapshot of the image at the log's end, without voters: kraft.version 0, as controller.quorum.voters
           requires. The brokers' logs have kraft.version 1, which cannot be downgraded: they must delete their logs.
 
@@ -13,6 +12,7 @@ import pathlib
 import random
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Any, Final
 
 import attrs
@@ -20,7 +20,7 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
-from quorate.admin.directories.kraft_import import interpret, opening_batches
+from quorate.admin.directories.kraft_import import check_copy, interpret, opening_batches
 from quorate.admin.directories.new_quorum import sealed
 from quorate.admin.directories.offline_log import LogFiles, refuse_kafkas
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
@@ -28,10 +28,11 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, first_snapshot, first_voters
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_snapshot, first_voters
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import MetaProperties, locked_by, read_meta
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.snapshot_files import SnapshotReader
 from quorate.metadata.records import NoOpRecord, VotersRecord, features
@@ -101,7 +102,7 @@ def export_dynamic(
         raise Refused("The exported quorum would have no voters.", where=str(into))
     epoch = first_epoch([source.known_epoch])
     opening = [*_opening(source, epoch, voters)]
-    epochs = _epochs([*_starts(source.batches()), (opening[0].epoch, opening[0].base_offset)])
+    epochs = _epochs(chain(source.batches(), opening))
     snapshot = None
     if source.snapshot_id is not None:
         reader = SnapshotReader(_FILES, directory)
@@ -115,7 +116,7 @@ def export_dynamic(
             bootstrap=_bootstrap(source.image),
             snapshot=snapshot,
             log_start=LOG_START.offset if source.snapshot_id is None else source.snapshot_id.offset,
-            log=map(in_kafkas_form, _both(source.batches(), opening)),
+            log=map(in_kafkas_form, chain(source.batches(), opening)),
             epochs=epochs,
             epoch=epoch,
             static_voters=None,
@@ -219,21 +220,11 @@ def _look(directory: pathlib.Path) -> _Source:
     )
 
 
-def _both(first: Iterable[RecordBatch], then: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    yield from first
-    yield from then
-
-
-def _starts(batches: Iterable[RecordBatch]) -> Iterator[tuple[Epoch, Offset]]:
-    for batch in batches:
-        yield batch.epoch, batch.base_offset
-
-
-def _epochs(starts: Iterable[tuple[Epoch, Offset]]) -> tuple[tuple[Epoch, Offset], ...]:
+def _epochs(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
     """The first offset of each epoch."""
     found: dict[Epoch, Offset] = {}
-    for epoch, offset in starts:
-        found.setdefault(epoch, offset)
+    for batch in batches:
+        found.setdefault(batch.epoch, batch.base_offset)
     return tuple(found.items())
 
 
@@ -255,14 +246,7 @@ def _checked(
     """Reads the result as Kafka's controllers will."""
     made = read_kraft_directory(into)
     found, _, _ = interpret(made)
-    wanted = attrs.evolve(source.image, recoveries=())
-    if digest(found) != digest(wanted):
-        raise Refused(
-            "The written directory differs from its source.",
-            where=str(into),
-            why=f"its image has the digest {digest(found).hex()}, that of the source has {digest(wanted).hex()}",
-            remedy="do not use this directory; please report this with the source directory",
-        )
+    check_copy(into, found, attrs.evolve(source.image, recoveries=()), "the source")
     return Exported(
         source=directory,
         directory=into,

@@ -15,20 +15,21 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
+from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectory, read_kraft_directory
 from quorate.admin.directories.new_quorum import making
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.transactions import TransactionGate
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.recovery_ids import first_epoch
-from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, first_snapshot, first_voters
+from quorate.metadata.raft.core.recovery_ids import first_epoch, unelected_epoch
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_snapshot, first_voters
 from quorate.metadata.raft.log.files import RealFiles, failing_storage, replace_file
 from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.segments import SegmentedLog
@@ -38,10 +39,7 @@ from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyRecord,
     KRaftVersionRecord,
-    LeaderChangeRecord,
-    LeaderChangeVoter,
     SnapshotHeaderRecord,
-    Voter,
     VotersRecord,
     features,
 )
@@ -118,7 +116,7 @@ def look(directories: Sequence[pathlib.Path]) -> Source:
 
 def interpret(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
     """(the image at the log's end, whether a transaction is open there, the time of the last batch)."""
-    image, gate, time_ms = MetadataImage.EMPTY, TransactionGate(), 0
+    image, time_ms = MetadataImage.EMPTY, 0
     for batch in directory.snapshot_batches():
         if not batch.is_control:
             delta = MetadataDelta(image)
@@ -127,18 +125,12 @@ def interpret(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
             image = delta.apply(_provenance(directory.snapshot_id, batch.append_time_ms))
         elif isinstance(batch.records[0], SnapshotHeaderRecord):
             time_ms = batch.records[0].last_contained_log_timestamp
+    builder = ImageBuilder(image)
     for batch in directory.log_batches():
         time_ms = batch.append_time_ms
-        if batch.is_control:
-            continue
-        release = gate.offer(batch.base_offset, batch.records)
-        if release is not None:
-            delta = MetadataDelta(image)
-            for offset, record in release.records:
-                delta.replay(record, offset)
-            end = OffsetAndEpoch(Offset(release.last_offset + 1), batch.epoch)
-            image = delta.apply(_provenance(end, batch.append_time_ms))
-    return image, gate.is_open, time_ms
+        if not batch.is_control:
+            builder.add_records(batch, batch.records)
+    return builder.image(), builder.transaction_open, time_ms
 
 
 def _provenance(end: OffsetAndEpoch | None, time_ms: int) -> Provenance:
@@ -244,7 +236,7 @@ def import_kraft(
         finally:
             log.close()
         QuorumStateFile(files, directory).write(ElectionState(epoch))
-    _check(directory, source)
+    check_copy(directory, LogFiles.at(directory).image(), source.image, "Kafka's log")
     return Imported(source=source, directory=directory, meta=meta, voters=voters, epoch=epoch, end=end)
 
 
@@ -270,23 +262,7 @@ def opening_batches(
     That epoch has no leader; a LeaderChange record must name one, though. `abort`: an open transaction is aborted
     first.
     """
-    named = tuple(
-        LeaderChangeVoter(voter_id=one.voter_id, voter_directory_id=one.voter_directory_id)
-        for one in voters.voters
-    )
-    first = RecordBatch.seal(
-        [
-            LeaderChangeRecord(
-                version=1, leader_id=_first_of(voters.voters).voter_id, voters=named, granting_voters=()
-            ),
-            KRaftVersionRecord(k_raft_version=1),
-            voters,
-        ],
-        base_offset=end.offset,
-        epoch=epoch,
-        append_time_ms=append_time_ms,
-        is_control=True,
-    )
+    first = unelected_epoch(end, epoch, voters, append_time_ms)
     yield first
     if abort:
         record = AbortTransactionRecord(
@@ -295,10 +271,6 @@ def opening_batches(
         yield RecordBatch.seal(
             [record], base_offset=first.end_offset, epoch=epoch, append_time_ms=append_time_ms
         )
-
-
-def _first_of(voters: Iterable[Voter]) -> Voter:
-    return min(voters, key=lambda one: one.voter_id)
 
 
 def _sealed(batch: KafkaBatch) -> RecordBatch:
@@ -350,13 +322,13 @@ def _header(composer: SnapshotComposer, time_ms: int, records: Sequence[AnyRecor
     )
 
 
-def _check(directory: pathlib.Path, source: Source) -> None:
-    found = digest(LogFiles.at(directory).image()).hex()
-    if found != source.digest:
+def check_copy(directory: pathlib.Path, copy: MetadataImage, source: MetadataImage, name: str) -> None:
+    found, wanted = digest(copy).hex(), digest(source).hex()
+    if found != wanted:
         raise Refused(
             "The written directory differs from its source.",
             where=str(directory),
-            why=f"its image has the digest {found}, that of Kafka's log has {source.digest}",
+            why=f"its image has the digest {found}, that of {name} has {wanted}",
             remedy="do not use this directory; please report this with the source directory",
         )
 

@@ -18,8 +18,6 @@ from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.network.cluster_client import NoAnswer
 from quorate.metadata.records.batch import RecordBatch
 
-__all__ = ["LiveLog", "LoadedSnapshot"]
-
 _REST_S: Final = 0.2
 _RETRY_S: Final = 0.1
 

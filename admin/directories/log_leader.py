@@ -10,7 +10,7 @@ import attrs
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.node_client import API_VERSIONS, is_kafka_controller
-from quorate.admin.cli.quorum_view import NOBODY, describe_quorum
+from quorate.admin.cli.quorum_view import NO_REPLICA, describe_quorum
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
@@ -47,7 +47,7 @@ class Leader:
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
         """The answer to a replica whose log ends at `start`, with committed batches only."""
         request = raft.FetchRequest(
-            replica=NOBODY,
+            replica=NO_REPLICA,
             epoch=self.epoch,
             offset=start.offset,
             last_fetched_epoch=start.epoch,
@@ -69,7 +69,7 @@ class Leader:
         with self.session.printer.progress(f"Fetching snapshot {id}") as progress:
             while len(data) < size:
                 request = raft.FetchSnapshotRequest(
-                    replica=NOBODY,
+                    replica=NO_REPLICA,
                     epoch=self.epoch,
                     snapshot_id=id,
                     position=len(data),

@@ -20,8 +20,8 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
-from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.live_log import LiveLog, LoadedSnapshot
+from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
+from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.log_format import Piece
 from quorate.admin.directories.offline_log import LogFiles, note_running
 from quorate.metadata.ids import LOG_START, Offset

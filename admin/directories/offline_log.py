@@ -20,8 +20,8 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import Ends, LogFormat, Piece
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
-from quorate.metadata.image import ReplayError
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused

@@ -23,7 +23,7 @@ def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | En
     base = segment_base(path.name)
     if base is None:
         raise ValueError(f"{path} is not a segment")
-    with _opened(path) as file:
+    with contextlib.closing(_FILES.open(path, "read")) as file:
         stop = yield from _intact(path, file, base, position)
         while stop.bad is not None and running_on(path.parent):
             before = stop
@@ -50,7 +50,7 @@ def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Gene
 
 
 def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
-    with _opened(path) as file:
+    with contextlib.closing(_FILES.open(path, "read")) as file:
         end = 0
         try:
             for position, batch in read_batches(file):
@@ -58,15 +58,6 @@ def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
                 end = position + len(batch.data)
         except CorruptBatch as error:
             yield Ends(path, end, str(error))
-
-
-@contextlib.contextmanager
-def _opened(path: pathlib.Path) -> Iterator[File]:
-    file = _FILES.open(path, "read")
-    try:
-        yield file
-    finally:
-        file.close()
 
 
 def snapshot_batches(directory: pathlib.Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:

@@ -10,7 +10,6 @@ import getpass
 import pathlib
 import random
 import socket
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -21,10 +20,10 @@ from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.node_client import SOMEBODY_IS_THERE, RequestOptions, failed
 from quorate.admin.cli.quorum_view import WHO_IS_THERE, ask_all
 from quorate.admin.directories.diff import Parting, States, compare_logs, ends, lost_and_back
-from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.new_quorum import Recovery, exchange, recover_directory
 from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafkas
 from quorate.admin.directories.verify import verify_directory
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -252,13 +251,8 @@ def _against(
     chosen: Shown, info: DirectoryInfo, image: MetadataImage, other: Shown, other_info: DirectoryInfo
 ) -> Against:
     parting = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
-    goes = _state(other.directory)
+    goes = LogFiles.at(other.directory).built().image()
     return Against(other=other, parting=parting, states=lost_and_back(image, goes))
-
-
-def _state(directory: pathlib.Path) -> MetadataImage:
-    built: ImageBuilder = LogFiles.at(directory).built()
-    return built.image()
 
 
 def _own_endpoints(chosen: Shown, info: DirectoryInfo, image: MetadataImage) -> tuple[Endpoint, ...]:
@@ -277,7 +271,7 @@ def _own_endpoints(chosen: Shown, info: DirectoryInfo, image: MetadataImage) -> 
     return tuple(Endpoint(one.name, one.host, one.port) for one in registered.listeners)
 
 
-def check_nobody_runs(shown: Sequence[Shown]) -> None:
+def check_all_stopped(shown: Sequence[Shown]) -> None:
     """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
     for one in shown:
         if one.process is not None and one.is_controller:
@@ -387,7 +381,7 @@ def recover(choice: Choice, into: pathlib.Path | None, rng: random.Random) -> Re
             why="it is a mount point",
             remedy="name a new directory with --into, and set metadata.log.dir to it",
         )
-    now_ms = int(time.time() * 1000)
+    now_ms = wall_ms()
     record = _record(choice, random_uuid(rng), now_ms)
     name = uuid_to_text(record.recovery_id)
     target = into.absolute() if into is not None else old.with_name(f"{old.name}.recovered-{name}")

@@ -41,9 +41,10 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.recovery_ids import first_epoch
-from quorate.metadata.raft.log.directory import FormatPlan, InitialVoter, Quorum, first_voters
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord

@@ -27,7 +27,7 @@ from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.live_tree import read_tree, rereading
+from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from quorate.metadata.zookeeper.znodes import Tree
 
@@ -80,7 +80,7 @@ def reads_tree(function: Callable[Concatenate[GivenTree, P], None]) -> Callable[
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         given = trio.run(read_given_tree, printer, common)
-        function(given, **own)  # type: ignore[call-arg]  # as in asking
+        function(given, **own)  # type: ignore[call-arg]  # as in asks_cluster
 
     return make_command(function, _ALONE, run)
 
@@ -120,7 +120,7 @@ async def read_given_tree(printer: Printer, common: Mapping[str, Any]) -> GivenT
             live = await read_tree(session, progress=progress)
             seconds = time.perf_counter() - started
         with printer.progress("Reading it again"):
-            unquiet = tuple(one.path for one in await rereading(session, live))
+            unquiet = differences(live, await read_tree(session))
     return GivenTree(
         printer=printer, tree=live, source=zookeeper, seconds=seconds, secrets=secrets, unquiet=unquiet
     )

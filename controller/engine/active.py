@@ -15,11 +15,9 @@ leader commits or replaces these (`purgatory`). `faults` has the table of errors
 """
 
 import random
-from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from functools import cached_property
 from typing import Any, Final, assert_never
-
-import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import activate, is_new
@@ -41,24 +39,20 @@ from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import Answer, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
-from quorate.controller.engine.tasks import Task, Tasks
+from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.engine.uncommitted import UncommittedState
-from quorate.controller.handlers import heartbeats, isr, migration_guard
-from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
-from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
+from quorate.controller.handlers import heartbeats, migration_guard
+from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.refused_brokers import RefusedBrokers
 from quorate.controller.handlers.registration import has_address_of
-from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.table import HANDLERS, STRICT_SINCE
+from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
-from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
@@ -70,36 +64,64 @@ MAX_RECORDS_PER_TURN: Final = 20_000
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
 
-_OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
-"""Stands for the request in the context of the controller's own tasks; it has all permissions."""
 
-
-@attrs.define
-class _Leadership:
+class _Leadership(Operations[UncommittedState]):
     """State that exists only while this node is the active controller."""
 
-    epoch: Epoch
-    uncommitted: UncommittedState
-    sessions: BrokerSessions
-    refused: RefusedBrokers
-    tasks: Tasks
-    quotas: MutationQuotas
-    queue: deque[PendingRequest] = attrs.Factory(deque)
-    activated: bool = False
+    activated = False
 
+    @cached_property
+    def refused(self) -> RefusedBrokers:
+        return RefusedBrokers()
 
-@attrs.define
-class _Outcome:
-    """The results of a turn so far."""
+    def activate(
+        self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
+    ) -> None:
+        """Runs first: records that are written into a former leader's open transaction would be aborted with it."""
+        context = self.context(outcome.now_ms, outcome.wall_ms)
+        result = activate(context, bootstrap, transaction_open)
+        deltas = self.uncommitted.add(result.records, atomic=True, wall_ms=outcome.wall_ms)
+        self._follow(result, deltas, outcome)
+        self.activated = True
+        outcome.warnings += shared_ids(self.uncommitted.image.cluster, self.voters.last, ()).values()
 
-    now_ms: int
-    wall_ms: int
-    answers: list[Answer] = attrs.Factory(list)
-    faults: list[Fault] = attrs.Factory(list)
-    notes: list[str] = attrs.Factory(list)
-    warnings: list[str] = attrs.Factory(list)
-    operations: int = 0
-    records: int = 0
+    def _handle(self, context: Context, request: Any) -> Handled:
+        if isinstance(request, OwnOperation):
+            if request.epoch != self.epoch:
+                raise rejection(Situation.NOT_ACTIVE, f"{request.name} belongs to epoch {request.epoch}.")
+            result = request.run(context)
+            if request.changes_partitions:
+                self._check_partitions(context.image)
+        elif (why := migration_guard.why_closed(context.image, request)) is not None:
+            raise RequestRejected(ErrorCode.not_controller, why)
+        else:
+            result = HANDLERS[type(request)](context, request)
+        return result, self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+
+    def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
+        request, now_ms = pending.request, outcome.now_ms
+        if isinstance(request, BrokerHeartbeatRequest):
+            self.tasks.directories_reported(
+                request.broker_id, request.offline_log_dirs, self.uncommitted.image
+            )
+            # A broker in controlled shutdown leads no partitions from this offset on.
+            if self.sessions.are_partitions_done(request.broker_id):
+                self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
+        elif isinstance(request, BrokerRegistrationRequest) and self.sessions.touch(
+            request.broker_id, response.broker_epoch, NOTHING_READ, now_ms, pending.connected
+        ):
+            self.refused.accepted(request.broker_id)
+
+    def _on_rejected(self, request: Any, refusal: RequestRejected, outcome: Outcome) -> None:
+        if not isinstance(request, BrokerRegistrationRequest):
+            return
+        broker_id = request.broker_id
+        known = self.uncommitted.image.cluster.broker(broker_id)
+        if known is not None and refusal.code is ErrorCode.duplicate_broker_registration:
+            self.sessions.rival_came(broker_id, same_address=has_address_of(request, known))
+        address = first_address(request.listeners)
+        if self.refused.add(broker_id, address, refusal.message, outcome.now_ms):
+            outcome.warnings.append(refusal.message)
 
 
 class ActiveController:
@@ -124,7 +146,6 @@ class ActiveController:
         self._leader = LeaderAndEpoch(Epoch(0))
         self._leadership: _Leadership | None = None
         self._now_ms = 0
-        self._voters = NO_VOTERS
         self._asked_for_ms: int | None = None
         """The deadline that `next_deadline` last returned."""
         self._asked_ms = 0
@@ -199,7 +220,6 @@ class ActiveController:
             case Submitted():
                 return self._on_submitted(event.pending, now_ms)
             case Turn():
-                self._voters = event.voters
                 if self._has_nothing_to_do(now_ms):
                     return NOTHING
                 return self._on_turn(event, now_ms)
@@ -250,13 +270,14 @@ class ActiveController:
         registered = leadership.uncommitted.image.cluster.broker(broker_id)
         if registered is not self._committed.image.cluster.broker(broker_id):
             return None
-        context = self._context(leadership, pending, now_ms, wall_ms=0)
+        context = leadership.context(now_ms, wall_ms=0, pending=pending)
         try:
             found = heartbeats.assess(context, request)
         except RequestRejected as refusal:
             return pending.refuse(refusal)
         if found.writes:
             return None
+        leadership.tasks.directories_reported(broker_id, request.offline_log_dirs, context.image)
         self.counters.heartbeats_answered_at_once += 1
         return pending.answer(found.response)
 
@@ -275,30 +296,6 @@ class ActiveController:
         )
         return (why,) if leadership.refused.add(holder.id, pending.client_host, why, now_ms) else ()
 
-    def _context(
-        self, leadership: _Leadership, pending: PendingRequest | None, now_ms: int, wall_ms: int
-    ) -> Context:
-        asks = pending or _OWN_TASK
-        return Context(
-            image=leadership.uncommitted.image,
-            next_offset=leadership.uncommitted.next_offset,
-            now_ms=now_ms,
-            wall_ms=wall_ms,
-            rng=self._rng,
-            config=self._config,
-            cluster_id=self._cluster_id,
-            sessions=leadership.sessions,
-            api_version=asks.api_version,
-            permits=asks.permits,
-            principal=asks.principal,
-            by_token=asks.by_token,
-            direct=asks.direct,
-            voters=self._voters,
-            observers=asks.observers,
-            policies=self._policies,
-            allowance=_partition_budget(leadership, asks, now_ms),
-        )
-
     def _leader_hint(self) -> str:
         if self._leader.leader_id in (None, self._config.node_id):
             return "No leader is known at the moment."
@@ -315,7 +312,7 @@ class ActiveController:
     # ---- a turn --------------------------------------------------------------------------------------------
 
     def _on_turn(self, turn: Turn, now_ms: int) -> ControllerEffects:
-        outcome = _Outcome(now_ms, turn.wall_ms)
+        outcome = Outcome(now_ms, turn.wall_ms)
         outcome.answers += self._purgatory.expire(now_ms)
         leadership = self._leadership
         if leadership is None:
@@ -323,7 +320,7 @@ class ActiveController:
         try:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
-            return self._give_up(outcome, Fault("the controller's turn", error))
+            return self._give_up(leadership, outcome, Fault("the controller's turn", error))
         return ControllerEffects(
             append=batches,
             answers=tuple(outcome.answers),
@@ -332,16 +329,15 @@ class ActiveController:
             faults=tuple(outcome.faults),
         )
 
-    def _work(self, leadership: _Leadership, turn: Turn, outcome: _Outcome) -> tuple[RecordBatch, ...]:
+    def _work(self, leadership: _Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
+        leadership.voters = turn.voters
         self._forgive_lateness(leadership, outcome)
         leadership.uncommitted.follow_log_end(turn.log_end)
         if not leadership.activated:
-            self._activate(leadership, outcome)
+            leadership.activate(self._bootstrap, self._committed.transaction_open, outcome)
         image = leadership.uncommitted.image
         if not migration_guard.is_handed_back(image):
-            for task in leadership.tasks.due(image, outcome.now_ms):
-                outcome.notes.append(task.name)
-                self._run_task(leadership, task, outcome)
+            leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
         while (
             leadership.queue
             and outcome.operations < MAX_OPERATIONS_PER_TURN
@@ -351,7 +347,7 @@ class ActiveController:
         if outcome.records == 0:
             idle = leadership.tasks.no_op_due(outcome.now_ms)
             if idle is not None:
-                self._run_task(leadership, idle, outcome)
+                leadership.run_task(idle, outcome)
         leadership.uncommitted.seal(turn.wall_ms)
         batches = leadership.uncommitted.take_sealed()
         if batches:
@@ -360,47 +356,11 @@ class ActiveController:
             self.counters.records_appended += outcome.records
         return batches
 
-    def _activate(self, leadership: _Leadership, outcome: _Outcome) -> None:
-        """Runs first: records that are written into a former leader's open transaction would be aborted with it."""
-        context = self._context(leadership, None, outcome.now_ms, outcome.wall_ms)
-        result = activate(context, self._bootstrap, self._committed.transaction_open)
-        deltas = leadership.uncommitted.add(result.records, atomic=True, wall_ms=outcome.wall_ms)
-        self._done(leadership, result, deltas, outcome)
-        leadership.activated = True
-        outcome.warnings += shared_ids(leadership.uncommitted.image.cluster, self._voters.last, ()).values()
-
-    def _run_request(self, leadership: _Leadership, pending: PendingRequest, outcome: _Outcome) -> None:
+    def _run_request(self, leadership: _Leadership, pending: PendingRequest, outcome: Outcome) -> None:
         if pending.deadline_ms <= outcome.now_ms:
-            self.counters.operations_timed_out += 1
-            if isinstance(pending.request, BrokerHeartbeatRequest):
-                self.counters.heartbeats_timed_out += 1
-            outcome.answers.append(pending.refuse_for(Situation.EXPIRED))
+            outcome.answers.append(leadership.expire(pending))
             return
-        context = self._context(leadership, pending, outcome.now_ms, outcome.wall_ms)
-        try:
-            result = self._decide(leadership, context, pending.request)
-            deltas = leadership.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
-        except RequestRejected as refusal:
-            self.counters.requests_rejected += 1
-            self._note_refusal(leadership, pending.request, refusal, outcome)
-            answer = pending.refuse(refusal)
-        except Exception as error:  # noqa: BLE001  a bug in a handler must not end the leadership
-            self._record_fault(outcome, Fault(str(pending), error))
-            answer = pending.refuse_for(Situation.FAULT)
-        else:
-            self._done(leadership, result, deltas, outcome)
-            if isinstance(pending.request, BrokerHeartbeatRequest):
-                self._note_handover(leadership, pending.request.broker_id, outcome.now_ms)
-            elif isinstance(pending.request, BrokerRegistrationRequest):
-                broker_id, epoch = pending.request.broker_id, result.response.broker_epoch
-                if leadership.sessions.touch(
-                    broker_id, epoch, NOTHING_READ, outcome.now_ms, pending.connected
-                ):
-                    leadership.refused.accepted(broker_id)
-            answer = pending.answer(result.response)
-        leadership.quotas.keep(context.allowance)
-        outcome.operations += 1
-        self.counters.operations_started += 1
+        answer = leadership.run_request(pending, outcome)
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer.response)
@@ -410,73 +370,7 @@ class ActiveController:
         else:
             outcome.answers.append(pending.answer_unless_replaced(answer.response, self._leader_hint()))
 
-    def _decide(self, leadership: _Leadership, context: Context, request: Any) -> ControllerResult[Any]:
-        if isinstance(request, OwnOperation):
-            if request.epoch != leadership.epoch:
-                raise rejection(Situation.NOT_ACTIVE, f"{request.name} belongs to epoch {request.epoch}.")
-            result = request.run(context)
-            if request.changes_partitions:
-                for broker_id in isr.brokers_to_settle(context.image):
-                    leadership.tasks.add_remaining_partitions(broker_id, context.image)
-            return result
-        why = migration_guard.why_closed(context.image, request)
-        if why is not None:
-            raise RequestRejected(ErrorCode.not_controller, why)
-        return HANDLERS[type(request)](context, request)
-
-    def _run_task(self, leadership: _Leadership, task: Task, outcome: _Outcome) -> None:
-        context = self._context(leadership, None, outcome.now_ms, outcome.wall_ms)
-        try:
-            result = task.run(context)
-            deltas = leadership.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
-        except Exception as error:  # noqa: BLE001  as for requests; the task is retried later
-            self._record_fault(outcome, Fault(task.name, error))
-            leadership.tasks.failed(outcome.now_ms)
-        else:
-            self._done(leadership, result, deltas, outcome)
-            self.counters.sessions_expired += task.ends_session
-        outcome.operations += 1
-        self.counters.operations_started += 1
-
-    def _done(
-        self,
-        leadership: _Leadership,
-        result: ControllerResult[Any],
-        deltas: Sequence[MetadataDelta],
-        outcome: _Outcome,
-    ) -> None:
-        """Updates sessions and tasks with the changes of the records."""
-        outcome.records += len(result.records)
-        if result.warning is not None:
-            outcome.warnings.append(result.warning)
-        for delta in deltas:
-            for broker_id, broker in delta.changed_brokers.items():
-                leadership.sessions.follow(broker_id, broker, outcome.now_ms)
-            changed_configs = delta.changed_configs
-            if changed_configs:
-                leadership.tasks.configs_changed(changed_configs, outcome.now_ms)
-        if result.more_partitions_of is not None:
-            leadership.tasks.add_remaining_partitions(result.more_partitions_of, leadership.uncommitted.image)
-
-    def _note_refusal(
-        self, leadership: _Leadership, request: Any, refusal: RequestRejected, outcome: _Outcome
-    ) -> None:
-        if not isinstance(request, BrokerRegistrationRequest):
-            return
-        broker_id = request.broker_id
-        known = leadership.uncommitted.image.cluster.broker(broker_id)
-        if known is not None and refusal.code is ErrorCode.duplicate_broker_registration:
-            leadership.sessions.rival_came(broker_id, same_address=has_address_of(request, known))
-        address = first_address(request.listeners)
-        if leadership.refused.add(broker_id, address, refusal.message, outcome.now_ms):
-            outcome.warnings.append(refusal.message)
-
-    def _note_handover(self, leadership: _Leadership, broker_id: int, now_ms: int) -> None:
-        """Records that a broker in controlled shutdown leads no partitions, unless some are still to be changed."""
-        if leadership.sessions.are_partitions_done(broker_id):
-            leadership.sessions.partitions_done(broker_id, leadership.uncommitted.next_offset - 1, now_ms)
-
-    def _forgive_lateness(self, leadership: _Leadership, outcome: _Outcome) -> None:
+    def _forgive_lateness(self, leadership: _Leadership, outcome: Outcome) -> None:
         """Extends the sessions by a pause of this process: heartbeats may wait in its sockets.
 
         The pause may have begun right after the last `next_deadline`, so it is counted from there. Counted from the
@@ -494,13 +388,9 @@ class ActiveController:
         if late_ms > 0:  # a busy node takes its next turn without asking for a deadline
             self._asked_for_ms = self._asked_ms = outcome.now_ms
 
-    def _record_fault(self, outcome: _Outcome, fault: Fault) -> None:
-        self.counters.faults += 1
-        outcome.faults.append(fault)
-
-    def _give_up(self, outcome: _Outcome, fault: Fault) -> ControllerEffects:
+    def _give_up(self, leadership: _Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
         """Resigns: the uncommitted image may have records that the log does not have."""
-        self._record_fault(outcome, fault)
+        leadership.record_fault(fault, outcome)
         answers = self._lose_leadership()
         return ControllerEffects(
             resign=f"{fault.what} failed: {fault.error!r}",
@@ -567,28 +457,17 @@ class ActiveController:
             )
         if migration_guard.is_migrating(image) and not self._config.migration_enabled:
             return ControllerEffects(resign=migration_guard.FLAG_IS_MISSING)
-        sessions = BrokerSessions(self._config.broker_session_timeout_ms)
-        sessions.restart(image.cluster.brokers.values(), now_ms)
-        tasks = Tasks(self._config, sessions, now_ms)
-        uncommitted = UncommittedState(image, event.epoch, event.next_offset)
-        for broker_id in isr.brokers_to_settle(image):
-            tasks.add_remaining_partitions(broker_id, image)
-        quotas = MutationQuotas(self._config)
-        self._leadership = _Leadership(event.epoch, uncommitted, sessions, RefusedBrokers(), tasks, quotas)
-        self.counters.times_active += 1
+        self._leadership = _Leadership(
+            UncommittedState(image, event.epoch, event.next_offset),
+            BrokerSessions(self._config.broker_session_timeout_ms),
+            epoch=event.epoch,
+            config=self._config,
+            cluster_id=self._cluster_id,
+            rng=self._rng,
+            policies=self._policies,
+            counters=self.counters,
+            now_ms=now_ms,
+        )
         return ControllerEffects(
             notes=(f"active controller of epoch {event.epoch}, next offset {event.next_offset}",)
         )
-
-
-def _partition_budget(leadership: _Leadership, pending: PendingRequest, now_ms: int) -> PartitionBudget:
-    strict_since = STRICT_SINCE.get(type(pending.request))
-    if strict_since is None:
-        return PartitionBudget()
-    return leadership.quotas.allowance(
-        leadership.uncommitted.image.quotas,
-        pending.principal,
-        pending.client_id,
-        now_ms,
-        strict=pending.api_version >= strict_since,
-    )

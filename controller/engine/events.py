@@ -6,7 +6,7 @@ import attrs
 
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.committed import Publication
+from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
@@ -22,7 +22,7 @@ class Submitted:
     pending: PendingRequest
 
 
-@attrs.frozen
+@value_class
 class Turn:
     """Runs due tasks and queued requests, and seals their records into batches. Allowed at any time.
 
@@ -34,7 +34,7 @@ class Turn:
     voters: VoterHistory = NO_VOTERS
 
 
-@attrs.frozen
+@value_class
 class Committed:
     """These batches, contiguous with the previous ones, are committed."""
 
@@ -85,7 +85,7 @@ class Fault:
     error: Exception
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class ControllerEffects:
     """The effects of a step. The caller executes them in the order of the fields, without an await before `append`."""
 
@@ -93,7 +93,7 @@ class ControllerEffects:
     """Batches to append in this epoch at `Turn.log_end`."""
     resign: str | None = None
     """The reason to resign as leader of this epoch."""
-    publications: tuple[Publication, ...] = ()
+    publications: tuple[CommittedStep, ...] = ()
     """New committed images. They come before the answers, so that the next read of a client has its write."""
     answers: tuple[Answer, ...] = ()
     notes: tuple[str, ...] = ()

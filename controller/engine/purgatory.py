@@ -68,27 +68,19 @@ class Purgatory:
 
     def resolve(self, ends: Iterable[OffsetAndEpoch]) -> list[Answer]:
         """Decides responses by the ends of committed batches, in order."""
-        answers: list[Answer] = []
         if not self._unresolved:
-            return answers
-        for end in ends:
-            undecided = []
-            for parked in self._unresolved:
-                if end.epoch > parked.epoch:
-                    answers.append(parked.pending.refuse_for(Situation.REPLACED))
-                elif parked.end_offset <= end.offset:
-                    answers.append(parked.answer())
-                else:
-                    undecided.append(parked)
-            self._unresolved = undecided
-        return answers
+            return []
+        return [answer for end in ends for answer in self._decide(end, snapshot=False)]
 
     def snapshot_loaded(self, end: OffsetAndEpoch) -> list[Answer]:
         """The log below `end` was replaced by a snapshot, of which only the last epoch is known."""
+        return self._decide(end, snapshot=True)
+
+    def _decide(self, end: OffsetAndEpoch, *, snapshot: bool) -> list[Answer]:
         answers: list[Answer] = []
         undecided = []
         for parked in self._unresolved:
-            if end.epoch > parked.epoch and parked.end_offset < end.offset:
+            if snapshot and end.epoch > parked.epoch and parked.end_offset < end.offset:
                 # The records may be committed or replaced: a snapshot shows no earlier epochs.
                 answers.append(parked.pending.refuse_for(Situation.OUTCOME_UNKNOWN))
             elif end.epoch > parked.epoch:

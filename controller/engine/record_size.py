@@ -12,7 +12,7 @@ import attrs
 
 from quorate.metadata.records import AnyRecord
 
-_SMALL: Final = 64 * 1024
+_SMALL: Final = 512 * 1024
 _FRAME_BYTES: Final = 32
 """Per record: varints of the record and the metadata frame, version, tagged sections."""
 _WORST_GROWTH: Final = 4

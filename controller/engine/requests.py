@@ -59,7 +59,7 @@ class PendingRequest:
     """A decoded and authorized request; handlers check the permissions on single resources."""
 
     request: Any
-    """A value of `metadata.wire`."""
+    """A value of `metadata.protocol`."""
     token: Any
     """Is returned with the response."""
     deadline_ms: int

@@ -3,9 +3,10 @@
 They exist only while a node is the active controller. A failed task is retried.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Final
+from uuid import UUID
 
 import attrs
 
@@ -108,13 +109,16 @@ class Tasks:
         self._tokens_due_ms = now_ms + self._tokens_interval_ms if has_tokens else None
         self._topics_to_elect: list[str] = []
         self._remaining: dict[int, Iterator[Slice]] = {}
+        self._offline_scans: dict[int, Iterator[Slice]] = {}
+        self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
+        """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
 
     def due(self, image: MetadataImage, now_ms: int) -> Iterator[Task]:
         """The tasks that are due."""
         if now_ms < self._not_before_ms:
             return
-        remaining = self._next_remaining(image, now_ms)
+        remaining = self._next_remaining(image, now_ms) or self._next_offline_scan()
         if remaining is not None:
             yield remaining
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
@@ -153,6 +157,26 @@ class Tasks:
             self._sessions.partitions_done(broker_id, image.offset, now_ms)
         return None
 
+    def directories_reported(self, broker_id: int, offline: Collection[UUID], image: MetadataImage) -> None:
+        """Checks a broker's replicas once after directories have left its registration.
+
+        Each heartbeat repeats the failed directories, so a new active controller completes an interrupted check.
+        """
+        broker = image.cluster.broker(broker_id)
+        if broker is None or not (failed := set(offline).difference(broker.log_dirs)):
+            return
+        if self._scanned_for.get(broker_id) != (broker.epoch, failed):
+            self._scanned_for[broker_id] = broker.epoch, failed
+            self._offline_scans[broker_id] = isr.find_replicas(image, broker_id)
+
+    def _next_offline_scan(self) -> Task | None:
+        for broker_id, slices in list(self._offline_scans.items()):
+            if found := next(slices, None):
+                name = f"check the replicas of broker {broker_id} for failed directories"
+                return Task(name, partial(isr.remove_offline_replicas, broker_id, found))
+            del self._offline_scans[broker_id]
+        return None
+
     def _remove_expired_tokens(self, context: Context) -> ControllerResult[None]:
         result = remove_expired_tokens(context)
         if len(result.records) == MOST_REMOVED_AT_ONCE:  # there may be more of them
@@ -184,7 +208,8 @@ class Tasks:
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
-        next_ms = now_ms if self._topics_to_elect or self._remaining else self._leaderless.due_ms
+        has_work = self._topics_to_elect or self._remaining or self._offline_scans
+        next_ms = now_ms if has_work else self._leaderless.due_ms
         dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._walks])
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:

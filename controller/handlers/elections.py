@@ -1,10 +1,10 @@
 """ElectLeaders (KIP-183, KIP-460), and the periodic elections of preferred leaders and for leaderless partitions.
 
-The two periodic tasks scan every partition of the image at their start, in slices: with millions of partitions one scan
-takes longer than an election timeout. The partitions that a slice finds are checked again on the latest image.
+The two periodic tasks find their partitions in the index of the image at their start, and elect in slices. The
+partitions of a slice are checked again on the latest image.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorate.controller.handlers import isr
@@ -14,7 +14,7 @@ from quorate.controller.handlers.partition_change import Election
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.rows import LEADERLESS, NOT_PREFERRED, PartitionRegistration
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
     ElectLeadersResponse,
@@ -23,9 +23,6 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.records import NO_LEADER, AnyDataRecord
 
-MAX_ELECTIONS_PER_RUN: Final = 1_000
-"""Of a periodic task; further elections follow in its next run, at once."""
-PARTITIONS_PER_SLICE: Final = 1_000
 MAX_PARTITIONS_ELECTED_AT_ONCE: Final = 100_000
 """ElectLeaders without a list means every partition; above this number it would block the controller for seconds."""
 
@@ -136,12 +133,12 @@ def _can_lead(electorate: Electorate, partition: PartitionRegistration, replica:
 
 def find_not_preferred(image: MetadataImage) -> Iterator[Slice]:
     """The partitions whose leader is not the preferred replica although that one is in the ISR, a slice at a time."""
-    return _find(image, lambda p: p.leader not in (NO_LEADER, p.replicas[0]) and p.replicas[0] in p.isr)
+    return isr.in_slices(image.topics.partitions_with_key(NOT_PREFERRED))
 
 
 def find_leaderless(image: MetadataImage) -> Iterator[Slice]:
     """The leaderless partitions, a slice at a time."""
-    return _find(image, lambda p: p.leader == NO_LEADER) if image.topics.is_degraded else iter(([],))
+    return isr.in_slices(image.topics.partitions_with_key(LEADERLESS))
 
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
@@ -172,17 +169,3 @@ def leaderless_of(image: MetadataImage, topic: str) -> Slice:
     if found is None:
         return []
     return [(found.id, index) for index, partition in found.partitions() if partition.leader == NO_LEADER]
-
-
-def _find(image: MetadataImage, wanted: Callable[[PartitionRegistration], bool]) -> Iterator[Slice]:
-    found: Slice = []
-    seen = 0
-    for topic in image.topics:
-        for index, partition in topic.partitions():
-            if wanted(partition):
-                found.append((topic.id, index))
-            seen += 1
-            if seen == PARTITIONS_PER_SLICE or len(found) == MAX_ELECTIONS_PER_RUN:
-                yield found
-                found, seen = [], 0
-    yield found

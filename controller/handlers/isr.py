@@ -28,7 +28,7 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.rows import ELIGIBLE, IN_SYNC, LEADERLESS, OUT_OF_SYNC, PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import (
     NO_LEADER,
@@ -41,7 +41,9 @@ from quorate.metadata.records import (
 )
 
 PARTITIONS_AT_ONCE: Final = 2_000
-"""How many partitions of a broker one operation checks; some fifty milliseconds if all of them change."""
+"""How many partitions of a broker one operation checks."""
+PARTITIONS_PER_SLICE: Final = 250
+"""How many partitions a task of the controller changes in one turn; requests are served between the turns."""
 
 Slice: TypeAlias = list[tuple[UUID, int]]
 """(topic id, partition) of partitions to check."""
@@ -61,12 +63,10 @@ class Electorate:
     context: Context
     joining: int | None = None
     leaving: int | None = None
-    offline_directories: frozenset[UUID] = frozenset()
-    """Failed directories of `leaving`; if set, only its replicas in them may not lead."""
 
     def admits(self, replica: int, partition: PartitionRegistration) -> bool:
         """Whether a replica may lead this partition."""
-        if replica == self.leaving and not self.offline_directories:
+        if replica == self.leaving:
             return False
         broker = self.context.broker(replica)
         if broker is None:
@@ -74,9 +74,7 @@ class Electorate:
         if replica != self.joining and (broker.fenced or broker.in_controlled_shutdown):
             return False
         directory = partition.directory(replica)
-        if directory is None or directory in self.offline_directories:
-            return False
-        return broker.has_online_directory(directory)
+        return directory is not None and broker.has_online_directory(directory)
 
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
@@ -172,19 +170,9 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
     The registration erases the evidence of the unclean shutdown, so it has to wait while `more_partitions_of` is set.
     """
-    affected = (
-        located
-        for located in context.image.topics.partitions_with_replica(broker_id)
-        if broker_id in located[2].isr or broker_id in located[2].eligible_leader_replicas
-    )
+    affected = _complete_at(context, broker_id)
     first = [*itertools.islice(affected, PARTITIONS_AT_ONCE)]
-    records = elect(
-        context,
-        first,
-        Electorate(context, leaving=broker_id),
-        lambda partition: Target(isr=without(partition.isr, broker_id)),
-        stopped_uncleanly=(broker_id,),
-    )
+    records = _data_lost(context, broker_id, first)
     return BrokerChange([*records], broker_id if next(affected, None) is not None else None)
 
 
@@ -200,26 +188,38 @@ def continue_change(context: Context, broker_id: int, candidates: Slice) -> Cont
 
 
 def find_partitions(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
-    """All partitions with a replica on a broker, a slice at a time."""
-    partitions = image.topics.partitions_with_replica(broker_id)
-    while part := [(topic.id, i) for topic, i, _ in itertools.islice(partitions, PARTITIONS_AT_ONCE)]:
+    """The partitions that may have to change for the broker's state, a slice at a time."""
+    partitions = image.topics.partitions_with_replica(broker_id, *_unsettled_keys(image, broker_id))
+    return in_slices((topic.id, index) for topic, index, _ in partitions)
+
+
+def in_slices(partitions: Iterator[tuple[UUID, int]]) -> Iterator[Slice]:
+    while part := [*itertools.islice(partitions, min(PARTITIONS_PER_SLICE, PARTITIONS_AT_ONCE))]:
         yield part
 
 
 def brokers_to_settle(image: MetadataImage) -> list[int]:
-    """The brokers whose partitions the previous active controller may have changed only in part.
+    """The brokers whose partitions the previous active controller has changed only in part.
 
-    These are brokers that are not active, and lightweight ones, which no leader brings back into their ISRs. The scan
-    for leaderless partitions finds those that an active broker with data could lead.
+    Leaderless partitions have their own task. A broker in controlled shutdown may stop only after this check.
     """
-    return [
+    stopping = [
+        one.id for one in image.cluster.brokers.values() if one.in_controlled_shutdown and not one.fenced
+    ]
+    unsettled = [
         broker_id
         for broker_id in image.topics.brokers_with_replicas()
-        if (broker := image.cluster.broker(broker_id)) is None
-        or broker.fenced
-        or broker.in_controlled_shutdown
-        or (broker.is_lightweight and image.topics.may_be_degraded_at(broker_id))
+        if any(key != LEADERLESS and image.topics.has_key(key) for key in _unsettled_keys(image, broker_id))
     ]
+    return sorted({*stopping, *unsettled})
+
+
+def _unsettled_keys(image: MetadataImage, broker_id: int) -> tuple[int, ...]:
+    """A broker that is not active belongs in no ISR, and an active lightweight one in all of its own."""
+    broker = image.cluster.broker(broker_id)
+    if broker is None or broker.fenced or broker.in_controlled_shutdown:
+        return (IN_SYNC + broker_id,)
+    return (LEADERLESS, OUT_OF_SYNC + broker_id) if broker.is_lightweight else (LEADERLESS,)
 
 
 def newest(context: Context, candidates: Slice) -> Iterator[Located]:
@@ -241,26 +241,48 @@ def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozen
 
 
 def lose_directories(context: Context, broker: BrokerRegistration, offline: Iterable[UUID]) -> BrokerChange:
-    """Removes a broker from the ISRs of its replicas in failed directories; the others stay."""
+    """Removes failed directories from a registration, and their replicas from the ISRs; the others stay.
+
+    `remove_offline_replicas` follows for the partitions beyond `PARTITIONS_AT_ONCE`.
+    """
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    electorate = Electorate(context, leaving=broker.id, offline_directories=lost)
-    affected = (
-        located
-        for located in context.image.topics.partitions_with_replica(broker.id)
-        if (broker.id in located[2].isr or broker.id in located[2].eligible_leader_replicas)
-        and located[2].directory(broker.id) in lost
-    )
-    records = elect(
-        context,
-        affected,
-        electorate,
-        lambda p: Target(isr=without(p.isr, broker.id)),
-        stopped_uncleanly=(broker.id,),  # an empty disk may replace the failed one
-    )
+    first = itertools.islice(_complete_at(context, broker.id), PARTITIONS_AT_ONCE)
+    records = _data_lost(context, broker.id, (one for one in first if one[2].directory(broker.id) in lost))
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
     return BrokerChange([*records, _registration_change(context, broker, log_dirs=remaining)])
+
+
+def find_replicas(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
+    """All partitions with a replica on the broker, a slice at a time."""
+    return in_slices((topic.id, index) for topic, index, _ in image.topics.partitions_with_replica(broker_id))
+
+
+def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
+    """Removes the broker's replicas in unregistered directories from the ISRs of these partitions."""
+    broker = context.broker(broker_id)
+    affected = (
+        (topic, index, partition)
+        for topic, index, partition in newest(context, candidates)
+        if broker is not None
+        and broker_id in (*partition.isr, *partition.eligible_leader_replicas)
+        and not broker.has_online_directory(partition.directory(broker_id) or UNASSIGNED_DIRECTORY)
+    )
+    return ControllerResult([*_data_lost(context, broker_id, affected)], None, atomic=False)
+
+
+def _data_lost(
+    context: Context, broker_id: int, partitions: Iterable[Located]
+) -> Iterator[PartitionChangeRecord]:
+    """The broker leaves the ISRs and is not eligible: it stopped uncleanly, or an empty disk may replace its own."""
+    return elect(
+        context,
+        partitions,
+        Electorate(context, leaving=broker_id),
+        lambda partition: Target(isr=without(partition.isr, broker_id)),
+        stopped_uncleanly=(broker_id,),
+    )
 
 
 def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[UUID]) -> BrokerChange:
@@ -274,6 +296,11 @@ def leads_something(context: Context, broker_id: int) -> bool:
     partitions = context.image.topics.partitions_with_replica(broker_id)
     first = itertools.islice(partitions, PARTITIONS_AT_ONCE)
     return any(partition.leader == broker_id for _, _, partition in first) or any(True for _ in partitions)
+
+
+def _complete_at(context: Context, broker_id: int) -> Iterator[Located]:
+    """The partitions that have the broker in their ISR or as an eligible leader."""
+    return context.image.topics.partitions_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
 
 
 def _first_partitions(context: Context, broker_id: int) -> tuple[list[Located], int | None]:

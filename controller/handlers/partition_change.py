@@ -36,6 +36,7 @@ import attrs
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY
 from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, PartitionChangeRecord, Unchanged
+from quorate.metadata.values import value_class
 
 _T = TypeVar("_T")
 
@@ -48,7 +49,7 @@ class Election(enum.Enum):
     UNCLEAN = "unclean"
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class Target:
     """The target state of a partition. None: unchanged."""
 
@@ -63,7 +64,7 @@ class Target:
 AS_IT_IS = Target()
 
 
-@attrs.frozen
+@value_class
 class _Assignment:
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -72,7 +73,7 @@ class _Assignment:
     eligible: tuple[int, ...] = ()
 
 
-@attrs.frozen
+@value_class
 class _Elected:
     leader: int
     unclean: bool = False
@@ -98,7 +99,8 @@ def change_partition(
     eligible leader replicas are disabled. `stopped_uncleanly`: replicas that may have lost the end of their logs.
     """
     goal = _completed(_goal(partition, target, may_be_empty=min_isr is not None))
-    goal = attrs.evolve(goal, eligible=_eligible(partition, goal, min_isr, stopped_uncleanly))
+    if eligible := _eligible(partition, goal, min_isr, stopped_uncleanly):
+        goal = attrs.evolve(goal, eligible=eligible)
     last_leader = partition.last_known_elr if min_isr is not None else ()
     elected = _elect(partition.leader, goal, may_lead, election, last_leader)
     leader: int | None = None if elected.leader == partition.leader else elected.leader

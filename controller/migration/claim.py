@@ -18,6 +18,7 @@ import attrs
 
 from quorate.controller.migration.verdict import ZNODES, Found
 from quorate.metadata.ids import Epoch, uuid_to_text
+from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
@@ -26,10 +27,9 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     MigrationZnode,
     decode_controller_epoch,
     encode_controller,
-    encode_controller_epoch,
     encode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Check, Create, Delete, MultiFailed, Op, Result, SetData, Stat
+from quorate.metadata.zookeeper.znodes import Check, Create, Delete, MultiFailed, Op, Result, SetData
 
 FENCE_OPS: Final = 2
 """The number of fence checks in every transaction."""
@@ -58,19 +58,13 @@ class Claim:
     """The claim of one leadership. `claim` creates it."""
 
     def __init__(
-        self,
-        zk: ZooKeeper,
-        owner: Owner,
-        epoch: int,
-        epoch_version: int,
-        migration: MigrationZnode,
-        version: int,
+        self, zk: ZooKeeper, owner: Owner, fence: Fence, migration: MigrationZnode, version: int
     ) -> None:
         self._zk = zk
         self._owner = owner
-        self.epoch: Final = epoch
+        self.epoch: Final = fence.epoch
         """The controller epoch in ZooKeeper, which is also written to partition states."""
-        self._epoch_version = epoch_version
+        self._fence = fence
         self.migration = migration
         """The content of /migration."""
         self._version = version
@@ -82,7 +76,7 @@ class Claim:
             FenceLost
             ZooKeeperError: the index of a `MultiFailed` refers to `ops`.
         """
-        fence = (Check(paths.CONTROLLER_EPOCH, self._epoch_version), Check(paths.MIGRATION, self._version))
+        fence = (self._fence.check, Check(paths.MIGRATION, self._version))
         results = await self._transact((*fence, *ops))
         return results[FENCE_OPS:]
 
@@ -92,12 +86,12 @@ class Claim:
         Raises:
             FenceLost, ZooKeeperError
         """
-        migration = _signed(self._owner, offset=offset, epoch=epoch)
-        ops = (
-            Check(paths.CONTROLLER_EPOCH, self._epoch_version),
-            SetData(paths.MIGRATION, encode_migration(migration), self._version),
+        await self._sign(_signed(self._owner, offset=offset, epoch=epoch))
+
+    async def _sign(self, migration: MigrationZnode) -> None:
+        await self._transact(
+            (self._fence.check, SetData(paths.MIGRATION, encode_migration(migration), self._version))
         )
-        await self._transact(ops)
         self.migration = migration
         self._version += 1
 
@@ -107,12 +101,11 @@ class Claim:
             FenceLost: another controller has claimed the cluster.
             ZooKeeperError
         """
-        found = await look(self._zk)
-        if found.epoch is None or found.epoch.stat.version != self._epoch_version:
+        if not await self._fence.holds(self._zk):
             raise self._lost_epoch()
 
     def _lost_epoch(self) -> FenceLost:
-        return FenceLost(f"/controller_epoch is not at version {self._epoch_version} any more")
+        return FenceLost(f"/controller_epoch is not at version {self._fence.version} any more")
 
     async def release(self, highest_state_epoch: int) -> None:
         """Releases /controller, in one transaction. The brokers' own controller then gets a higher epoch than any
@@ -123,7 +116,7 @@ class Claim:
         """
         above = max(self.epoch, highest_state_epoch, self._owner.epoch) + 1
         ops = (
-            SetData(paths.CONTROLLER_EPOCH, encode_controller_epoch(above), self._epoch_version),
+            self._fence.raise_to(above),
             Delete(paths.MIGRATION, self._version),
             Delete(paths.CONTROLLER),
         )
@@ -136,15 +129,7 @@ class Claim:
         Raises:
             FenceLost, ZooKeeperError
         """
-        migration = _finished(self.migration, reason)
-        await self._transact(
-            (
-                Check(paths.CONTROLLER_EPOCH, self._epoch_version),
-                SetData(paths.MIGRATION, encode_migration(migration), self._version),
-            )
-        )
-        self.migration = migration
-        self._version += 1
+        await self._sign(_finished(self.migration, reason))
 
     async def _transact(self, ops: Sequence[Op]) -> list[Result]:
         try:
@@ -207,9 +192,7 @@ async def claim(
     migration = _signed(owner, *((before.offset, before.epoch) if is_signed else (-1, -1)))
     if finished is not None:
         migration = _finished(migration, finished)
-    ops: list[Op] = [
-        SetData(paths.CONTROLLER_EPOCH, encode_controller_epoch(epoch), found.epoch.stat.version)
-    ]
+    ops: list[Op] = []
     if found.controller is not None:
         ops.append(Delete(paths.CONTROLLER, found.controller.stat.version))
     ops.append(Create(paths.CONTROLLER, encode_controller(taken)))
@@ -220,12 +203,10 @@ async def claim(
         ops.append(SetData(paths.MIGRATION, data, found.migration.stat.version))
         version = found.migration.stat.version + 1
     try:
-        results = await zk.multi(ops)
+        fence = await Fence(zk_epoch, found.epoch.stat.version).take_over(zk, epoch, ops)
     except MultiFailed as failed:
         raise ClaimRefused(f"{failed.path} changed in the moment of the claim ({failed.code.name})") from None
-    stat = results[0]
-    assert isinstance(stat, Stat)
-    return Claim(zk, owner, epoch, stat.version, migration, version)
+    return Claim(zk, owner, fence, migration, version)
 
 
 def _signed(owner: Owner, offset: int, epoch: int) -> MigrationZnode:

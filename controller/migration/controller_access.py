@@ -15,10 +15,10 @@ from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.controller.handlers.context import NEWEST_API_VERSION
 from quorate.controller.migration.operations import Operation
 from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.node import now_ms
 
 _DEADLINE_MS: Final = 300_000
 """Kafka's timeout for a batch of the copy."""

@@ -24,12 +24,12 @@ class Difference:
     category: Category
     kind: Kind
     key: str
-    field: str
-    path: str
-    version: int
-    mzxid: int
-    zookeeper: Value | Fields
-    log: Value | Fields
+    field: str = ""
+    path: str = ""
+    version: int = -1
+    mzxid: int = -1
+    zookeeper: Value | Fields = None
+    log: Value | Fields = None
     expected: str = ""
     """A code of `verify.EXPECTED`; empty for an unexpected difference."""
 

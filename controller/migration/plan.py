@@ -98,7 +98,7 @@ class Plan:
     sync_removes: tuple[str, ...]
     """The znodes that it deletes."""
     quorum_epoch: int | None
-    troubles: tuple[Issue, ...]
+    issues: tuple[Issue, ...]
 
     @property
     def total(self) -> int:
@@ -127,7 +127,7 @@ class Plan:
         return max(epoch or 0 for epoch in known) + 1
 
     def of(self, severity: Severity) -> tuple[Issue, ...]:
-        return tuple(issue for issue in self.troubles if issue.severity is severity)
+        return tuple(issue for issue in self.issues if issue.severity is severity)
 
     def estimate(self, sample: Sample) -> Estimate:
         """Estimates from the times measured on this machine, and from assumptions for the rest."""
@@ -185,7 +185,7 @@ class Plan:
                 "basis": estimate.basis,
             },
             "counts": {severity.value: len(self.of(severity)) for severity in Severity},
-            "troubles": [issue_document(issue) for issue in self.troubles],
+            "troubles": [issue_document(issue) for issue in self.issues],
         }
 
     def _broker_ids(self) -> list[int]:
@@ -244,7 +244,7 @@ def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     writes = list(reconcile(tree, image, _comparing(reading, options)))
     known = Known() if options.replaces is None else Known(own=frozenset({options.replaces}))
     claim = judge(Found.of(tree), known)
-    issues = (*reading.troubles, *unreal, *claim.issues, *_more_issues(tree, reading, options))
+    issues = (*reading.issues, *unreal, *claim.issues, *_more_issues(tree, reading, options))
     return Plan(
         reading=reading,
         znodes=sum(not path.startswith(f"{paths.CONSUMERS}/") for path in tree),
@@ -254,7 +254,7 @@ def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
         sync_writes=dict(Counter(write.category for write in writes)),
         sync_removes=tuple(path for write in writes for path in write.removes),
         quorum_epoch=options.quorum_epoch,
-        troubles=in_order(issues),
+        issues=in_order(issues),
     )
 
 

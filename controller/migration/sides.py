@@ -63,7 +63,7 @@ class Sides:
             Stopped: the znodes change in every reading.
         """
         tree: Tree = await read_tree(zk, progress=self._progress)
-        if {one.path for one in differences(before, tree)} <= {*ZNODES}:
+        if {*differences(before, tree)} <= {*ZNODES}:
             return tree, meant
         return await self.meant(await self._held_still(zk, tree), level)
 

@@ -252,12 +252,10 @@ class _Comparison:
                 category=category,
                 kind=Kind.ONLY_ZOOKEEPER,
                 key=key,
-                field="",
                 path=ours.path,
                 version=ours.version,
                 mzxid=ours.mzxid,
                 zookeeper=ours.fields,
-                log=None,
             )
         elif theirs is not None:
             yield self._only_log(category, key, theirs)
@@ -267,11 +265,6 @@ class _Comparison:
             category=category,
             kind=Kind.ONLY_LOG,
             key=key,
-            field="",
-            path="",
-            version=-1,
-            mzxid=-1,
-            zookeeper=None,
             log=row.fields,
             expected=self._why_only_log(category, key),
         )
@@ -307,12 +300,9 @@ class _Comparison:
             category=category,
             kind=Kind.ONLY_ZOOKEEPER,
             key=key,
-            field="",
             path=row.path,
             version=self.tree[row.path].stat.version,
             mzxid=self.tree[row.path].stat.mzxid,
-            zookeeper=None,
-            log=None,
             expected=_ASIDE[category],
         )
 
@@ -323,12 +313,10 @@ class _Comparison:
             category=category,
             kind=Kind.UNREADABLE,
             key=path,
-            field="",
             path=path,
             version=stat.version,
             mzxid=stat.mzxid,
             zookeeper=why,
-            log=None,
             expected="left-out" if category in self.options.lenient else "",
         )
 
@@ -341,11 +329,6 @@ def _other_resources(image: MetadataImage) -> Iterator[Difference]:
                 category=one.category,
                 kind=Kind.ONLY_LOG,
                 key=one.about,
-                field="",
-                path="",
-                version=-1,
-                mzxid=-1,
-                zookeeper=None,
                 log=one.words,
                 expected="no-form",
             )

@@ -6,7 +6,7 @@ the cipher of passwords. If the two disagree, the comparison shows a difference.
 
 import base64
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 from urllib.parse import quote, unquote_plus
 
@@ -327,14 +327,3 @@ def _hidden(text: str) -> str:
 def _reason(error: Exception) -> str:
     """The error without the value, which may be a secret."""
     return str(error) if isinstance(error, FormError) else f"it cannot be read ({type(error).__name__})"
-
-
-def assigned_brokers(tree: Tree) -> Iterator[int]:
-    """The broker of every replica in the topics' znodes."""
-    for path, node in tree.items():
-        if path.count("/") == 3 and path.startswith("/brokers/topics/"):
-            try:
-                for replicas in json.loads(node.data or b"")["partitions"].values():
-                    yield from replicas
-            except (ValueError, KeyError, TypeError, AttributeError):
-                continue

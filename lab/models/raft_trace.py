@@ -36,7 +36,7 @@ class RaftTrace(Trace):
     def line(self, who: str, text: str) -> None:
         self.lines.append(Line(self._schedule.now_ms, who, text.replace("->", "→")))
 
-    def trouble(self, who: str, text: str) -> None:
+    def fault(self, who: str, text: str) -> None:
         self.lines.append(Line(self._schedule.now_ms, who, text, "bad"))
 
     def state(self, node: SimNode) -> None:

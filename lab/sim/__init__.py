@@ -1,5 +1,5 @@
-"""A whole cluster in one thread: seeded scheduler, network and disks, and laws that are checked after every event.
+"""A deterministic simulator: a cluster in one thread, with a seeded scheduler, network and disks.
 
-`World(seed).run()` runs one world. Nothing in here reads a clock, opens a file or draws a number that
-does not come from the seed: the same seed gives the same trace in every process, which is itself tested.
+`World(seed).run()` runs one simulation and checks the invariants after every event. The simulation uses no
+real clock, file or unseeded randomness, so a seed gives the same trace in every process.
 """

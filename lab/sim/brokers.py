@@ -1,11 +1,11 @@
-"""A simulated broker: the real loader, life cycle and forwarder, on an observer whose log is a cache.
+"""A simulated broker: the real metadata loader, lifecycle and forwarder on a Raft observer.
 
-What `broker/state_machine.py`, `heartbeat.py` and `forwarder.py` do with tasks and sockets is done here without.
+This module replaces the tasks and sockets of `quorate.broker`.
 """
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from quorate.broker import forwarding, lifecycle
 from quorate.broker.forwarding import Controller, Forwarder, Ticket
@@ -16,7 +16,7 @@ from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.network import CLUSTER_ID
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
-from quorate.lab.sim.wires import Connected, Gone, Reply, Wires
+from quorate.lab.sim.wires import Connected, NoResponse, Reply, Wires
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
@@ -31,11 +31,9 @@ from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
 if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
 
-NOBODY: Final = MetadataImage.EMPTY
-
 
 class SimBroker:
-    """See the module's docstring. Lives as long as the process."""
+    """The state machine of one incarnation of a broker."""
 
     eager = False
 
@@ -53,7 +51,7 @@ class SimBroker:
         directory_id = node.key.directory_id
         self._directories = () if directory_id is None else (directory_id,)
         self.loader = MetadataLoader()
-        self.life = BrokerLifecycle(
+        self.lifecycle = BrokerLifecycle(
             LifecycleSettings(
                 heartbeat_interval_ms=options.heartbeat_ms, session_timeout_ms=options.session_ms
             ),
@@ -64,19 +62,19 @@ class SimBroker:
         self._controller: Endpoint | None = None
         self._waiting: dict[Ticket, tuple[Any, Reply]] = {}
         self._events: list[lifecycle.Event] = [lifecycle.Started()]
-        self._taking = False
+        self._stepping = False
         self._recovered = False
         self._tickets = 0
 
     @property
     def image(self) -> MetadataImage:
-        return self.loader.published or NOBODY
+        return self.loader.published or MetadataImage.EMPTY
 
     @property
     def applied(self) -> Offset:
         return self.loader.end
 
-    # ---- the node's news ---------------------------------------------------------------------------------
+    # ---- Raft callbacks ----------------------------------------------------------------------------------
 
     def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None:
         load = SnapshotLoad(snapshot_id)
@@ -96,7 +94,7 @@ class SimBroker:
         if leader.leader_id is not None and leader.endpoint is not None:
             controller = Controller(leader.leader_id, leader.epoch, leader.endpoint)
             self._forward(forwarding.ControllerChanged(controller))
-            self._live(lifecycle.ControllerChanged())
+            self._step_lifecycle(lifecycle.ControllerChanged())
         else:
             self._forward(forwarding.ControllerChanged(None))
 
@@ -104,12 +102,12 @@ class SimBroker:
         raise InvariantViolated(f"broker {self._node.name} was made the leader of epoch {epoch}")
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        """No proposals; but it is its turn, so what is due is done."""
+        """Runs the timers that are due. A broker proposes no records."""
         if self._events:
-            self._live(self._events.pop())
-        deadline = self.life.next_deadline()
+            self._step_lifecycle(self._events.pop())
+        deadline = self.lifecycle.next_deadline()
         if deadline is not None and deadline <= now_ms:
-            self._live(lifecycle.TimePassed())
+            self._step_lifecycle(lifecycle.TimePassed())
         deadline = self._forwarder.next_deadline()
         if deadline is not None and deadline <= now_ms:
             self._forward(forwarding.TimePassed())
@@ -118,49 +116,49 @@ class SimBroker:
     def next_deadline(self) -> int | None:
         if self._events:
             return self._node.clock_ms
-        both = (self.life.next_deadline(), self._forwarder.next_deadline())
+        both = (self.lifecycle.next_deadline(), self._forwarder.next_deadline())
         return min((one for one in both if one is not None), default=None)
 
     def snapshot(self, core: RaftCore, wall_ms: int) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
         return None if self.loader.transaction_open else snapshot_of(core, self.loader.image)
 
     def stop(self) -> None:
-        self._live(lifecycle.ShutdownRequested())
+        self._step_lifecycle(lifecycle.ShutdownRequested())
 
-    # ---- publications ------------------------------------------------------------------------------------
+    # ---- publishing images -------------------------------------------------------------------------------
 
     def _published(self, publication: Publication | None) -> None:
-        """Everybody hears of it, the life cycle last."""
+        """Notifies the invariant checks, the forwarder and, last, the lifecycle."""
         if publication is None:
             return
-        self._images.on_published(self._node.name, self._node.life, publication)
+        self._images.on_published(self._node.name, self._node.incarnation, publication)
         self._forward(forwarding.ImagePublished(Offset(publication.image.offset)))
         seen = publication.image.cluster.brokers.get(self._node.id)
         registration = None
         if seen is not None:
             registration = lifecycle.SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)
-        self._live(lifecycle.Published(Offset(publication.image.offset), registration))
+        self._step_lifecycle(lifecycle.Published(Offset(publication.image.offset), registration))
         if publication.cause is Cause.LOG and any(
             broker is not None and broker.in_controlled_shutdown and broker_id != self._node.id
             for broker_id, broker in publication.changes.changed_brokers.items()
         ):
-            self._live(lifecycle.OtherLeaves())
+            self._step_lifecycle(lifecycle.OtherLeaves())
         if not self._recovered:
             self._recovered = True
-            self._live(lifecycle.RecoveryFinished())
+            self._step_lifecycle(lifecycle.RecoveryFinished())
 
-    # ---- the life cycle ----------------------------------------------------------------------------------
+    # ---- lifecycle ---------------------------------------------------------------------------------------
 
-    def _live(self, event: lifecycle.Event) -> None:
-        """One event after the other, each with all its effects: an effect may bring the next one."""
+    def _step_lifecycle(self, event: lifecycle.Event) -> None:
+        """Handles events in order. An event raised by an effect is queued behind the current one."""
         self._events.append(event)
-        if self._taking:
+        if self._stepping:
             return
-        self._taking = True
+        self._stepping = True
         while self._events and self._node.up:
-            for effect in self.life.step(self._events.pop(0), self._node.clock_ms):
+            for effect in self.lifecycle.step(self._events.pop(0), self._node.clock_ms):
                 self._carry_out(effect)
-        self._taking = False
+        self._stepping = False
 
     def _carry_out(self, effect: lifecycle.Effect) -> None:
         match effect:
@@ -198,22 +196,22 @@ class SimBroker:
 
     def _ask(self, attempt: int, request: Any) -> None:
         def on_reply(reply: Any) -> None:
-            if isinstance(reply, Gone):
-                self._live(lifecycle.RequestFailed(attempt, reply.value))
+            if isinstance(reply, NoResponse):
+                self._step_lifecycle(lifecycle.RequestFailed(attempt, reply.value))
             elif reply.error_code is not ErrorCode.none:
-                self._live(lifecycle.RequestFailed(attempt, "refused", reply.error_code))
+                self._step_lifecycle(lifecycle.RequestFailed(attempt, "refused", reply.error_code))
             else:
-                self._live(_accepted(attempt, reply))
+                self._step_lifecycle(_accepted(attempt, reply))
 
         if self._controller is None:
-            self._live(lifecycle.RequestFailed(attempt, "no active controller is known"))
+            self._step_lifecycle(lifecycle.RequestFailed(attempt, "no active controller is known"))
             return
         self._wires.ask(self._node, self._node.network.nodes[self._controller.port], request, on_reply)
 
-    # ---- clients -----------------------------------------------------------------------------------------
+    # ---- client requests ---------------------------------------------------------------------------------
 
     def serve(self, request: Any, reply: Reply, connected: Connected) -> None:
-        """Reads are answered from what was published, all else goes to the active controller."""
+        """Serves reads from the published image and forwards writes to the active controller."""
         if isinstance(request, ReadTopic):
             reply(read_topic(self.image, request))
             return
@@ -243,7 +241,7 @@ class SimBroker:
                     request, reply = self._waiting.pop(effect.ticket)
                     response = self._parcels.open(effect.response_data)
                     if code_of(response) is ErrorCode.none:
-                        self._images.on_told(self._node.name, self.image, request)
+                        self._images.on_acknowledged(self._node.name, self.image, request)
                     reply(response)
                 case forwarding.Refuse():
                     request, reply = self._waiting.pop(effect.ticket)
@@ -252,10 +250,10 @@ class SimBroker:
     def _outcome_of(self, attempt: forwarding.Attempt) -> Callable[[Any], None]:
         def on_reply(reply: Any) -> None:
             match reply:
-                case Gone.NOT_WRITTEN:
-                    self._forward(forwarding.Failed(attempt, forwarding.Failure.NOT_WRITTEN))
-                case Gone.LOST:
-                    self._forward(forwarding.Failed(attempt, forwarding.Failure.LOST))
+                case NoResponse.NOT_WRITTEN:
+                    self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.NOT_WRITTEN))
+                case NoResponse.LOST:
+                    self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.LOST))
                 case _:
                     self._forward(forwarding.Answered(attempt, reply))
 

@@ -1,8 +1,7 @@
-"""Those who write: they propose to whoever believes that it leads, and remember what they were told.
+"""The clients of a bare quorum: they propose records to a leader and track the results.
 
-An answer follows the design's purgatory: committed in the proposal's epoch → acknowledged; replaced → refused; the
-node dies or loads a snapshot over it → the client never learns. That what is committed here is committed everywhere,
-`laws` sees when the watermark moves: before anybody is answered.
+A proposal is acknowledged if it commits and rejected if it is overwritten. Its result stays unknown if the
+node crashes or loads a snapshot over it. `laws` checks each commit before a client is answered.
 """
 
 import random
@@ -20,12 +19,12 @@ from quorate.metadata.records.batch import RecordBatch
 @attrs.define(eq=False)
 class Proposal:
     node: SimNode
-    life: int
+    incarnation: int
     batch: RecordBatch
 
 
 class Clients:
-    """All of them together."""
+    """The pending and acknowledged proposals of all clients."""
 
     def __init__(self, schedule: Schedule, values: Values, marks: Counter[str], rng: random.Random) -> None:
         self.acknowledged: list[RecordBatch] = []
@@ -35,7 +34,7 @@ class Clients:
         self._marks, self._rng = marks, rng
 
     def propose(self, node: SimNode, count: int | None = None) -> None:
-        """Writes a few records through `node`, which answers from `resolve`."""
+        """Proposes a few records to `node`. `resolve` reports the result."""
         core = node.core
         batches: list[RecordBatch] = []
         base, epoch = core.log.end.offset, core.election.epoch
@@ -49,12 +48,12 @@ class Clients:
             batches.append(batch)
             base = batch.end_offset
         waiting = self._waiting.setdefault(node, [])
-        waiting.extend(Proposal(node, node.life, batch) for batch in batches)
+        waiting.extend(Proposal(node, node.incarnation, batch) for batch in batches)
         if not node.handle(Proposed(epoch, tuple(batches))) and node.up:
-            del waiting[-len(batches) :]  # refused: not appended
+            del waiting[-len(batches) :]  # rejected, so not appended
 
     def resolve(self, node: SimNode) -> None:
-        """The node's high watermark has moved."""
+        """Completes the proposals below the node's new high watermark."""
         waiting = self._waiting.get(node)
         if not waiting:
             return
@@ -62,7 +61,7 @@ class Clients:
         left = []
         for proposal in waiting:
             batch = proposal.batch
-            if proposal.life != node.life or batch.base_offset < node.disk.log.start:
+            if proposal.incarnation != node.incarnation or batch.base_offset < node.disk.log.start:
                 self._marks["client never learns"] += 1
             elif batch.end_offset <= high_watermark:
                 self._answer(node, batch)

@@ -1,7 +1,6 @@
-"""A simulated controller: the real `ActiveController`, on the simulated node, between its clients and its log.
+"""A simulated controller: the real `ActiveController` on a simulated node.
 
-What `controller/state_machine.py` and `controller/server.py` do with tasks and sockets is done here without: news of
-the node goes in, answers go to whoever asked, a resignation goes to the node.
+This module replaces the tasks and sockets of `quorate.controller`.
 """
 
 import random
@@ -60,7 +59,7 @@ def controller_config(node_id: NodeId, options: WorldOptions) -> ControllerConfi
 
 
 class SimController:
-    """See the module's docstring. Lives as long as the process."""
+    """The state machine of one incarnation of a controller."""
 
     eager = False
 
@@ -87,7 +86,7 @@ class SimController:
     def applied(self) -> Offset:
         return self._end
 
-    # ---- the node's news ---------------------------------------------------------------------------------
+    # ---- Raft callbacks ----------------------------------------------------------------------------------
 
     def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None:
         load = SnapshotLoad(snapshot_id)
@@ -121,7 +120,7 @@ class SimController:
         return snapshot_of(core, self.image)
 
     def stop(self) -> None:
-        """Nothing to do first: the core hands over."""
+        """Does nothing: the Raft core transfers leadership."""
 
     def _step(self, event: ControllerEvent) -> ControllerEffects:
         effects = self.active.step(event, self._node.clock_ms)
@@ -135,7 +134,7 @@ class SimController:
             if answer.unless_replaced is None:
                 answer.token(answer.response)
             else:
-                self._node.confirm_read(partial(_tell, answer))
+                self._node.confirm_read(partial(_notify, answer))
         return effects
 
     # ---- requests ----------------------------------------------------------------------------------------
@@ -151,7 +150,7 @@ class SimController:
             raise InvariantViolated(f"{self._node.name} was asked {request}")
 
     def _read(self, request: ReadTopic, reply: Reply) -> None:
-        """Whoever leads answers once it knows that it still does; the others answer as far as they have got."""
+        """A leader confirms its leadership first. Other nodes answer from a possibly stale image."""
         if self._node.core.leads:
             self._node.confirm_read(lambda leads: reply(read_topic(self.image, request, confirmed=leads)))
         else:
@@ -170,7 +169,7 @@ class SimController:
         self._step(Submitted(pending))
 
     def _into_envelope(self, reply: Reply) -> Reply:
-        """As `Call` does it: that this node is no controller any more is for the broker, not for its client."""
+        """Wraps the response. NOT_CONTROLLER goes on the envelope, so that the broker retries."""
 
         def put(response: Any) -> None:
             if holds_error(response, ErrorCode.not_controller):
@@ -185,12 +184,12 @@ class SimController:
         return put
 
 
-def _tell(answer: Answer, leads: bool) -> None:
+def _notify(answer: Answer, leads: bool) -> None:
     answer.token(answer.response if leads else answer.unless_replaced)
 
 
 def snapshot_of(core: RaftCore, image: MetadataImage) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
-    """The image as the batches of a snapshot, made by the node's own code."""
+    """Encodes the image as snapshot batches with the production code."""
     at = image.provenance
     if at.offset < 0:
         return None

@@ -1,7 +1,7 @@
-"""A node's disk: the log and the quorum-state file. What a power cut leaves of them, `MemoryLog.crash` decides.
+"""A simulated disk: the log and the quorum state. `MemoryLog.crash` models a power failure.
 
-It can be full, it can rot, and it can return what lies elsewhere. Batches never change and are shared between nodes, so
-a flipped bit makes a copy: one node's bytes are bad, not everybody's.
+The disk can fill up, flip a bit or misdirect a write. Nodes share immutable batches, so corruption replaces a
+batch with a copy and affects one node only.
 """
 
 import random
@@ -32,7 +32,7 @@ class SimLog(MemoryLog):
         super().append(batches, flushed_to)
 
     def rot(self, rng: random.Random, *, misdirected: bool) -> bool:
-        """Damages one flushed batch: a flipped bit, or the bytes of another batch in its place."""
+        """Corrupts one flushed batch: flips a bit, or substitutes the bytes of another batch."""
         batches = self._batches.batches
         if len(batches) < (2 if misdirected else 1):
             return False
@@ -47,7 +47,7 @@ class SimLog(MemoryLog):
         return True
 
     def damage(self) -> str | None:
-        """What recovery finds: every batch must be whole, and be the one that belongs there."""
+        """Describes the first corrupt or misplaced batch, as log recovery would."""
         for batch in self._batches.batches:
             try:
                 found = RecordBatch.decode(batch.data)
@@ -65,12 +65,12 @@ def flip_a_bit(data: bytes, rng: random.Random) -> bytes:
 
 
 class Disk:
-    """What survives the process."""
+    """The state that survives a restart."""
 
     def __init__(self, election: ElectionState, log: SimLog) -> None:
         self.election = election
         self.log = log
 
     def copy(self) -> "Disk":
-        """What a backup holds: all that the process had written, flushed or not."""
+        """Returns a backup, including unflushed writes."""
         return Disk(self.election, self.log.copy())

@@ -1,7 +1,7 @@
-"""The end of a whole cluster's world: what must come about once nothing goes wrong any more.
+"""The liveness checks of a whole cluster, after the last fault.
 
-Clients are served again; every broker that is alive is unfenced; one that dies is fenced, also if the leader dies with
-it and only its successor can notice. Then everybody holds the same, and everything that was promised is there.
+Clients must be served and live brokers unfenced. A dead broker must be fenced, even if the leader crashes
+with it. Finally all images must be equal and contain every acknowledged write.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from quorate.lab.sim.world import World
 
 SERVED_WITHIN_MS: Final = 40_000
-"""Some sessions, failed attempts that wait for as long as a session, a snapshot in small parts."""
+"""Allows for several session timeouts and a snapshot fetched in small chunks."""
 LAST_ANSWERS_WITHIN_MS: Final = 40_000
 
 
-class Ending:
-    """See the module's docstring."""
+class LivenessPhase:
+    """Runs the cluster until each liveness condition holds."""
 
     def __init__(self, world: "World", sessions: Sessions) -> None:
         self._world, self._sessions = world, sessions
@@ -35,14 +35,14 @@ class Ending:
         world.run_while(
             lambda: len(sessions.acknowledged) == before, SERVED_WITHIN_MS, "acknowledged write of a client"
         )
-        world.run_while(lambda: not self._brokers_as_they_are(), SERVED_WITHIN_MS, "broker unfenced")
+        world.run_while(lambda: not self._fencing_is_correct(), SERVED_WITHIN_MS, "broker unfenced")
         sessions.active = False
         if world.options.broker_dies:
             self._lose_a_broker()
         world.run_while(lambda: not sessions.idle, LAST_ANSWERS_WITHIN_MS, "end of the last requests")
 
-    def _brokers_as_they_are(self) -> bool:
-        """Unfenced if alive, fenced (or gone) if dead: in the cluster's image."""
+    def _fencing_is_correct(self) -> bool:
+        """Whether the committed image shows exactly the live brokers as unfenced."""
         world = self._world
         image = world.images.image
         for node in world.brokers:
@@ -66,16 +66,16 @@ class Ending:
             leader.crash()
             world.schedule.after(world.rng.randint(1, 5000), lambda: None if leader.up else leader.start())
         within_ms = 2 * world.options.session_ms + SERVED_WITHIN_MS
-        world.run_while(lambda: not self._brokers_as_they_are(), within_ms, "fence around the dead broker")
+        world.run_while(lambda: not self._fencing_is_correct(), within_ms, "fence around the dead broker")
 
 
 def _is_running(node: "SimNode") -> bool:
     machine = node.machine if node.up else None
-    return isinstance(machine, SimBroker) and machine.life.state is BrokerState.RUNNING
+    return isinstance(machine, SimBroker) and machine.lifecycle.state is BrokerState.RUNNING
 
 
 def check_end(world: "World", sessions: Sessions) -> None:
-    """Everybody holds the same, and all promises are kept."""
+    """Checks that all images are equal and that the client history is linearizable."""
     expected = digest(world.images.image)
     for node in world.nodes:
         if node in world.nemesis.dead:
@@ -85,7 +85,7 @@ def check_end(world: "World", sessions: Sessions) -> None:
         if image is not None:
             check(
                 digest(image) == expected,
-                f"{node.name}: the digest of its image is another one than the log's",
+                f"{node.name}: the digest of its image differs from the log's",
             )
     world.images.check_watchers()
     sessions.check_all()

@@ -1,21 +1,18 @@
-"""What clients saw, and whether one order of all of it explains it: linearizability, topic by topic.
+"""A linearizability checker for client histories, used by the simulator and by `tests/e2e/faults`.
 
-A topic is a register that is empty or holds a number of partitions and one config value. Topics do not touch each
-other, so each has a history of its own. The search is that of Wing and Gong: at any moment an operation may come next
-if no other one that is still missing had ended before it began; what was tried is remembered.
+Each topic is an independent register that is empty or holds a partition count and one config value. The
+search is Wing and Gong's, with memoization: an operation may come next unless another remaining operation
+ended before it began.
 
-The final log holds the changes in the order in which they happened, though not whose they were where several clients
-deleted or grew the same topic. So the search follows the log: it must find for every change in it an operation that
-made it, in an order that no client can contradict. That settles outcomes that nobody was told of, and keeps the search
-short; it is stricter than asking for any order at all.
+The final log gives the order of the changes, but not which client deleted or grew a topic. The search must
+match every change in the log with an operation. This resolves unknown outcomes, keeps the search short, and
+is stricter than accepting any order.
 
-Refusals are never old, nor are reads that the active controller has answered after a majority confirmed it. Other reads
-may be: a broker answers from its image, and so does a controller that does not lead. They need only fit to some moment
-before they ended (`stale`).
+Rejections and reads confirmed by a majority must be current. Reads from brokers and standby controllers may
+be `stale`: they need only match some state before their end.
 
-The simulator's clients and those of real processes (`tests/e2e/faults`) are judged by this same search. Both must be
-able to afford it: operations lie in the order in which they began, and only those between the first that is missing
-and the first that began too late are ever looked at.
+Operations are sorted by start time. Each step examines only the window between the first remaining operation
+and the first that began too late.
 """
 
 import enum
@@ -26,7 +23,7 @@ from typing import Final, TypeAlias
 import attrs
 
 TopicState: TypeAlias = tuple[int, str] | None
-"""Partitions and config value; None: there is no such topic."""
+"""The partition count and config value, or None if the topic does not exist."""
 
 
 class Kind(enum.Enum):
@@ -36,21 +33,21 @@ class Kind(enum.Enum):
     SET = "set"
     READ = "read"
     PROBE = "probe"
-    """Asks whether it could be created, and creates nothing."""
+    """A CreateTopics request with `validate_only`."""
 
 
 class Ending(enum.Enum):
-    """What the client was told."""
+    """The result that the client observed."""
 
     DONE = "done"
     REFUSED = "refused"
-    """Because of what the topic is: such an answer says something about it."""
+    """Rejected because of the topic's state, so the response is an observation of that state."""
     NOTHING_DONE = "nothing was done"
     UNKNOWN = "unknown"
 
 
-class Sight(enum.Enum):
-    """Which half of a topic a read shows; the other half of `seen` says nothing."""
+class Observed(enum.Enum):
+    """The part of `Operation.seen` that a read observed."""
 
     ALL = "all"
     PARTITIONS = "partitions"
@@ -63,14 +60,14 @@ Effect: TypeAlias = str
 
 
 EVIDENCE: Final = 8
-"""So many operations around the one that cannot be are shown."""
+"""The number of neighbouring operations in a failure report."""
 VALUED: Final = (Kind.CREATE, Kind.SET)
-"""They write the operation's own value."""
+"""The kinds that write `Operation.value`."""
 
 
 @attrs.define(eq=False)
 class Operation:
-    """One request for one topic, as its client saw it. Moments are the world's counter, not milliseconds."""
+    """One request for one topic, as its client saw it. Times come from a logical clock."""
 
     number: int
     client: int
@@ -78,25 +75,25 @@ class Operation:
     topic: str
     began: int
     count: int = 1
-    """Partitions: to create, or to have after growing."""
+    """The partition count after creating or growing the topic."""
     value: str = ""
-    """Unique to this operation, where it writes one."""
+    """The config value to write, unique to this operation."""
     ended: int = FOR_EVER
     ending: Ending = Ending.UNKNOWN
     seen: TopicState = None
-    """What a read returned."""
+    """The result of a read."""
     stale: bool = False
-    """It may rest on what was so earlier."""
-    sight: Sight = Sight.ALL
+    """Whether the result may reflect an earlier state."""
+    observed: Observed = Observed.ALL
     where: str = ""
-    """Who was asked, and when, for people."""
+    """The target node and the time, for failure reports."""
 
     def __str__(self) -> str:
         what = {
             Kind.CREATE: f" {self.count} {self.value}",
             Kind.GROW: f" {self.count}",
             Kind.SET: f" {self.value}",
-            Kind.READ: f" {self.seen}{'' if self.sight is Sight.ALL else f' ({self.sight.value})'}",
+            Kind.READ: f" {self.seen}{'' if self.observed is Observed.ALL else f' ({self.observed.value})'}",
         }
         ended = "" if self.ended == FOR_EVER else self.ended
         where = f" at {self.where}" if self.where else ""
@@ -112,7 +109,7 @@ class Operation:
 
 
 def allows(operation: Operation, state: TopicState) -> bool:
-    """Whether the operation can have ended as it did if this is what it met."""
+    """Whether the operation's result is possible in this state."""
     match operation.kind, operation.ending:
         case Kind.READ, _:
             return _shows(operation, state)
@@ -132,14 +129,14 @@ def allows(operation: Operation, state: TopicState) -> bool:
 
 def _shows(read: Operation, state: TopicState) -> bool:
     seen = read.seen
-    if seen is None or state is None or read.sight is Sight.ALL:
+    if seen is None or state is None or read.observed is Observed.ALL:
         return seen == state
-    half = 0 if read.sight is Sight.PARTITIONS else 1
+    half = 0 if read.observed is Observed.PARTITIONS else 1
     return seen[half] == state[half]
 
 
 def after(operation: Operation, state: TopicState) -> TopicState:
-    """What the register holds after a change."""
+    """Returns the state after the operation."""
     match operation.kind:
         case Kind.CREATE:
             return (operation.count, operation.value)
@@ -154,7 +151,7 @@ def after(operation: Operation, state: TopicState) -> TopicState:
 
 
 class History:
-    """All operations of a world."""
+    """All operations of one run."""
 
     def __init__(self) -> None:
         self.operations: list[Operation] = []
@@ -168,7 +165,7 @@ class History:
         return operation
 
     def problem(self, effects: Mapping[str, Sequence[Effect]]) -> str | None:
-        """What cannot be explained, or None. `effects`: by topic, what the final log holds."""
+        """Describes a violation, if there is one. `effects` holds the final log's changes by topic."""
         by_topic: dict[str, list[Operation]] = {topic: [] for topic in effects}
         for one in self.operations:
             by_topic.setdefault(one.topic, []).append(one)
@@ -181,36 +178,36 @@ class History:
 
 @attrs.frozen
 class _Point:
-    """How far an order has got."""
+    """A partial linearization."""
 
     position: int
-    """In the log."""
+    """The number of log changes matched."""
     taken: int
-    """Which of the operations that ended, a bit each."""
+    """A bit set of the completed operations that are linearized."""
     open_taken: int
-    """And of those whose outcome nobody learned."""
+    """The same for operations with an unknown outcome."""
     state: TopicState
 
 
 class _Search:
-    """One topic's history."""
+    """The search over one topic's history."""
 
     def __init__(self, operations: Sequence[Operation], effects: Sequence[Effect]) -> None:
-        told = [one for one in operations if one.ending is not Ending.NOTHING_DONE]
-        told.sort(key=lambda one: one.began)
+        relevant = [one for one in operations if one.ending is not Ending.NOTHING_DONE]
+        relevant.sort(key=lambda one: one.began)
         self._effects = tuple(effects)
-        self._ended = [one for one in told if one.ending is not Ending.UNKNOWN]
-        self._open = [one for one in told if one.ending is Ending.UNKNOWN and one.changes]
+        self._ended = [one for one in relevant if one.ending is not Ending.UNKNOWN]
+        self._open = [one for one in relevant if one.ending is Ending.UNKNOWN and one.changes]
         self._stale = [(1 << index, one) for index, one in enumerate(self._ended) if one.stale]
         self._stale_in: dict[TopicState, int] = {}
         self._furthest = _Point(0, 0, 0, None)
 
     def problem(self) -> str | None:
-        """Depth first; a stack of its own, since histories are longer than Python's."""
+        """Searches depth first, with an explicit stack because histories exceed the recursion limit."""
         seen: set[tuple[int, int, int]] = set()
         stack = [_Point(0, 0, 0, None)]
         while stack:
-            point = self._take_looks(stack.pop())
+            point = self._take_observations(stack.pop())
             key = (point.position, point.taken, point.open_taken)
             if key in seen:
                 continue
@@ -223,7 +220,7 @@ class _Search:
         return self._evidence()
 
     def _complete(self, point: _Point) -> bool:
-        """The log is explained, and so is every answer; what is missing then may never have happened."""
+        """Whether every log change and response is matched. Unknown outcomes may remain."""
         return point.position == len(self._effects) and point.taken.bit_count() == len(self._ended)
 
     def _furthest_yet(self, point: _Point) -> bool:
@@ -231,8 +228,7 @@ class _Search:
         return (point.position, point.taken.bit_count()) > (best.position, best.taken.bit_count())
 
     def _window(self, taken: int) -> tuple[list[int], int]:
-        """Who may come next, and the horizon: when the first of those that must still come ended. Nothing that began
-        later may come before it."""
+        """Returns the operations that may come next, and the earliest end of a remaining operation."""
         found: list[int] = []
         horizon = FOR_EVER
         first = (~taken & (taken + 1)).bit_length() - 1
@@ -247,9 +243,9 @@ class _Search:
             rest >>= 1
         return [index for index in found if self._ended[index].began <= horizon], horizon
 
-    def _take_looks(self, point: _Point) -> _Point:
-        """Every look that fits now is taken now: it changes nothing, and later it may not fit any more."""
-        state, taken, before = point.state, point.taken | self._stale_looks(point.state), -1
+    def _take_observations(self, point: _Point) -> _Point:
+        """Linearizes every observation that matches now. This is safe because it changes no state."""
+        state, taken, before = point.state, point.taken | self._stale_observations(point.state), -1
         while taken != before:
             before = taken
             for index in self._window(taken)[0]:
@@ -258,18 +254,18 @@ class _Search:
                     taken |= 1 << index
         return _Point(point.position, taken, point.open_taken, state)
 
-    def _stale_looks(self, state: TopicState) -> int:
-        """The looks that may be old and fit to a state, also those that began later."""
+    def _stale_observations(self, state: TopicState) -> int:
+        """Returns the stale observations that match a state, including those that began later."""
         if state not in self._stale_in:
             fitting = (bit for bit, one in self._stale if allows(one, state))
             self._stale_in[state] = sum(fitting)
         return self._stale_in[state]
 
     def _next(self, point: _Point) -> list[_Point]:
-        """Who may have made the next change of the log, and where that leads.
+        """Returns a successor for each operation that may have made the log's next change.
 
-        Of operations that do the same only the one that ended first: whichever order has another one in its place
-        also holds with this one.
+        Among equivalent operations only the first to end is tried: it can replace the others in any valid
+        order.
         """
         window, horizon = self._window(point.taken)
         ended = [(1 << index, 0, self._ended[index]) for index in window if self._ended[index].changes]
@@ -295,7 +291,7 @@ class _Search:
         return [after_it for _, after_it in found.values()]
 
     def _evidence(self) -> str:
-        """What the longest order that holds could not take in, and what lies around it."""
+        """Describes where the longest valid linearization stops."""
         point = self._furthest
         window, horizon = self._window(point.taken)
         missing = [self._ended[index] for index in window]
@@ -318,7 +314,7 @@ class _Search:
 
 
 def made_by(operation: Operation, state: TopicState) -> tuple[Effect, ...]:
-    """What a change leaves in the log."""
+    """Returns the log changes that the operation makes."""
     match operation.kind:
         case Kind.CREATE:
             return ("created", operation.value, *["partition"] * operation.count)

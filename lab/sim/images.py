@@ -1,8 +1,8 @@
-"""What all images are held to: the committed log, replayed once more, and what was promised to clients.
+"""Invariants of metadata images, checked against an independent replay of the committed log.
 
-Every controller's committed image and every image that a broker publishes must equal the one that the committed log
-gives at that offset. A broker's publications must follow each other without gap, repetition or way back, and what
-they say changed must lead to what they show: a watcher that only listens to changes is kept beside each broker.
+Every image that a controller commits or a broker publishes must equal the reference at its offset. A broker
+must publish in order, without gaps or repeats. A watcher per broker applies only the deltas and must arrive
+at the same topics.
 """
 
 import uuid
@@ -30,19 +30,19 @@ from quorate.metadata.records import (
 from quorate.metadata.records.batch import RecordBatch
 
 UNIQUE_KEY = "retention.ms"
-"""The config that clients write, each value once in a world's life."""
+"""The config key that clients write. Each value is used once per run."""
 
 
 class ClientChanges:
-    """What a log holds of what clients asked for, as `history` understands it."""
+    """The client changes in a log, in the form that `history` checks."""
 
     def __init__(self) -> None:
         self.written: Counter[str] = Counter()
-        """How often each client's value stands in the log."""
+        """How often each value occurs in the log."""
         self.effects: dict[str, list[str]] = {}
-        """By topic: its changes in the order of the log."""
+        """Each topic's changes in log order."""
         self.written_at: dict[str, int] = {}
-        """Where each client's value stands."""
+        """The offset of each value."""
         self._names: dict[uuid.UUID, str] = {}
 
     def on_record(self, record: AnyRecord, offset: int) -> None:
@@ -66,22 +66,22 @@ class ClientChanges:
 
 @attrs.define
 class _Watcher:
-    """Somebody at one life of one broker who believes in changes alone."""
+    """Tracks the topics of one broker incarnation from deltas alone."""
 
     offset: int = -1
     image: MetadataImage = MetadataImage.EMPTY
     topics: dict[str, str] = attrs.Factory(dict)
-    """id -> name."""
+    """Topic names by id."""
 
 
 class ImageLaws:
-    """The reference, and everybody who is compared with it."""
+    """Builds the reference images and compares the nodes' images with them."""
 
     def __init__(self, marks: Counter[str], *, brokers_are_well: bool = False) -> None:
         self.brokers_are_well = brokers_are_well
-        """None of them may be fenced again."""
+        """If set, fencing a broker is a violation."""
         self.image = MetadataImage.EMPTY
-        """At the end of all that is committed."""
+        """The image at the end of the committed log."""
         self.changes = ClientChanges()
         self.by_consequences_only = False
         self._at: dict[Offset, MetadataImage] = {FIRST_OFFSET: MetadataImage.EMPTY}
@@ -89,7 +89,7 @@ class ImageLaws:
         self._marks = marks
 
     def on_extended(self, batch: RecordBatch) -> None:
-        """The cluster committed one more batch."""
+        """Replays a newly committed batch."""
         delta = MetadataDelta(self.image)
         if not batch.is_control:
             for offset, record in enumerate(batch.records(), batch.base_offset):
@@ -99,7 +99,9 @@ class ImageLaws:
             for broker_id, broker in delta.changed_brokers.items():
                 before = self.image.cluster.brokers.get(broker_id)
                 fenced = before is not None and not before.fenced and (broker is None or broker.fenced)
-                check(not fenced, f"broker {broker_id} is fenced at {batch.base_offset}, and it is well")
+                check(
+                    not fenced, f"broker {broker_id} is fenced at {batch.base_offset}, though it is healthy"
+                )
         for topic_id, partitions in delta.changed_topics.items():
             for number, partition in partitions.items():
                 self._marks["an ISR is empty"] += not partition.isr
@@ -108,13 +110,13 @@ class ImageLaws:
         self.image = self._at[batch.end_offset] = delta.apply(at)
 
     def on_image(self, who: str, image: MetadataImage, end: Offset) -> None:
-        """Somebody has taken in everything below `end`."""
+        """Checks the image of a node that has applied all records below `end`."""
         expected = self._at.get(end)  # None: no committed batch ends there
         check(image == expected, f"{who}: the image at offset {end} is not what the log says")
 
-    def on_published(self, who: str, life: int, publication: Publication) -> None:
-        """A broker shows an image to its clients."""
-        watcher = self._watchers.setdefault((who, life), _Watcher())
+    def on_published(self, who: str, incarnation: int, publication: Publication) -> None:
+        """Checks an image that a broker publishes."""
+        watcher = self._watchers.setdefault((who, incarnation), _Watcher())
         image = publication.image
         check(
             image.offset > watcher.offset,
@@ -131,8 +133,8 @@ class ImageLaws:
         if len(watcher.topics) != image.topics.topic_count:
             raise_mismatch(who, watcher, image)
 
-    def on_told(self, who: str, image: MetadataImage, request: Any) -> None:
-        """A broker tells its client that a change was made: a read there must show it from now on."""
+    def on_acknowledged(self, who: str, image: MetadataImage, request: Any) -> None:
+        """Checks read-your-writes: a broker's image must contain the change that it acknowledges."""
         for value in _values_of(request):
             at = self.changes.written_at.get(value)
             check(
@@ -141,7 +143,7 @@ class ImageLaws:
             )
 
     def check_watchers(self) -> None:
-        """At the end: each knows exactly the topics of the image that it was shown last."""
+        """Checks that each watcher has exactly the topics of its last image."""
         for (who, _), watcher in self._watchers.items():
             shown = {str(topic.id): name for name, topic in _topics(watcher.image).items()}
             if shown != watcher.topics:
@@ -149,7 +151,7 @@ class ImageLaws:
 
 
 def _check_leader(which: str, partition: PartitionRegistration) -> None:
-    """Who leads is in sync, and who is in sync is not kept as merely eligible (KIP-966)."""
+    """Checks that the leader is in the ISR and that the ISR and ELR are disjoint (KIP-966)."""
     leader, isr, eligible = partition.leader, set(partition.isr), set(partition.eligible_leader_replicas)
     check(
         (leader in isr or leader == NO_LEADER) and not isr & eligible,
@@ -170,7 +172,7 @@ def _values_of(request: Any) -> list[str]:
 def raise_mismatch(who: str, watcher: _Watcher, image: MetadataImage) -> None:
     check(
         False,
-        f"{who}: a watcher knows {sorted(watcher.topics.values())} of what it was told, the image at "
+        f"{who}: a watcher knows {sorted(watcher.topics.values())} from deltas, the image at "
         f"{image.offset} has {sorted(_topics(image))}",
     )
 

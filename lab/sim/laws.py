@@ -1,7 +1,7 @@
-"""What only the whole cluster can show: the laws of Raft, checked after every event, cheaply.
+"""Raft's cluster-wide safety properties, checked after every event.
 
-`metadata.quorum.invariants` holds each replica to its own past; here replicas are held to each other, and to their
-disks. Nothing in here asks the core how to count: majorities, votes and commits are counted anew.
+The core's own invariants cover a single replica. This module compares replicas with each other and with their
+disks. It counts majorities, votes and commits independently of the core.
 """
 
 from collections import Counter
@@ -27,34 +27,34 @@ if TYPE_CHECKING:
 
 
 class Laws:
-    """The cluster's memory of what it promised."""
+    """Records all leaders, votes and commits, and checks new ones against them."""
 
     def __init__(self, voters: Sequence[ReplicaKey], network: Network, marks: Counter[str]) -> None:
         self.by_consequences_only = False
-        """Do not compare a core with its disk: a bug must show in what the cluster does (the planted bugs' test)."""
+        """Skips comparing cores with disks, so that a planted bug must show in the cluster's behaviour."""
         self.members = Members(voters, marks)
         self.committed: dict[Offset, RecordBatch] = {}
-        """Every batch that any node ever called committed, by its first offset."""
+        """Every batch that any node has committed, by base offset."""
         self._committed_in: dict[Offset, Epoch] = {}
-        """The epoch in which it was called so first: that of the leader, which is at least the batch's own."""
+        """The leader epoch in which each batch was first committed."""
         self.committed_end = FIRST_OFFSET
         self._epoch_at: dict[Offset, Epoch] = {FIRST_OFFSET: Epoch(0)}
-        """For each committed batch's end: its epoch. Where snapshots may be taken."""
+        """The epoch at each committed batch's end offset. These are the valid snapshot ids."""
         self._digests: dict[Offset, Digest] = {}
         self._leaders: dict[Epoch, tuple[NodeId, int]] = {}
         self._votes: dict[tuple[ReplicaKey, Epoch], ReplicaKey] = {}
         self._lost_disks: dict[ReplicaKey, Disk] = {}
         self._voters_seen: dict[SimNode, tuple[object, object]] = {}
         self.images: ImageLaws | None = None
-        """In whole clusters."""
+        """None in a bare quorum."""
         self._network = network
         self._marks = marks
 
     def _nodes(self) -> list["SimNode"]:
-        """Those of this quorum."""
+        """Returns the nodes of this quorum."""
         return [node for node in self._network.nodes.values() if node.laws is self]
 
-    # ---- after a step ----------------------------------------------------------------------------------
+    # ---- steps -------------------------------------------------------------------------------------------
 
     def on_step(self, node: "SimNode", before: Summary | None, now: Summary, effects: Effects) -> None:
         was = None if before is None else (before.role, before.election.epoch)
@@ -71,18 +71,19 @@ class Laws:
         if effects.append and now.election.leader_id == node.id:
             committed_end, newest = self.committed_end, self._epoch_at[self.committed_end]
             if effects.committed is not None and effects.committed > committed_end:
-                committed_end, newest = effects.committed, epoch  # its own, or it would not count
+                committed_end, newest = effects.committed, epoch  # a leader commits only in its own epoch
             self.members.on_append(node, effects.append, committed_end, newest)
 
     def on_claim(self, node: "SimNode", epoch: Epoch) -> None:
-        """Election safety and leader completeness (Raft paper, 5.2 and 5.4).
+        """Checks election safety and leader completeness (Raft paper, 5.2 and 5.4).
 
-        A claim counts once it is on disk: a leader that dies before has told nobody, and may lead the epoch again.
+        Leadership counts once it is on disk. A leader that crashes earlier has sent nothing and may win the
+        epoch again.
         """
         self._leads(node, epoch)
         voters = voters_on(node.disk)[1]
-        check(may_lead(node.key, node.disk), f"{node.name} leads and is no voter")
-        self.members.ever.add(node.key)  # of its own records some may have to go
+        check(may_lead(node.key, node.disk), f"{node.name} leads and is not a voter")
+        self.members.ever.add(node.key)  # it may have to truncate its own records
         votes = [key for key in voters if key == node.key or self._votes.get((key, epoch)) == node.key]
         check(
             len(votes) >= majority_of(voters),
@@ -90,8 +91,7 @@ class Laws:
             f"a majority is {majority_of(voters)}",
         )
         for base, batch in self.committed.items():
-            # A candidate that hears of its votes late may lead an epoch that is over; what was committed since, by
-            # leaders of higher epochs, it need not have.
+            # Delayed votes can elect a leader of a past epoch. It need not have what later epochs committed.
             if self._committed_in[base] < epoch:
                 check(
                     self._in_log(node.disk, batch),
@@ -99,19 +99,19 @@ class Laws:
                 )
 
     def _leads(self, node: "SimNode", epoch: Epoch) -> None:
-        earlier = self._leaders.setdefault(epoch, (node.id, node.life))
+        earlier = self._leaders.setdefault(epoch, (node.id, node.incarnation))
         check(
-            earlier == (node.id, node.life),
-            f"epoch {epoch} is led twice: by n{earlier[0]} in its life {earlier[1]}, "
-            f"by {node.name} in its life {node.life}",
+            earlier == (node.id, node.incarnation),
+            f"epoch {epoch} is led twice: by n{earlier[0]} in incarnation {earlier[1]}, "
+            f"by {node.name} in incarnation {node.incarnation}",
         )
 
     @staticmethod
     def _in_log(disk: Disk, batch: RecordBatch) -> bool:
-        """Written, flushed or not."""
+        """Whether the log contains the batch, flushed or not."""
         log = disk.log
         if batch.end_offset <= log.start:
-            return True  # inside a snapshot; `is_committed_point` and the digests vouch for those
+            return True  # in a snapshot, which `is_committed_point` and the digests check
         own = log.at(batch.base_offset)
         return own is not None and (own is batch or own.data == batch.data)
 
@@ -119,12 +119,12 @@ class Laws:
     def _name(batch: RecordBatch) -> str:
         return f"records {batch.base_offset}..{batch.end_offset - 1} of epoch {batch.epoch}"
 
-    # ---- commits ---------------------------------------------------------------------------------------
+    # ---- commits -----------------------------------------------------------------------------------------
 
     def on_committed(self, node: "SimNode", batches: Sequence[RecordBatch]) -> None:
-        """State machine safety, and: committed means on the disks of a majority (5.3, 5.4.3).
+        """Checks state machine safety, and that a majority has flushed the batches (5.3, 5.4.3).
 
-        A leader counts replicas for records of its own epoch only; older ones are committed by those (5.4.2, figure 8).
+        A leader counts replicas only for records of its own epoch (5.4.2, figure 8).
         """
         if node.core.leads:
             last, epoch = batches[-1], node.core.election.epoch
@@ -138,14 +138,14 @@ class Laws:
                 self._extend(node, batch)
             else:
                 same = known is batch or known.data == batch.data
-                check(same, f"{node.name} committed something else than {self._name(known)}")
+                check(same, f"{node.name} committed something other than {self._name(known)}")
 
     def _extend(self, node: "SimNode", batch: RecordBatch) -> None:
         holders = {key for key in self.members.ever if self._on_disk_of(key, batch)}
         check(
             any(len(holders & voters) >= majority_of(voters) for voters in self._counted(node, batch)),
             f"{node.name} calls {self._name(batch)} committed; they are on the disks of "
-            f"{sorted(key.id for key in holders)}, which is no majority",
+            f"{sorted(key.id for key in holders)}, which is not a majority",
         )
         if batch.is_control:
             self.members.on_committed(batch)
@@ -157,9 +157,10 @@ class Laws:
             self.images.on_extended(batch)
 
     def _counted(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
-        """The voters whose majority has it: the last ones in the log of the leader that counted.
+        """Yields the voter sets whose majority may have committed the batch.
 
-        Its followers may hear of it when that leader is dead, or has gone on: then those of anybody who has the batch.
+        A leader uses the last set in its log. A follower may learn of the commit after that leader has
+        crashed or changed the set, so the set of any node with the batch is accepted.
         """
         yield voters_on(node.disk)[1]
         if not node.core.leads:
@@ -174,7 +175,7 @@ class Laws:
         return batch.end_offset <= disk.log.flushed_end and self._in_log(disk, batch)
 
     def on_applied(self, node: "SimNode", high_watermark: Offset) -> None:
-        """Equal offset, equal state. Images have a law of their own (`images`)."""
+        """Checks that equal offsets give equal states. `images` does this for metadata images."""
         machine = node.machine
         check(
             machine.applied == high_watermark,
@@ -188,12 +189,12 @@ class Laws:
         check(known == digest, f"{node.name} has another state at {applied} than another node had")
 
     def is_committed_point(self, point: OffsetAndEpoch) -> None:
-        check(self._epoch_at.get(point.offset) == point.epoch, f"{point} is no end of a committed batch")
+        check(self._epoch_at.get(point.offset) == point.epoch, f"{point} is not the end of a committed batch")
 
-    # ---- promises --------------------------------------------------------------------------------------
+    # ---- votes -------------------------------------------------------------------------------------------
 
     def on_response(self, node: "SimNode", token: Token, response: Response) -> None:
-        """One vote per epoch, over all lives of a disk (5.2)."""
+        """Checks that a replica votes once per epoch, across restarts (5.2)."""
         call = self._network.calls.get(token)
         if call is None or not isinstance(response, VoteResponse) or not response.granted:
             return
@@ -206,14 +207,14 @@ class Laws:
             )
 
     def on_disk_lost(self, key: ReplicaKey, disk: Disk) -> None:
-        """What was on it counts on: its owner had said so, and a leader may hear it only now."""
-        self._lost_disks.setdefault(key, disk)  # it may have been damaged first
+        """Keeps counting a lost disk's records: their acknowledgement may still be in flight."""
+        self._lost_disks.setdefault(key, disk)  # corruption may have registered it already
         self.members.lost.add(key)
 
-    # ---- disks -----------------------------------------------------------------------------------------
+    # ---- disks -------------------------------------------------------------------------------------------
 
     def _on_voters(self, node: "SimNode") -> None:
-        """Those in force are the last of the log: committed or not, and not those of a record that was cut off."""
+        """Checks that the core uses the last voter set in its log, committed or not."""
         control = node.disk.log.summary().control
         seen = self._voters_seen.get(node)
         if seen is None or seen[0] is not node.core.voters or seen[1] != control:
@@ -227,7 +228,7 @@ class Laws:
             )
 
     def on_disk(self, node: "SimNode") -> None:
-        """What the core believes of its disk is so."""
+        """Checks that the core's view of its disk matches the disk."""
         core, disk = node.core, node.disk
         if core.leads:
             self._leads(node, core.election.epoch)

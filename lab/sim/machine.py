@@ -1,9 +1,7 @@
-"""What the simulated log is for: a state machine. Here is the small one of bare quorums, for speed.
+"""The state machine interface, and the small key-value store that bare quorums use for speed.
 
-A few keys hold the last value written to each.
-
-Values are unique over a world's whole life, so that "this write" can be told from every other one; there are few keys,
-so that a snapshot forgets what was overwritten, as a real one does.
+Values are unique within a run, which identifies each write. Keys are few, so snapshots drop overwritten
+values as real ones do.
 """
 
 import itertools
@@ -23,14 +21,14 @@ Digest = tuple[tuple[str, str], ...]
 
 
 class StateMachine(Protocol):
-    """As `metadata.node.StateMachine`, all at once where that has slices."""
+    """The synchronous counterpart of the state machine that `RaftNode` drives."""
 
     eager: bool
-    """It is shown what is committed in the midst of a step, and asked for nothing."""
+    """If set, commits are applied during the step and the machine gets no turns."""
 
     @property
     def applied(self) -> Offset:
-        """The offset after the last record that it has seen."""
+        """The offset after the last applied record."""
         ...
 
     def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None: ...
@@ -46,18 +44,18 @@ class StateMachine(Protocol):
     def next_deadline(self) -> int | None: ...
 
     def snapshot(self, core: RaftCore, wall_ms: int) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
-        """The state as a whole snapshot, and where it ends; None: not now."""
+        """Returns a snapshot's id and batches, or None if no snapshot can be taken now."""
         ...
 
     def stop(self) -> None:
-        """An orderly end begins."""
+        """Begins a graceful shutdown."""
         ...
 
     def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None: ...
 
 
 class Values:
-    """Makes records with values never used before, and remembers what each batch holds, so as not to decode it."""
+    """Creates records with unique values. Caches each batch's records to avoid decoding."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(1)
@@ -108,10 +106,10 @@ class Machine:
         self.at = snapshot_id
 
     def leader_changed(self, leader: LeaderAndEpoch) -> None:
-        """It does not ask who leads."""
+        """Ignores leader changes."""
 
     def claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        """Nor whether that is this node."""
+        """Ignores its own election."""
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         return ()
@@ -120,10 +118,10 @@ class Machine:
         return None
 
     def stop(self) -> None:
-        """Nothing to hand over."""
+        """Needs no shutdown work."""
 
     def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None:
-        raise AssertionError(f"nobody asks a bare quorum: {request}")
+        raise AssertionError(f"a bare quorum serves no requests: {request}")
 
     def _take(self, records: tuple[AnyRecord, ...]) -> None:
         for record in records:

@@ -1,8 +1,10 @@
-"""Who votes, counted anew from the logs on disk: what changes of the voters are held to (KIP-853; Ongaro's thesis, 4).
+"""Invariants of voter changes, checked from the logs on disk (KIP-853; Ongaro's thesis, chapter 4).
 
-A set counts from its record on, committed or not. So the laws look at the moment at which a leader appends one: the
-last change is committed, and a record of the leader's own epoch; any majority of the old set meets any of the new one;
-and somebody has asked for it, so that whoever was removed stays removed.
+A voter set takes effect when it is appended. At that moment:
+
+- the previous change and a record of the leader's epoch must be committed;
+- every majority of the old set must overlap every majority of the new set;
+- an operator must have requested the change.
 """
 
 import itertools
@@ -25,17 +27,17 @@ Voters = frozenset[ReplicaKey]
 
 
 @attrs.frozen
-class Wish:
-    """What an operator has asked one life of a node for, until it is answered."""
+class VoterChange:
+    """An unanswered request to one incarnation of a node to add or remove a voter."""
 
     key: ReplicaKey
     joins: bool
     node: "SimNode"
-    life: int
+    incarnation: int
 
     @property
     def is_over(self) -> bool:
-        return self.node.life != self.life
+        return self.node.incarnation != self.incarnation
 
     def applied_to(self, voters: Voters) -> Voters:
         return voters | {self.key} if self.joins else voters - {self.key}
@@ -50,7 +52,7 @@ def voters_of(record: VotersRecord) -> Voters:
 
 
 def voters_on(disk: Disk) -> tuple[Offset, Voters]:
-    """The last set in this log (or in its snapshot), and its offset; nobody, if it has none."""
+    """Returns the offset and members of the last voter set on the disk, or -1 and an empty set."""
     for offset, record in reversed(disk.log.summary().control):
         if isinstance(record, VotersRecord):
             return offset, voters_of(record)
@@ -58,7 +60,7 @@ def voters_on(disk: Disk) -> tuple[Offset, Voters]:
 
 
 def may_lead(key: ReplicaKey, disk: Disk) -> bool:
-    """A voter by its own log; or removed by the very last change, of which it need not know that it is committed."""
+    """Whether the replica is a voter, or was removed by the last, possibly uncommitted, change."""
     sets = [voters_of(record) for _, record in disk.log.summary().control if isinstance(record, VotersRecord)]
     return any(key in voters for voters in sets[-2:])
 
@@ -72,31 +74,31 @@ def _sets_in(batches: Iterable[RecordBatch]) -> Iterator[tuple[Offset, Epoch, Vo
 
 
 class Members:
-    """The voters of the cluster: of all that is committed, and of what may yet be."""
+    """The committed voter set and the pending changes."""
 
     def __init__(self, first: Sequence[ReplicaKey], marks: Counter[str]) -> None:
         self.voters: Voters = frozenset(first)
-        """As committed."""
+        """The committed set."""
         self.changed_at = Offset(-1)
         self.ever: set[ReplicaKey] = set(first)
-        """All that ever stood in a set, committed or not, and who led: what is in their logs may have to be cut."""
-        self.wishes: list[Wish] = []
+        """Every replica that has been in a voter set or has led. Only these may truncate their logs."""
+        self.requests: list[VoterChange] = []
         self.lost: set[ReplicaKey] = set()
-        """Whose disk is gone, or damaged: it votes no more, though the set may still name it."""
+        """Replicas with a lost or corrupt disk. They cannot vote, though a set may still list them."""
         self._marks = marks
 
-    # ---- laws ------------------------------------------------------------------------------------------
+    # ---- invariants --------------------------------------------------------------------------------------
 
     def on_append(
         self, node: "SimNode", batches: Sequence[RecordBatch], committed_end: Offset, committed_epoch: Epoch
     ) -> None:
-        """Before a leader writes batches of its own."""
+        """Checks the voter changes that a leader is about to append."""
         if not any(batch.is_control for batch in batches):
             return
         at, before = voters_on(node.disk)
         for offset, epoch, after in _sets_in(batches):
             if after == before:
-                at = offset  # the formatted voters, written into the log by its first leader; or another address
+                at = offset  # the bootstrap voters, or a changed endpoint
                 continue
             check(
                 at < max(committed_end, FIRST_OFFSET),
@@ -112,16 +114,19 @@ class Members:
                 "two majorities may miss each other",
             )
             for key in before ^ after:
-                self._check_wish(node, key, joins=key in after)
+                self._check_requested(node, key, joins=key in after)
             at, before = offset, after
             self.ever |= after
 
-    def _check_wish(self, node: "SimNode", key: ReplicaKey, *, joins: bool) -> None:
+    def _check_requested(self, node: "SimNode", key: ReplicaKey, *, joins: bool) -> None:
         asked = any(
-            wish.key == key and wish.joins == joins and wish.node is node and not wish.is_over
-            for wish in self.wishes
+            requested.key == key
+            and requested.joins == joins
+            and requested.node is node
+            and not requested.is_over
+            for requested in self.requests
         )
-        check(asked, f"{node.name} {'adds' if joins else 'removes'} {key}, and nobody asked it to")
+        check(asked, f"{node.name} {'adds' if joins else 'removes'} {key}, without a request")
 
     def on_committed(self, batch: RecordBatch) -> None:
         for offset, _, voters in _sets_in((batch,)):
@@ -133,43 +138,43 @@ class Members:
             self.voters, self.changed_at = voters, offset
 
     def on_truncate(self, node: "SimNode", end: Offset) -> None:
-        """An ex-voter may cut, and so may who was added by a record that goes."""
+        """Checks that only a current, former or uncommitted voter truncates its log."""
         check(node.key in self.ever, f"observer {node.name} cut its log: it was served uncommitted records")
         if voters_on(node.disk)[0] >= end:
             self._marks["change of voters undone"] += 1
 
-    # ---- prudence --------------------------------------------------------------------------------------
+    # ---- limits on fault injection -----------------------------------------------------------------------
 
-    def pending(self) -> list[Wish]:
-        """What may still be carried out."""
-        self.wishes = [wish for wish in self.wishes if not wish.is_over]
-        return self.wishes
+    def pending(self) -> list[VoterChange]:
+        """Returns the requests that may still take effect."""
+        self.requests = [requested for requested in self.requests if not requested.is_over]
+        return self.requests
 
     def can_lose(self, key: ReplicaKey, nodes: Iterable["SimNode"]) -> bool:
-        """Whether every set that may come to count keeps a majority of good disks without this one."""
-        return key not in self.lost and self._live({*self.lost, key}, self._possible(nodes))
+        """Whether every possible voter set keeps a majority of intact disks without this replica."""
+        return key not in self.lost and self._have_majorities({*self.lost, key}, self._possible(nodes))
 
-    def can_ask(self, wish: Wish, nodes: Iterable["SimNode"]) -> bool:
-        """Whether the quorum lives on if this is carried out, at any time; a careful operator looks first."""
+    def can_ask(self, requested: VoterChange, nodes: Iterable["SimNode"]) -> bool:
+        """Whether every possible voter set keeps a majority of intact disks after this change."""
         possible = self._possible(nodes)
-        return self._live(self.lost, [*possible, *(wish.applied_to(one) for one in possible)])
+        return self._have_majorities(self.lost, [*possible, *(requested.applied_to(one) for one in possible)])
 
     def _possible(self, nodes: Iterable["SimNode"]) -> list[Voters]:
         found = {self.voters}
         found |= {voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at}
         for count in range(1, len(self.pending()) + 1):
-            for some in itertools.permutations(self.wishes, count):
+            for some in itertools.permutations(self.requests, count):
                 found |= {_all_applied(some, voters) for voters in list(found)}
         return list(found)
 
     @staticmethod
-    def _live(lost: set[ReplicaKey], sets: Iterable[Voters]) -> bool:
+    def _have_majorities(lost: set[ReplicaKey], sets: Iterable[Voters]) -> bool:
         return all(len(voters - lost) >= majority_of(voters) for voters in sets)
 
 
-def _all_applied(wishes: Sequence[Wish], voters: Voters) -> Voters:
-    for wish in wishes:
-        voters = wish.applied_to(voters)
+def _all_applied(requests: Sequence[VoterChange], voters: Voters) -> Voters:
+    for requested in requests:
+        voters = requested.applied_to(voters)
     return voters
 
 

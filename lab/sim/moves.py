@@ -1,9 +1,8 @@
-"""Where nodes listen, and what is written about it: addresses that are wrong, change, and are put right again.
+"""Address faults: voters move, advertise a wrong address, or are cloned.
 
-A node is at one port at a time, and the bootstrap servers in everybody's file are right, as from the moment it was
-edited; a node reads its file when it starts. What stands in the log, and in the memory of those that run, is old.
-Observers that run are started anew when all voters have moved, since nobody whom they know is left then; and at the
-end, if they have lost sight of them all.
+A node listens on one port. A move updates the bootstrap servers in every configuration, but a node reads
+those only at startup, and the log keeps the old endpoints. Observers are restarted when all voters move at
+once, and at the end of the run if they know no current address.
 """
 
 import itertools
@@ -25,7 +24,7 @@ _FIRST_FREE_PORT: Final = 20_000
 
 
 class Moves:
-    """Of the voters of one quorum; `strangers` are nodes of another one, who may turn up at their old addresses."""
+    """Moves the voters of one quorum. `strangers`, from another quorum, may take their old addresses."""
 
     def __init__(
         self,
@@ -43,22 +42,22 @@ class Moves:
         self._ports = itertools.count(_FIRST_FREE_PORT)
 
     def move(self, start_later: Callable[["SimNode"], None]) -> None:
-        """One node, or all at once, is stopped, gets another file, and is started again."""
+        """Restarts one voter, or all voters, with a changed configuration."""
         everybody = self._rng.random() < 0.4
         moving = list(self._nodes) if everybody else [self._rng.choice(self._nodes)]
-        started_anew = [*moving, *(self._observers if len(moving) == len(self._nodes) else ())]
-        act = self._rng.choice([self._settle, self._settle, self._err])
+        restarted = [*moving, *(self._observers if len(moving) == len(self._nodes) else ())]
+        act = self._rng.choice([self._relocate, self._relocate, self._advertise_wrong_port])
         self._marks["everybody moves" if everybody else "a node moves"] += 1
-        for node in started_anew:
+        for node in restarted:
             node.crash()
         for node in moving:
             act(node)
-        self.tell_everybody()
-        for node in started_anew:
+        self.update_bootstrap_servers()
+        for node in restarted:
             start_later(node)
 
     def clone(self, copy: Callable[["SimNode"], "SimNode"]) -> None:
-        """A machine is copied as it runs, and the copy is started beside it."""
+        """Starts a second process on a copy of a running voter's disk."""
         running = [one for one in self._nodes if one.up]
         if not running:
             return
@@ -68,11 +67,11 @@ class Moves:
         other.disk.log.flush()
         self._put(other, next(self._ports))
         self._marks["a voter is cloned"] += 1
-        self._trace.trouble(node.name, f"is cloned: the copy listens at {other.config.endpoints[0]}")
+        self._trace.fault(node.name, f"is cloned: the copy listens at {other.config.endpoints[0]}")
         other.start()
 
-    def _settle(self, node: "SimNode") -> None:
-        """At another address; or a stranger takes over the old one, and this node the stranger's."""
+    def _relocate(self, node: "SimNode") -> None:
+        """Moves the node to a new port, or swaps its port with a stranger's."""
         at, new = self._port_of(node), next(self._ports)
         if self._strangers and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
             stranger = self._rng.choice(self._strangers)
@@ -83,21 +82,21 @@ class Moves:
         else:
             del self._network.nodes[at]
         self._put(node, new)
-        self._trace.trouble(node.name, f"moves from port {at} to {new}")
+        self._trace.fault(node.name, f"moves from port {at} to {new}")
 
     def _put(self, node: "SimNode", port: int) -> None:
         self._network.nodes[port] = node
         node.config = attrs.evolve(node.config, endpoints=(Endpoint(LISTENER, "host", port),))
 
-    def _err(self, node: "SimNode") -> None:
-        """It stays, and says that it is somewhere else, where nobody is."""
+    def _advertise_wrong_port(self, node: "SimNode") -> None:
+        """Makes the node advertise an unused port."""
         wrong = next(self._ports)
         node.config = attrs.evolve(node.config, endpoints=(Endpoint(LISTENER, "host", wrong),))
         self._marks["a node advertises a wrong address"] += 1
-        self._trace.trouble(node.name, f"says that it is at port {wrong}, where nobody is")
+        self._trace.fault(node.name, f"advertises the unused port {wrong}")
 
     def correct(self) -> None:
-        """A wrong advertised address is corrected if a node cannot know the right one: it started before the move."""
+        """Corrects a wrong advertised address if some running node does not know the real one."""
         for node in self._nodes:
             port = self._port_of(node)
             others = [one for one in (*self._nodes, *self._observers) if one is not node and one.up]
@@ -109,7 +108,7 @@ class Moves:
                 node.start()
 
     def check_quorum(self, node: "SimNode") -> None:
-        """As a broker that starts: servers of two quorums are no choice for one whose log names no voters yet."""
+        """Models a broker's startup check: without known voters it may bootstrap from one quorum only."""
         if not _knows_voters(node):
             at = [self._port_of(one) for one in self._nodes]
             node.config = attrs.evolve(
@@ -119,8 +118,8 @@ class Moves:
     def _port_of(self, node: "SimNode") -> int:
         return next(port for port, one in self._network.nodes.items() if one is node)
 
-    def tell_everybody(self) -> None:
-        """All files name all nodes, those of the other quorum too, in an order of their own."""
+    def update_bootstrap_servers(self) -> None:
+        """Lists the voters of both quorums, shuffled, as every node's bootstrap servers."""
         known = [Endpoint(LISTENER, "host", self._port_of(one)) for one in (*self._nodes, *self._strangers)]
         for node in self._network.nodes.values():
             mine = [one for one in known if one.port != self._port_of(node)]

@@ -1,6 +1,6 @@
-"""Everything that goes wrong, at random moments: crashes, pauses, partitions, resets, stops, lost disks.
+"""Fault injection at random times: crashes, pauses, partitions, resets, shutdowns and lost disks.
 
-It also brings things back; `quiet` ends the bad times for good (the liveness phase).
+Faults are temporary. `heal` ends them all for the liveness phase.
 """
 
 import random
@@ -13,7 +13,7 @@ from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.members import Members
 from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.network import Network
-from quorate.lab.sim.node import Doom, SimNode
+from quorate.lab.sim.node import PlannedCrash, SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
@@ -40,7 +40,7 @@ def _gives_a_vote(effects: Effects) -> bool:
     )
 
 
-DOOMED_STEPS: Final[list[tuple[Callable[[Effects], bool], int]]] = [
+CRASH_POINTS: Final[list[tuple[Callable[[Effects], bool], int]]] = [
     (lambda effects: True, 5),
     (lambda effects: effects.election is not None, 5),
     (_gives_a_vote, 2),
@@ -48,11 +48,11 @@ DOOMED_STEPS: Final[list[tuple[Callable[[Effects], bool], int]]] = [
     (lambda effects: effects.truncate_to is not None or effects.install_snapshot is not None, 3),
     (lambda effects: bool(effects.append), 5),
 ]
-"""Where a crash hurts most: around the writes that a promise depends on; and after how many effects at most."""
+"""The steps worth crashing in, around durable writes, each with the most effects to run first."""
 
 
 class Nemesis:
-    """One kind of trouble per method; each plans its own next time."""
+    """Injects one kind of fault per method, each on its own random schedule."""
 
     def __init__(
         self,
@@ -82,9 +82,9 @@ class Nemesis:
         self._copies: dict[SimNode, list[Disk]] = {}
         self.active = True
         self.dead: set[SimNode] = set()
-        """They never come back."""
+        """Nodes that are never restarted."""
         for node in nodes:
-            node.when_cut = node.when_ended = self._start_later
+            node.on_power_cut = node.on_exit = self._start_later
         self._every(None if options.is_whole else options.propose_every_ms, self.propose)
         self._every(options.crash_every_ms, self.crash)
         self._every(options.reset_every_ms, self.reset)
@@ -108,7 +108,7 @@ class Nemesis:
 
         def again() -> None:
             if self.active:
-                self._trace.act("-", f"trouble: {act.__name__}")
+                self._trace.act("-", f"fault: {act.__name__}")
                 act()
                 self._every(mean_ms, act)
 
@@ -117,14 +117,14 @@ class Nemesis:
     def _up(self) -> list[SimNode]:
         return [node for node in self._nodes if node.up]
 
-    def _some(self, nodes: list[SimNode]) -> SimNode | None:
-        """Any of them; a leader more often, since with it things are more interesting."""
+    def _pick(self, nodes: list[SimNode]) -> SimNode | None:
+        """Picks a node at random, favouring leaders."""
         leaders = [node for node in nodes if node.up and node.core.leads]
         if leaders and self._rng.random() < 0.4:
             return self._rng.choice(leaders)
         return self._rng.choice(nodes) if nodes else None
 
-    # ---- the kinds of trouble --------------------------------------------------------------------------
+    # ---- faults ------------------------------------------------------------------------------------------
 
     def propose(self) -> None:
         leaders = [node for node in self._up() if node.core.leads and not node.paused]
@@ -132,7 +132,7 @@ class Nemesis:
             self._clients.propose(self._rng.choice(leaders))
 
     def crash(self) -> None:
-        node = self._some(self._up())
+        node = self._pick(self._up())
         if node is None:
             return
         if self._rng.random() < self._options.crash_all:
@@ -141,8 +141,8 @@ class Nemesis:
                 one.crash()
                 self._start_later(one)
         elif self._rng.random() < self._options.crash_inside:
-            when, most = self._rng.choice(DOOMED_STEPS)
-            node.doom = Doom(when, self._rng.randint(0, most))
+            when, most = self._rng.choice(CRASH_POINTS)
+            node.planned_crash = PlannedCrash(when, self._rng.randint(0, most))
         else:
             node.crash()
             self._start_later(node)
@@ -155,25 +155,25 @@ class Nemesis:
         self._schedule.after(self._rng.randint(*self._options.down_ms), start)
 
     def _start(self, node: SimNode) -> None:
-        """As a node starts: recovery reads the whole log, and refuses one that is damaged."""
+        """Starts a node. If log recovery finds corruption, the node first gets a new directory."""
         damage = node.disk.log.damage() if self._options.rot_every_ms is not None else None
         if damage is not None:
             self._marks["damage found at start"] += 1
-            self._trace.trouble(node.name, f"refuses its damaged log, and gets a new directory: {damage}")
+            self._trace.fault(node.name, f"refuses its damaged log, and gets a new directory: {damage}")
             self._wipe_disk(node)
         node.start()
 
     def reset(self) -> None:
         one, other = self._rng.sample(self._nodes, 2) if len(self._nodes) > 1 else (None, None)
         if one is not None and other is not None:
-            self._trace.trouble(one.name, f"loses its connection to {other.name}")
+            self._trace.fault(one.name, f"loses its connection to {other.name}")
             self._network.reset(one.id, other.id)
 
     def partition(self) -> None:
         if len(self._nodes) < 2:
             return
         count = self._rng.randint(1, len(self._nodes) - 1)
-        first = self._some(self._nodes)
+        first = self._pick(self._nodes)
         side = {node.id for node in self._rng.sample(self._nodes, count)} | ({first.id} if first else set())
         side |= {client for client in self._network.clients if self._rng.random() < 0.5}
         inward, outward = self._rng.choice([(True, True), (True, True), (True, False), (False, True)])
@@ -182,45 +182,51 @@ class Nemesis:
     def _cut_off(self, side: frozenset[NodeId], *, inward: bool, outward: bool) -> None:
         self._marks["partition" if inward and outward else "one-way partition"] += 1
         names = ", ".join(f"{'c' if one in self._network.clients else 'n'}{one}" for one in sorted(side))
-        way = "cut off from the others" if inward and outward else "not heard" if outward else "told nothing"
-        self._trace.trouble("", f"{names}: {way}")
+        way = (
+            "cut off from the others"
+            if inward and outward
+            else "cannot send"
+            if outward
+            else "cannot receive"
+        )
+        self._trace.fault("", f"{names}: {way}")
         cut = self._network.split(side, inward=inward, outward=outward)
         self._last_cut += 1
         number = self._last_cut
         self._trace.cut_begins(number, side, inward=inward, outward=outward)
 
-        def mend() -> None:
+        def reconnect() -> None:
             if self.active:
-                self._trace.trouble("", f"{names}: connected again")
-            self._network.mend(cut)
+                self._trace.fault("", f"{names}: connected again")
+            self._network.reconnect(cut)
             self._trace.cut_ends(number)
 
-        self._schedule.after(self._rng.randint(*self._options.partition_ms), mend)
+        self._schedule.after(self._rng.randint(*self._options.partition_ms), reconnect)
 
     def pause(self) -> None:
-        node = self._some([one for one in self._up() if not one.paused])
+        node = self._pick([one for one in self._up() if not one.paused])
         if node is not None:
             self._marks["pause"] += 1
             node.pause()
-            life = node.life
+            incarnation = node.incarnation
             self._schedule.after(
                 self._rng.randint(*self._options.pause_ms),
-                lambda: node.resume() if node.life == life else None,
+                lambda: node.resume() if node.incarnation == incarnation else None,
             )
 
     def stop(self) -> None:
-        node = self._some([one for one in self._up() if not one.paused])
+        node = self._pick([one for one in self._up() if not one.paused])
         if node is None:
             return
         self._marks["orderly stop"] += 1
-        node.act(node.machine.stop, "is told to stop")
-        life = node.life
+        node.act(node.machine.stop, "shutdown requested")
+        incarnation = node.incarnation
         if node.is_broker:
-            return  # it ends itself, with the controller's leave or without
+            return  # a broker exits by itself after its controlled shutdown
         node.handle(ShutdownRequested())
 
-        def give_up() -> None:  # as the shell does, when nobody takes over in time
-            if node.up and node.life == life:
+        def give_up() -> None:  # a real node also exits if no successor is elected in time
+            if node.up and node.incarnation == incarnation:
                 node.exit()
             if not node.up:
                 self._start(node)
@@ -234,13 +240,13 @@ class Nemesis:
             node.handle(ResignRequested(node.core.election.epoch, "the simulation wants it"))
 
     def space(self) -> None:
-        node = self._some([one for one in self._up() if not one.paused])
+        node = self._pick([one for one in self._up() if not one.paused])
         if node is not None:
             node.handle(SpaceChanged(low=not node.core.disk_low))
 
     def snapshot(self) -> None:
-        """A node begins a snapshot of what it has applied; it is complete a little later, if the node lives."""
-        node = self._some([one for one in self._up() if not one.paused])
+        """Starts a snapshot on a node. It completes after a delay unless the node crashes."""
+        node = self._pick([one for one in self._up() if not one.paused])
         if node is None:
             return
         source = node.machine.snapshot(node.core, self._schedule.now_ms)
@@ -253,15 +259,15 @@ class Nemesis:
         writer = node.disk.log.new_snapshot(point)
         for batch in batches:
             writer.append(batch)
-        life = node.life
+        incarnation = node.incarnation
 
         def finish() -> None:
-            if node.life == life:
+            if node.incarnation == incarnation:
                 writer.finish()
                 self._marks["snapshot created"] += 1
                 self._trace.line(node.name, f"has a snapshot of all below {point.offset}")
                 node.deliver(SnapshotCreated(point))
-                if node.life == life:  # the newest two are kept, as by limits that are soon reached
+                if node.incarnation == incarnation:  # retention keeps the newest two
                     node.deliver(RetentionReached(node.disk.log.summary().snapshots[-2:][0]))
 
         self._schedule.after(self._rng.randint(0, 200), finish)
@@ -273,12 +279,12 @@ class Nemesis:
         self._marks["disk lost"] += 1
         node = self._rng.choice(expendable)
         node.crash()
-        self._trace.trouble(node.name, "loses its disk, and gets a new directory")
+        self._trace.fault(node.name, "loses its disk, and gets a new directory")
         self._wipe_disk(node)
         self._start_later(node)
 
     def _expendable(self) -> list[SimNode]:
-        """Voters without whose disk there is still a majority of good ones."""
+        """Returns the voters whose disk the quorum can lose."""
         return [
             node for node in self._nodes if node.is_voter and self._members.can_lose(node.key, self._nodes)
         ]
@@ -290,7 +296,7 @@ class Nemesis:
         self._moves.clone(self._copy)
 
     def restore(self) -> None:
-        """A disk is copied, or put back as an earlier copy of it: of somebody who never had a vote to remember."""
+        """Backs up or restores the disk of a node that has never been a voter."""
         nodes = [node for node in self._nodes if node.key not in self._members.ever]
         if not nodes:
             return
@@ -302,24 +308,24 @@ class Nemesis:
         node.crash()
         self._marks["old disk restored"] += 1
         old = self._rng.choice(copies)
-        self._trace.trouble(node.name, f"gets an old copy of its disk, up to {old.log.end_offset}")
+        self._trace.fault(node.name, f"gets an old copy of its disk, up to {old.log.end_offset}")
         node.disk = old.copy()
-        node.disk.log.flush()  # who puts a backup back waits until it is on the disk
+        node.disk.log.flush()  # a restore is flushed before the node starts
         self._start_later(node)
 
     def fill_disk(self) -> None:
-        """The next append finds no room: the watch over free space was too late."""
-        node = self._some([one for one in self._nodes if not one.disk.log.full])
+        """Makes a node's next append fail, as if the free-space check came too late."""
+        node = self._pick([one for one in self._nodes if not one.disk.log.full])
         if node is None:
             return
         self._marks["disk full"] += 1
-        self._trace.trouble(node.name, "its disk is full")
+        self._trace.fault(node.name, "its disk is full")
         log = node.disk.log
         log.full = True
         self._schedule.after(self._rng.randint(*self._options.down_ms), lambda: make_room(log))
 
     def rot(self) -> None:
-        """While a node is down its log is damaged; who owns it must notice, and nobody must lose anything."""
+        """Corrupts the log of a stopped node. The node must detect it, and no commit may be lost."""
         expendable = self._expendable()
         if not expendable:
             return
@@ -328,23 +334,21 @@ class Nemesis:
         misdirected = self._rng.random() < 0.4
         if node.rot(self._rng, misdirected=misdirected):
             self._marks["misdirected write" if misdirected else "bit flipped"] += 1
-            self._trace.trouble(
-                node.name, "reads what lies elsewhere" if misdirected else "a bit of its log flips"
+            self._trace.fault(
+                node.name, "has a misdirected write" if misdirected else "a bit of its log flips"
             )
         self._start_later(node)
 
-    # ---- the end of bad times --------------------------------------------------------------------------
+    # ---- healing -----------------------------------------------------------------------------------------
 
-    def quiet(self) -> None:
-        """No more trouble: everybody is up, connected, awake, and on a quick disk."""
+    def heal(self) -> None:
+        """Ends all faults: every node is running and connected and has a fast disk."""
         self.active = False
-        self._trace.trouble(
-            "", "all heals: from here on nothing goes wrong, and the cluster has to serve again"
-        )
+        self._trace.fault("", "all faults end: the cluster must serve again")
         self._trace.cut_ends()
         self._network.heal()
         for node in self._all:
-            node.doom = None
+            node.planned_crash = None
             node.bad_disk = node.disk.log.full = False
             node.flush_ms = (1, 5)
             node.resume()

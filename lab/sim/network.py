@@ -1,8 +1,7 @@
-"""Requests and answers between nodes: delayed, lost, doubled, reordered, cut off, reset, refused.
+"""The network for Raft messages: it delays, drops, duplicates, reorders, partitions and resets.
 
-A failure that a real connection would report comes back to the sender as `Failure`; a lost message does not come back
-at all, so that the sender's own timeout has to find out. An answer that comes after the sender gave up is delivered
-too: dropping it is the core's business.
+The sender gets a `PeerFailure` where a real connection would report one. It detects a dropped message only by
+timeout. Late responses are delivered, and the core must ignore them.
 """
 
 import random
@@ -22,7 +21,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.effects import Peer, SendRequest
 from quorate.metadata.raft.core.events import (
     Correlation,
-    Failure,
+    PeerFailure,
     RequestFailed,
     RequestReceived,
     ResponseReceived,
@@ -36,47 +35,47 @@ if TYPE_CHECKING:
 CLUSTER_ID: Final = "a-simulated-cluster"
 LISTENER: Final = "CONTROLLER"
 FIRST_PORT: Final = 9090
-"""A node's port is its id above this one."""
+"""A node's port is this number plus its id."""
 
 
 @attrs.define(eq=False)
 class Call:
-    """One request on its way, or being worked at. `over`: the connection broke; nothing comes back any more."""
+    """A request in flight. `over` means that its connection broke and no response will arrive."""
 
     token: Token
     source: "SimNode"
-    source_life: int
+    source_incarnation: int
     target: "SimNode"
     correlation: Correlation
     request: Request
     answered: bool = False
     over: bool = False
     peer: Peer | None = None
-    """Whom the sender looks for."""
+    """The intended recipient."""
     shown: Message | None = None
-    """The one on its way, in a recording."""
+    """The recording's entry for the message in flight."""
 
 
 class Network:
-    """Every pair of nodes is connected unless `cut` says otherwise; directions count separately."""
+    """Connects all nodes, except for the directed links in `cut`."""
 
     def __init__(self, options: WorldOptions, schedule: Schedule, trace: Trace, rng: random.Random) -> None:
         self.trace = trace
         self.nodes: dict[int, SimNode] = {}
-        """By port: the endpoints of the voters and the bootstrap servers name nodes by it."""
+        """The nodes by port."""
         self.cut: set[tuple[NodeId, NodeId]] = set()
-        self.broken: dict[tuple[NodeId, NodeId], Failure] = {}
-        """Where requests fail at once, and how: a firewall that refuses, a proxy that resets."""
+        self.broken: dict[tuple[NodeId, NodeId], PeerFailure] = {}
+        """Links on which requests fail immediately, as with a rejecting firewall."""
         self.calls: dict[Token, Call] = {}
         self.loss, self.duplicate, self.damage = options.loss, options.duplicate, options.damage
-        self.when_damaged: Callable[[], None] = lambda: None
+        self.on_corruption: Callable[[], None] = lambda: None
         self.delay_ms = options.delay_ms
         self.slow: dict[tuple[NodeId, NodeId], int] = {}
-        """Links that take so many milliseconds more, in this direction."""
+        """The extra delay of directed links, in milliseconds."""
         self.clients: list[NodeId] = []
-        """Who asks nodes and is none: they are cut off together with some of them."""
-        self.when_reset: Callable[[NodeId, NodeId], None] = lambda source, target: None
-        self.when_died: Callable[[NodeId], None] = lambda node_id: None
+        """The ids of the clients, which partitions also affect."""
+        self.on_reset: Callable[[NodeId, NodeId], None] = lambda source, target: None
+        self.on_node_exit: Callable[[NodeId], None] = lambda node_id: None
         self.ordered = options.ordered
         self._schedule = schedule
         self._rng = rng
@@ -84,12 +83,12 @@ class Network:
         self._last_arrival: dict[tuple[NodeId, NodeId], int] = {}
         self._asked: dict[Token, Callable[[Response], None]] = {}
 
-    # ---- sending ---------------------------------------------------------------------------------------
+    # ---- sending -----------------------------------------------------------------------------------------
 
     def request(self, source: "SimNode", message: SendRequest) -> None:
         target = self.nodes.get(message.peer.endpoint.port)
         if target is None:
-            self._nobody(source, message)
+            self._send_to_unused_port(source, message)
             return
         copies = 2 if self.duplicate and self._rng.random() < self.duplicate else 1
         for _ in range(copies):
@@ -97,7 +96,7 @@ class Network:
             call = Call(
                 Token(self._last_token),
                 source,
-                source.life,
+                source.incarnation,
                 target,
                 message.correlation,
                 message.request,
@@ -111,41 +110,43 @@ class Network:
             call.shown = self.trace.sent(source.id, target.id, message.request, when)
             self._schedule.at(when, partial(self._arrive, call))
 
-    def _nobody(self, source: "SimNode", message: SendRequest) -> None:
-        """Some who moved have left a machine behind that refuses, others have not: then nothing comes back."""
+    def _send_to_unused_port(self, source: "SimNode", message: SendRequest) -> None:
+        """Models an unused address: even ports refuse the connection, odd ports drop the request."""
         if message.peer.endpoint.port % 2:
             return
-        life = source.life
-        refused = RequestFailed(message.correlation, Failure.REFUSED)
+        incarnation = source.incarnation
+        refused = RequestFailed(message.correlation, PeerFailure.REFUSED)
         when = self._schedule.now_ms + 2 * self._rng.randint(*self.delay_ms)
-        self._schedule.at(when, lambda: source.deliver(refused) if source.life == life else None)
+        self._schedule.at(
+            when, lambda: source.deliver(refused) if source.incarnation == incarnation else None
+        )
 
-    def ask(self, target: "SimNode", request: Request, tell: Callable[[Response], None]) -> None:
-        """Somebody at this very node asks it; there is no answer if the node dies first."""
+    def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
+        """Delivers a local request. There is no response if the node crashes first."""
         self._last_token += 1
         token = Token(self._last_token)
-        self._asked[token] = tell
+        self._asked[token] = callback
         target.deliver(RequestReceived(token, request, CLUSTER_ID))
 
     def respond(self, token: Token, response: Response | None) -> None:
-        """None: refused at the top level, which to the sender is a failure of no particular kind."""
+        """Sends a response. None is a top-level error, which the sender sees as a reset."""
         call = self.calls.get(token)
         if call is None:
-            tell = self._asked.pop(token, None)
-            if tell is not None and response is not None:
-                tell(response)
+            callback = self._asked.pop(token, None)
+            if callback is not None and response is not None:
+                callback(response)
             return  # the connection broke meanwhile
         check(not call.answered, f"{call.target.name} answers request {token} a second time")
         call.answered = True
         source, target = call.target.id, call.source.id
-        said = "refused" if response is None else response
+        label = "refused" if response is None else response
         if self._lost(source, target):
-            self.trace.sent(source, target, said, None)
+            self.trace.sent(source, target, label, None)
             del self.calls[token]
             return
         when = self.arrival(source, target)
-        call.shown = self.trace.sent(source, target, said, when)
-        self._schedule.at(when, lambda: self._come_back(call, response))
+        call.shown = self.trace.sent(source, target, label, when)
+        self._schedule.at(when, lambda: self._deliver_response(call, response))
 
     def _arrive(self, call: Call) -> None:
         if call.over:
@@ -156,19 +157,19 @@ class Network:
             return
         broken = self.broken.get((call.source.id, call.target.id))
         if not call.target.up or broken is not None:
-            self._fail(call, broken or Failure.REFUSED)
+            self._fail(call, broken or PeerFailure.REFUSED)
             return
         if call.peer is not None and not call.peer.is_meant(call.target.key):
-            self._fail(call, Failure.WRONG_REPLICA)
+            self._fail(call, PeerFailure.WRONG_REPLICA)
             return
         call.target.deliver(RequestReceived(call.token, call.request, CLUSTER_ID))
 
-    def _come_back(self, call: Call, response: Response | None) -> None:
+    def _deliver_response(self, call: Call, response: Response | None) -> None:
         if call.over:
             return
         del self.calls[call.token]
         if response is None:
-            call.source.deliver(RequestFailed(call.correlation, Failure.RESET))
+            call.source.deliver(RequestFailed(call.correlation, PeerFailure.RESET))
         else:
             response = self._damaged(response)
             call.source.deliver(ResponseReceived(call.correlation, response))
@@ -177,7 +178,7 @@ class Network:
         return (source, target) in self.cut or (self.loss > 0 and self._rng.random() < self.loss)
 
     def lets_through(self, source: NodeId, target: NodeId) -> bool:
-        """Whether a packet gets there: now, and this time."""
+        """Decides whether one packet is delivered."""
         return not self._lost(source, target)
 
     def arrival(self, source: NodeId, target: NodeId) -> int:
@@ -190,57 +191,57 @@ class Network:
         return when
 
     def _damaged(self, response: Response) -> Response:
-        """A part of a snapshot may have a bit flipped, on a disk or on the way: its reader has to notice."""
+        """Sometimes flips a bit in a snapshot chunk, which the receiver must detect."""
         if not self.damage or not isinstance(response, FetchSnapshotResponse) or not response.data:
             return response
         if self._rng.random() >= self.damage:
             return response
-        self.when_damaged()
+        self.on_corruption()
         return attrs.evolve(response, data=flip_a_bit(response.data, self._rng))
 
-    # ---- breaking --------------------------------------------------------------------------------------
+    # ---- failures ----------------------------------------------------------------------------------------
 
-    def _fail(self, call: Call, failure: Failure) -> None:
-        """The sender hears of it after the time that a message takes, unless it cannot be reached."""
+    def _fail(self, call: Call, failure: PeerFailure) -> None:
+        """Reports a failure to the sender after one network delay, if the sender is reachable."""
         self.calls.pop(call.token, None)
         call.over = True
         self.trace.failed(call.shown, failure.value)
         if (call.target.id, call.source.id) in self.cut:
             return
         when = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
-        self._schedule.at(when, lambda: self._tell(call, failure))
+        self._schedule.at(when, lambda: self._notify(call, failure))
 
     @staticmethod
-    def _tell(call: Call, failure: Failure) -> None:
-        if call.source.life == call.source_life:
+    def _notify(call: Call, failure: PeerFailure) -> None:
+        if call.source.incarnation == call.source_incarnation:
             call.source.deliver(RequestFailed(call.correlation, failure))
 
     def reset(self, source: NodeId, target: NodeId) -> None:
-        """The connection breaks: what is under way fails; it may have arrived all the same."""
+        """Fails the requests in flight on a connection. They may have been delivered already."""
         for call in list(self.calls.values()):
             if call.source.id == source and call.target.id == target:
-                self._fail(call, Failure.RESET)
-        self.when_reset(source, target)
+                self._fail(call, PeerFailure.RESET)
+        self.on_reset(source, target)
 
     def died(self, node: "SimNode") -> None:
-        """The process is gone: its kernel resets every connection; what it asked itself is nobody's any more."""
+        """Resets the connections to a crashed node and discards its own requests."""
         for call in list(self.calls.values()):
             if call.source is node:
                 call.over = True
                 del self.calls[call.token]
             elif call.target is node:
-                self._fail(call, Failure.RESET)
-        self.when_died(node.id)
+                self._fail(call, PeerFailure.RESET)
+        self.on_node_exit(node.id)
 
-    def break_off(self, one: NodeId, failure: Failure) -> None:
-        """Whatever is asked of this node, or by it, fails, and those who ask are told so."""
+    def reject_connections(self, one: NodeId, failure: PeerFailure) -> None:
+        """Makes all requests to and from this node fail with `failure`."""
         for other in self.nodes.values():
             for pair in ((one, other.id), (other.id, one)):
                 self.broken[pair] = failure
                 self.reset(*pair)
 
     def split(self, side: frozenset[NodeId], *, inward: bool, outward: bool) -> set[tuple[NodeId, NodeId]]:
-        """Cuts these nodes off from all others, in one direction or both; returns what was cut for `mend`."""
+        """Partitions these nodes from the rest, in one or both directions. Returns the cut links."""
         ids = [*(node.id for node in self.nodes.values()), *self.clients]
         inside = [one for one in ids if one in side]
         outside = [one for one in ids if one not in side]
@@ -254,7 +255,7 @@ class Network:
         self.cut |= cut
         return cut
 
-    def mend(self, cut: set[tuple[NodeId, NodeId]]) -> None:
+    def reconnect(self, cut: set[tuple[NodeId, NodeId]]) -> None:
         self.cut -= cut
 
     def heal(self) -> None:

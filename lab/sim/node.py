@@ -1,8 +1,7 @@
-"""A simulated process: a real core and the real `carry_out`, over a simulated disk, network and clock.
+"""A simulated process: the real Raft core and effect executor on a simulated disk, network and clock.
 
-On top of it runs a state machine: a small one (`machine`), or a real controller or broker (`controllers`, `brokers`).
-Those get their turns as `metadata/raft/node.py` gives them: events first, then what was committed, then news of
-leaders, then the question whether there is something to propose; now and then late, as in a loop that is busy.
+Its state machine comes from `machine`, `controllers` or `brokers`. A turn has the same order as in
+`RaftNode`: events, commits, leader changes, proposals. Some turns are delayed, as on a busy event loop.
 """
 
 import random
@@ -47,12 +46,12 @@ from quorate.metadata.raft.log.quorum_state_file import check_against_log
 
 
 class PowerCut(Exception):
-    """The node dies between two effects of one step."""
+    """The node crashes between two effects of one step."""
 
 
 @attrs.frozen
-class Doom:
-    """Crashes worth waiting for: at the first step that `when` picks, after so many of its effects."""
+class PlannedCrash:
+    """A planned crash: in the first step that matches `when`, after `effects` effects."""
 
     when: Callable[[Effects], bool]
     effects: int
@@ -60,21 +59,21 @@ class Doom:
 
 @attrs.frozen
 class Act:
-    """Something for the state machine: a request, an answer."""
+    """A request or response for the state machine to handle."""
 
     action: Callable[[], None]
     what: str
 
 
 TURN: Final = "its turn"
-"""Nothing has come in: what waits is gathered, and what is due is done."""
+"""The trace text of a turn without an incoming event."""
 STALL_MS: Final = (1_000, 12_000)
-MOST_TURNS_AT_ONCE: Final = 500
-"""Without time passing in between: more of them is spinning."""
+MAX_TURNS_PER_MS: Final = 500
+"""More turns than this in one millisecond count as a busy loop."""
 
 
 class SimNode:
-    """Up or down, paused or not; its disk outlives it. Also what `carry_out` acts upon (`effects_executor.World`)."""
+    """A node that can crash, pause and restart on its disk. It is also its core's `EffectHandler`."""
 
     def __init__(
         self,
@@ -92,22 +91,22 @@ class SimNode:
     ) -> None:
         self.config = config
         self.disk = disk
-        self.life = 0
-        """Counts starts and deaths: what was meant for an earlier life is dropped."""
+        self.incarnation = 0
+        """Incremented at each start and exit. Events for an earlier incarnation are dropped."""
         self.up = False
         self.paused = False
         self.inbox: deque[Event | Act] = deque()
         self.flush_ms = options.flush_ms
         self.replay_ms = 0
-        """How long its state machine is busy after each start."""
+        """How long the state machine replays the log after each start."""
         self.bad_disk = True
-        """It may fail and stall, where the world has such disks at all."""
-        self.doom: Doom | None = None
-        """The step at which the power will be cut."""
-        self.when_cut: Callable[[SimNode], None] = lambda node: None
-        self.when_committed: Callable[[SimNode], None] = lambda node: None
-        self.when_ended: Callable[[SimNode], None] = lambda node: None
-        """The process has ended itself: somebody may start it again."""
+        """Whether the fsync faults of the options apply."""
+        self.planned_crash: PlannedCrash | None = None
+        """The planned power failure, if any."""
+        self.on_power_cut: Callable[[SimNode], None] = lambda node: None
+        self.on_commit: Callable[[SimNode], None] = lambda node: None
+        self.on_exit: Callable[[SimNode], None] = lambda node: None
+        """Called when the process exits by itself."""
         self.before_start: Callable[[SimNode], None] = lambda node: None
         self._options, self._schedule, self.network = options, schedule, network
         self.laws, self._trace, self._marks, self._rng = laws, trace, marks, rng
@@ -116,17 +115,17 @@ class SimNode:
         if options.drift:
             self._rate += self._rng.randint(-int(1000 * options.drift), int(1000 * options.drift))
             self._clock_offset_ms = self._rng.randint(0, 10_000)
-        self._fuse: int | None = None
-        """So many effects are still carried out. None: all."""
+        self._effects_left: int | None = None
+        """The number of effects left before the planned crash, or None."""
         self._flush: tuple[Flush, Offset] | None = None
         self._flush_on_disk = False
-        """The bytes are safe, though the node has not heard of it."""
+        """Whether the current flush has completed. The core may not know yet."""
         self._timer_at: int | None = None
         self._summary: Summary | None = None
         self._committed: Offset | None = None
-        self._vouched_for = FIRST_OFFSET
-        """All below it this life has called committed, lawfully."""
-        self._leader_told = LeaderAndEpoch(Epoch(-1))
+        self._checked_to = FIRST_OFFSET
+        """The offset up to which this incarnation's commits have been checked."""
+        self._notified_leader = LeaderAndEpoch(Epoch(-1))
         self._claimed: Epoch | None = None
         self._turn_planned = False
         self._planned_at_ms = 0
@@ -137,11 +136,11 @@ class SimNode:
 
     @property
     def clock_ms(self) -> int:
-        """What this node takes for the time."""
+        """The node's local time, with drift."""
         return self._schedule.now_ms * self._rate // 1000 + self._clock_offset_ms
 
     def _when(self, clock_ms: int) -> int:
-        """When this node's clock will show it, and not before."""
+        """Returns the earliest simulated time at which the local clock reaches `clock_ms`."""
         return -(-(clock_ms - self._clock_offset_ms) * 1000 // self._rate)
 
     @property
@@ -164,29 +163,29 @@ class SimNode:
     def is_voter(self) -> bool:
         return self.key in self.laws.members.voters
 
-    # ---- living and dying ------------------------------------------------------------------------------
+    # ---- starting and stopping ---------------------------------------------------------------------------
 
     def start(self) -> None:
         check(not self.up, "started twice")
         self.before_start(self)
-        self.life += 1
+        self.incarnation += 1
         self.up = True
         self.paused = False
         self.inbox.clear()
         self._flush = None
         self._timer_at = None
-        self.doom = None
-        self._fuse = None
+        self.planned_crash = None
+        self._effects_left = None
         log = self.disk.log
-        if self.config.durable:  # as `directory.open_directory` does
+        if self.config.durable:  # the check that a real node makes at startup
             check_against_log(self.disk.election, log.summary().end.epoch, Path(self.name))
         if self._options.clone_every_ms is not None:
             self.config = attrs.evolve(self.config, incarnation_id=random_uuid(self._rng))
         core_rng = random.Random(self._rng.getrandbits(64))
         self.core = RaftCore(self.config, self.disk.election, log.summary(), core_rng)
         self._committed = self._claimed = None
-        self._vouched_for = FIRST_OFFSET
-        self._leader_told = LeaderAndEpoch(Epoch(-1))
+        self._checked_to = FIRST_OFFSET
+        self._notified_leader = LeaderAndEpoch(Epoch(-1))
         self._turn_planned = False
         self._reads, self._confirmed = {}, []
         self.machine = self._make_machine(self)
@@ -194,21 +193,21 @@ class SimNode:
         if newest is not None:
             self.machine.load(newest, iter(log.snapshot_records(newest)))
         self._summary = None
-        life = self.life
+        incarnation = self.incarnation
         if self.handle(Started()) and self.replay_ms:
             self.handle(ReplayChanged(behind=True))
             caught_up = ReplayChanged(behind=False)
             self._schedule.after(
-                self.replay_ms, lambda: self.deliver(caught_up) if self.life == life else None
+                self.replay_ms, lambda: self.deliver(caught_up) if self.incarnation == incarnation else None
             )
 
     def start_unless_up(self) -> None:
-        """Somebody else may have started it first."""
+        """Starts the node unless another event has already done so."""
         if not self.up:
             self.start()
 
     def crash(self) -> None:
-        """kill -9 together with the power: what was not flushed may be gone."""
+        """Simulates a power failure: unflushed records may be lost."""
         if not self.up:
             return
         before = self.disk.log.summary().end.offset
@@ -216,30 +215,30 @@ class SimNode:
         self.disk.log.crash(self._rng)
         lost = before - self.disk.log.summary().end.offset
         self._marks["crash that loses records" if lost else "crash"] += 1
-        self._trace.trouble(self.name, f"crashes, {lost} unflushed records are lost")
+        self._trace.fault(self.name, f"crashes, {lost} unflushed records are lost")
         self._trace.state(self)
 
     def exit(self) -> None:
-        """An orderly end: the log is closed."""
+        """Flushes the log and exits."""
         self.disk.log.flush()
         self._die()
-        self._trace.trouble(self.name, "exits")
+        self._trace.fault(self.name, "exits")
         self._trace.state(self)
 
     def end(self) -> None:
-        """The process ends itself in order: a broker that has left the cluster."""
+        """Exits on the node's own initiative, as a broker does after a controlled shutdown."""
         self.exit()
-        self.when_ended(self)
+        self.on_exit(self)
 
     def fail(self, why: str) -> None:
-        """The disk can no longer be trusted, so the process ends at once; what was not flushed is gone."""
+        """Exits immediately after a storage error. Unflushed records may be lost."""
         self._marks[f"ends: {why}"] += 1
-        self._trace.trouble(self.name, f"ends: {why}")
+        self._trace.fault(self.name, f"ends: {why}")
         self.crash()
-        self.when_ended(self)
+        self.on_exit(self)
 
     def rot(self, rng: random.Random, *, misdirected: bool) -> bool:
-        """Damages the log; what was on it before counts on, for its owner had said so."""
+        """Corrupts the log. Records that the node has acknowledged still count towards a majority."""
         before = self.disk.copy()
         damaged = self.disk.log.rot(rng, misdirected=misdirected)
         if damaged:
@@ -247,30 +246,30 @@ class SimNode:
         return damaged
 
     def _die(self) -> None:
-        self.life += 1
+        self.incarnation += 1
         self.up = False
         self.paused = False
         self.network.died(self)
 
     def pause(self) -> None:
         self.paused = True
-        self._trace.trouble(self.name, "is paused")
+        self._trace.fault(self.name, "is paused")
         self._trace.state(self)
 
     def resume(self) -> None:
-        """The process goes on where it stood: timers have run out, and the inbox is full."""
+        """Ends a pause and handles the queued events and expired timers."""
         if not self.up or not self.paused:
             return
         self.paused = False
-        self._trace.trouble(self.name, f"goes on, {len(self.inbox)} events wait")
+        self._trace.fault(self.name, f"goes on, {len(self.inbox)} events wait")
         self._trace.state(self)
-        life = self.life
-        while self.inbox and self.life == life and not self.paused:
+        incarnation = self.incarnation
+        while self.inbox and self.incarnation == incarnation and not self.paused:
             self._take(self.inbox.popleft())
-        if self.life == life:
+        if self.incarnation == incarnation:
             self.handle(TimePassed())
 
-    # ---- stepping --------------------------------------------------------------------------------------
+    # ---- stepping ----------------------------------------------------------------------------------------
 
     def deliver(self, event: Event | Act) -> None:
         if not self.up:
@@ -281,7 +280,7 @@ class SimNode:
             self._take(event)
 
     def act(self, action: Callable[[], None], what: str) -> None:
-        """Has the state machine do something, when it can."""
+        """Runs a state machine action, or queues it during a pause."""
         self.deliver(Act(action, what))
 
     def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None:
@@ -290,36 +289,38 @@ class SimNode:
     def resign(self, epoch: Epoch, why: str) -> None:
         self._schedule.after(0, lambda: self.deliver(ResignRequested(epoch, why)))
 
-    def confirm_read(self, tell: Callable[[bool], None]) -> None:
-        """As `RaftNode.confirm_read`."""
+    def confirm_read(self, callback: Callable[[bool], None]) -> None:
+        """Mirrors `RaftNode.confirm_read`."""
         self._last_read_id += 1
         read_id = ReadId(self._last_read_id)
-        self._reads[read_id] = tell
-        life = self.life
+        self._reads[read_id] = callback
+        incarnation = self.incarnation
 
         def ask() -> None:
-            if self.life == life:
+            if self.incarnation == incarnation:
                 self.deliver(ReadRequested(read_id))
 
         self._schedule.after(0, ask)
 
     def answer_read(self, answer: ReadAnswer) -> None:
-        tell = self._reads.pop(answer.read_id)
+        callback = self._reads.pop(answer.read_id)
         if answer.index is None:
-            self._marks["read by a leader that is none"] += 1
-            tell(False)
+            self._marks["read by a deposed leader"] += 1
+            callback(False)
         elif answer.index <= self.machine.applied:
             self._marks["read confirmed"] += 1
-            tell(True)
+            callback(True)
         else:
-            self._confirmed.append((answer.index, tell))
+            self._confirmed.append((answer.index, callback))
 
     def answer_confirmed(self) -> None:
-        ready = [tell for index, tell in self._confirmed if index <= self.machine.applied]
-        self._confirmed = [(index, tell) for index, tell in self._confirmed if index > self.machine.applied]
-        for tell in ready:
+        ready = [callback for index, callback in self._confirmed if index <= self.machine.applied]
+        self._confirmed = [
+            (index, callback) for index, callback in self._confirmed if index > self.machine.applied
+        ]
+        for callback in ready:
             self._marks["read confirmed"] += 1
-            tell(True)
+            callback(True)
 
     def _take(self, event: Event | Act) -> None:
         if not isinstance(event, Act):
@@ -333,7 +334,7 @@ class SimNode:
             self._turn_soon()
 
     def handle(self, event: Event) -> bool:
-        """Steps the core and carries out its effects; False if the core refused a proposal, or the power was cut."""
+        """Steps the core and executes its effects. Returns False after a rejected proposal or a crash."""
         if not self._catch_up() or not self._step(event):
             return False
         self.laws.on_disk(self)
@@ -356,17 +357,17 @@ class SimNode:
                 check(self.machine.eager, f"{self.name}: the controller proposes and its node does not lead")
                 return False
             self._check(effects)
-            doomed = self.doom is not None and self.doom.when(effects)
-            if doomed and self.doom is not None:
-                self._fuse = self.doom.effects
+            crashes = self.planned_crash is not None and self.planned_crash.when(effects)
+            if crashes and self.planned_crash is not None:
+                self._effects_left = self.planned_crash.effects
             try:
                 following = carry_out(effects, self)
-                if doomed:
+                if crashes:
                     raise PowerCut
             except PowerCut:
                 self._marks["crash between two effects"] += 1
                 self.crash()
-                self.when_cut(self)
+                self.on_power_cut(self)
                 return False
             except StorageFailed as problem:
                 self.fail(str(problem))
@@ -377,7 +378,7 @@ class SimNode:
     # ---- the state machine's turns -----------------------------------------------------------------------
 
     def _turn_soon(self) -> None:
-        """Now, or a little later, together with what comes until then."""
+        """Runs a turn now, or delays it so that it covers several events."""
         if self._turn_planned:
             return
         if self._rng.random() < self._options.laziness:
@@ -386,19 +387,19 @@ class SimNode:
             self._turn()
 
     def _catch_up(self) -> bool:
-        """What came in one moment may share a turn; what comes later meets a node that has had it. False: it died."""
-        life = self.life
+        """Runs a turn left over from an earlier millisecond. Returns False if the node exits in it."""
+        incarnation = self.incarnation
         if self._turn_planned and self._schedule.now_ms > self._planned_at_ms:
             self._turn()
-        return self.life == life
+        return self.incarnation == incarnation
 
     def _plan_turn(self, delay_ms: int) -> None:
         self._turn_planned = True
         self._planned_at_ms = self._schedule.now_ms
-        life = self.life
+        incarnation = self.incarnation
 
         def turn() -> None:
-            if self.life == life and self._turn_planned:
+            if self.incarnation == incarnation and self._turn_planned:
                 self._turn_planned = False
                 if not self.paused:
                     self._trace.act(self.name, TURN)
@@ -407,20 +408,20 @@ class SimNode:
         self._schedule.after(delay_ms, turn)
 
     def _turn(self) -> None:
-        """As `RaftNode._turn`."""
+        """Mirrors a turn of `RaftNode`."""
         self._turn_planned = False
-        life = self.life
+        incarnation = self.incarnation
         deadline = self.core.next_deadline()
         if deadline is not None and deadline <= self.clock_ms and not self._step(TimePassed()):
             return
         self._apply()
         if self._confirmed:
             self.answer_confirmed()
-        self._tell_leader()
-        if self.life != life:
+        self._notify_leader_change()
+        if self.incarnation != incarnation:
             return
         batches = self.machine.take_turn(self.core.log.end.offset, self.clock_ms)
-        if self.life != life:
+        if self.incarnation != incarnation:
             return
         if batches:
             self._marks["batch proposed"] += 1
@@ -432,7 +433,7 @@ class SimNode:
         self._set_timer()
 
     def _apply(self) -> None:
-        """Shows the state machine what was committed."""
+        """Applies the committed records to the state machine."""
         target = self._committed
         if target is None or self.core.replaying:
             return
@@ -446,14 +447,17 @@ class SimNode:
         if self.machine.applied < target:
             self.machine.committed(log.read(self.machine.applied, target, 1 << 30), target)
         self.laws.on_applied(self, target)
-        self.when_committed(self)
+        self.on_commit(self)
 
-    def _tell_leader(self) -> None:
+    def _notify_leader_change(self) -> None:
         leader = self.core.leader_and_epoch
-        if leader != self._leader_told:
-            if (leader.epoch, leader.leader_id) != (self._leader_told.epoch, self._leader_told.leader_id):
+        if leader != self._notified_leader:
+            if (leader.epoch, leader.leader_id) != (
+                self._notified_leader.epoch,
+                self._notified_leader.leader_id,
+            ):
                 self._claimed = None
-            self._leader_told = leader
+            self._notified_leader = leader
             self.machine.leader_changed(leader)
         role = self.core.role
         if (
@@ -494,21 +498,21 @@ class SimNode:
         due = self._when(deadline)
         if self._timer_at is None or due < self._timer_at or self._timer_at <= self._schedule.now_ms:
             self._timer_at = due
-            life = self.life
-            self._schedule.at(due, lambda: self._timer(life, due))
+            incarnation = self.incarnation
+            self._schedule.at(due, lambda: self._timer(incarnation, due))
 
     def _count_turns(self) -> None:
         at, count = self._turns_at_once
         now = self._schedule.now_ms
         self._turns_at_once = (now, count + 1 if at == now else 1)
-        check(count < MOST_TURNS_AT_ONCE, f"the state machine of {self.name} wants turn after turn: it spins")
+        check(count < MAX_TURNS_PER_MS, f"the state machine of {self.name} wants turn after turn: it spins")
 
-    def _timer(self, life: int, due: int) -> None:
-        if self.life != life or self._timer_at != due:
+    def _timer(self, incarnation: int, due: int) -> None:
+        if self.incarnation != incarnation or self._timer_at != due:
             return
         self._timer_at = None
         if self.paused:
-            return  # `resume` looks at the time anyhow
+            return  # `resume` runs the expired timers
         wanted = self.core.next_deadline()
         if wanted is not None and wanted <= self.clock_ms:
             self.handle(TimePassed())
@@ -518,15 +522,15 @@ class SimNode:
             self._trace.act(self.name, TURN)
             self._turn()
 
-    # ---- carry_out.World -------------------------------------------------------------------------------
+    # ---- EffectHandler -----------------------------------------------------------------------------------
 
     @property
     def log(self) -> SimLog:
-        self._burn()
+        self._count_effect()
         return self.disk.log
 
     def write_election(self, election: ElectionState) -> None:
-        self._burn()
+        self._count_effect()
         self.disk.election = election
         if election.leader_id == self.id:
             self.laws.on_claim(self, election.epoch)
@@ -537,11 +541,11 @@ class SimNode:
             self._flush_on_disk = True
 
     def send_request(self, request: SendRequest) -> None:
-        self._burn()
+        self._count_effect()
         self.network.request(self, request)
 
     def send_response(self, token: Token, response: Response) -> None:
-        self._burn()
+        self._count_effect()
         self.laws.on_response(self, token, response)
         self.network.respond(token, response)
 
@@ -552,21 +556,21 @@ class SimNode:
         check(False, f"no quorum is recovered here, but {self.name} speaks of recovery {recovery_id}")
 
     def start_flush(self, flush: Flush) -> None:
-        self._burn()
+        self._count_effect()
         check(self._flush is None, "a flush was asked for while another one runs")
         end = self.disk.log.summary().end.offset
         self._flush = (flush, end)
         self._flush_on_disk = False
-        life = self.life
+        incarnation = self.incarnation
         delay = self._rng.randint(*self.flush_ms)
         if self.bad_disk and self._options.fsync_stalls and self._rng.random() < self._options.fsync_stalls:
             delay = self._rng.randint(*STALL_MS)
             self._marks["fsync stalls"] += 1
-            self._trace.trouble(self.name, f"its disk stalls for {delay} ms")
-        self._schedule.after(delay, lambda: self._flushed(life))
+            self._trace.fault(self.name, f"its disk stalls for {delay} ms")
+        self._schedule.after(delay, lambda: self._flushed(incarnation))
 
-    def _flushed(self, life: int) -> None:
-        if self.life != life or self._flush is None:
+    def _flushed(self, incarnation: int) -> None:
+        if self.incarnation != incarnation or self._flush is None:
             return
         flush, end = self._flush
         fails = self._options.fsync_fails
@@ -578,24 +582,24 @@ class SimNode:
             self._flush_on_disk = True
             self._trace.state(self)
         delay = self._rng.randint(*self._options.flush_notice_ms)
-        self._schedule.after(delay, lambda: self._flush_noticed(life, flush))
+        self._schedule.after(delay, lambda: self._flush_noticed(incarnation, flush))
 
     def fsync_failed(self, flush: Flush) -> None:
-        """The pages are marked clean and are not on the disk: asking again would say that all is well."""
+        """Exits. The kernel has marked the unwritten pages clean, so a retry would falsely succeed."""
         self.fail("fsync failed")
 
-    def _flush_noticed(self, life: int, flush: Flush) -> None:
-        if self.life == life:
+    def _flush_noticed(self, incarnation: int, flush: Flush) -> None:
+        if self.incarnation == incarnation:
             self._flush = None
             self.deliver(LogFlushed(flush.end_offset, flush.generation))
 
     def committed(self, high_watermark: Offset) -> None:
-        self._burn()
+        self._count_effect()
         self._committed = high_watermark
-        first = max(self._vouched_for, self.disk.log.start)
+        first = max(self._checked_to, self.disk.log.start)
         if first < high_watermark:
             self.laws.on_committed(self, self.disk.log.read(first, high_watermark, 1 << 30))
-            self._vouched_for = high_watermark
+            self._checked_to = high_watermark
         if self.machine.eager:
             self._apply()
 
@@ -604,8 +608,8 @@ class SimNode:
 
     warn = note
 
-    def _burn(self) -> None:
-        if self._fuse is not None:
-            self._fuse -= 1
-            if self._fuse < 0:
+    def _count_effect(self) -> None:
+        if self._effects_left is not None:
+            self._effects_left -= 1
+            if self._effects_left < 0:
                 raise PowerCut

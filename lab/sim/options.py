@@ -1,7 +1,7 @@
-"""What one world is like: drawn from its seed, so that no two seeds test the same mixture (swarm testing).
+"""The options of a simulation, drawn from its seed (swarm testing).
 
-A fault that is always on hides the bugs that need its absence; so each world draws which faults it has at all, and how
-often. The explicit worlds of other tests (gaps, flapping) write their options down.
+A fault that is always on hides the bugs that need its absence. Each seed therefore selects which faults occur
+and how often.
 """
 
 import random
@@ -13,13 +13,13 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class WorldOptions:
-    """Times are simulated milliseconds; `*_every_ms` is a mean, None: never."""
+    """Times are simulated milliseconds. `*_every_ms` is a mean interval, or None for never."""
 
     voters: int = 3
     observers: int = 0
-    """Half of them brokers, whose log is a cache (not flushed); half of them spare controllers."""
+    """In a bare quorum, every second observer does not flush its log, like a broker."""
     shuffle_ties: bool = False
-    """Things of one millisecond happen in any order, rather than in the order in which they were caused."""
+    """Whether events of the same millisecond run in random order."""
     ordered: bool = True
     """Messages between two nodes arrive in order, as over one connection."""
     delay_ms: tuple[int, int] = (1, 1)
@@ -27,13 +27,13 @@ class WorldOptions:
     duplicate: float = 0.0
     flush_ms: tuple[int, int] = (1, 1)
     flush_notice_ms: tuple[int, int] = (0, 0)
-    """How long a finished flush waits until the node hears of it: it may cut its log in between."""
+    """The delay between a flush and its notification. The node may truncate its log meanwhile."""
     propose_every_ms: int | None = 50
     crash_every_ms: int | None = None
     crash_inside: float = 0.0
-    """How many of the crashes come between two effects of one step."""
+    """The fraction of crashes that occur between two effects of one step."""
     crash_all: float = 0.0
-    """How many of them take every node at once."""
+    """The fraction of crashes that affect all nodes at once."""
     down_ms: tuple[int, int] = (10, 3000)
     reset_every_ms: int | None = None
     partition_every_ms: int | None = None
@@ -41,71 +41,71 @@ class WorldOptions:
     pause_every_ms: int | None = None
     pause_ms: tuple[int, int] = (10, 5000)
     stop_every_ms: int | None = None
-    """Orderly stops; the node comes back after `down_ms`."""
+    """Graceful shutdowns. The node restarts after `down_ms`."""
     resign_every_ms: int | None = None
     space_every_ms: int | None = None
     snapshot_every_ms: int | None = None
     wipe_every_ms: int | None = None
-    """A voter loses its disk and comes back formatted anew: as somebody else. Never so many that no quorum is left."""
+    """A voter loses its disk and restarts with a new directory id. A majority always stays intact."""
     fetch_max_bytes: int = 8 * 1024 * 1024
     snapshot_max_bytes: int = 1024 * 1024
 
-    # ---- whole clusters only: real controllers, brokers, and clients that ask them
+    # ---- whole clusters: real controllers and brokers, with clients --------------------------------------
     brokers: int = 0
-    """0: a bare quorum, whose state machine is a small one of the simulation's own (`machine`)."""
+    """0 selects a bare quorum, with the small state machine of `machine`."""
     clients: int = 0
     think_ms: int = 50
-    """How long a client rests between two requests, on average."""
+    """A client's mean delay between two requests."""
     topics: int = 3
-    """How many names the clients quarrel about."""
+    """The number of topic names that the clients contend for."""
     patience_ms: tuple[int, int] = (300, 8000)
-    """How long a client waits for an answer."""
+    """The range of the clients' request timeout."""
     heartbeat_ms: int = 2000
     session_ms: int = 9000
     idle_ms: int = 500
-    """How often an idle controller writes a NoOp; 0: never."""
+    """The interval of an idle controller's no-op records. 0 disables them."""
     laziness: float = 0.0
-    """How often a node's turn comes some milliseconds after the event that asks for it."""
+    """The fraction of turns that are delayed."""
     broker_dies: bool = False
-    """At the very end a broker dies for good, and the leader with it for a while: somebody must fence it."""
+    """At the end, a broker crashes permanently and the leader briefly. The broker must be fenced."""
 
     eligible_leaders: bool = False
     """The cluster is formatted with eligible leader replicas (KIP-966): an ISR may be empty."""
     brokers_are_well: bool = False
-    """Nothing befalls brokers or their connections, only controllers: so no broker may ever be fenced again."""
+    """Faults affect only controllers, so no broker may be fenced."""
 
-    # ---- who votes
+    # ---- voters ------------------------------------------------------------------------------------------
     spares: int = 0
-    """Controllers that do not vote at first."""
+    """Controllers that start as observers."""
     members_every_ms: int | None = None
-    """An operator asks for a change of the voters."""
+    """An operator requests a voter change."""
     restore_every_ms: int | None = None
-    """The disk of somebody who never voted is copied, or put back as it was."""
+    """The disk of a node that has never been a voter is backed up or restored."""
 
-    # ---- who is where
+    # ---- addresses ---------------------------------------------------------------------------------------
     move_every_ms: int | None = None
-    """A voter, or all of them at once, is started again at another address, or with a wrong one in its file."""
+    """One voter, or all, restart at a new address or advertise a wrong one."""
     clone_every_ms: int | None = None
-    """The disk of a voter is copied while it lives, and a second process started on the copy, at another address."""
+    """A second process starts at another address on a copy of a running voter's disk."""
     rivals: int = 0
     """Voters of a second quorum, formatted with the same cluster id and node ids (`rivals`)."""
 
-    # ---- disks, links and clocks
+    # ---- disks, links and clocks -------------------------------------------------------------------------
     slow_links: float = 0.0
-    """How many directions of links are slower than the others: so one way may be slow and the other quick."""
+    """The fraction of directed links with an extra delay."""
     slow_link_ms: tuple[int, int] = (20, 400)
     drift: float = 0.0
-    """Clocks run by up to this part too fast or too slow."""
+    """The largest relative error of a clock's rate."""
     fsync_fails: float = 0.0
-    """How many flushes fail: the node must end, and what was not flushed is gone."""
+    """The fraction of flushes that fail. The node must exit."""
     fsync_stalls: float = 0.0
-    """How many flushes take seconds."""
+    """The fraction of flushes that take seconds."""
     full_disk_every_ms: int | None = None
-    """An append finds no room: the node must end; it comes back when there is some."""
+    """A disk fills up temporarily. The node must exit at its next append."""
     rot_every_ms: int | None = None
-    """A bit of one node's log flips while it is down, or it reads what lies elsewhere."""
+    """A stopped node's log gets a flipped bit or a misdirected write."""
     damage: float = 0.0
-    """How many parts of snapshots arrive with a bit flipped."""
+    """The fraction of snapshot chunks that arrive with a flipped bit."""
 
     @property
     def is_whole(self) -> bool:
@@ -113,19 +113,19 @@ class WorldOptions:
 
     @property
     def steps(self) -> int:
-        """Events of the safety phase: in a whole cluster more happens before anything interesting does."""
+        """The number of events in the safety phase. A whole cluster needs more to start up."""
         return 2500 if self.is_whole else 1200
 
 
 def _maybe(rng: random.Random, chance: float, low: int, high: int) -> int | None:
-    """A mean interval, or never; both ends of the scale are equally likely, not both ends of the range."""
+    """Returns a log-uniform interval with probability `chance`, otherwise None."""
     if rng.random() >= chance:
         return None
     return int(low * (high / low) ** rng.random())
 
 
 def draw(seed: int) -> WorldOptions:
-    """The world of a seed: half are whole clusters; some bare quorums have a single voter, or voters that move."""
+    """Returns the options of a seed. Half are whole clusters, the rest bare quorums."""
     kind = random.Random(f"kind {seed}").random()
     if kind < 0.5:
         return draw_whole(seed)
@@ -133,20 +133,20 @@ def draw(seed: int) -> WorldOptions:
 
 
 def draw_bare(seed: int) -> WorldOptions:
-    """A bare quorum; in half of the worlds disks and clocks are bad, and in some the voters change."""
+    """A bare quorum. Half have disk and clock faults, and some have voter changes."""
     return _with_changes(_with_disks(draw_plain(seed), seed), seed)
 
 
 def draw_plain(seed: int) -> WorldOptions:
-    """A bare quorum on honest disks: most are mixtures, some are made for what mixtures seldom show."""
+    """A bare quorum with reliable disks: mixed faults, an election storm or deposed leaders."""
     rng = random.Random(f"world {seed}")
     return rng.choice([_mixture, _mixture, _mixture, _election_storm, _deposed_leaders])(rng)
 
 
 def draw_single(seed: int) -> WorldOptions:
-    """The only voter, which dies again and again between two effects, mostly while it elects itself.
+    """A single voter that often crashes between two effects, mostly during its election.
 
-    It alone begins an epoch and writes that epoch's first record in one step.
+    Only a single voter begins an epoch and writes its first record in the same step.
     """
     rng = random.Random(f"single {seed}")
     return WorldOptions(
@@ -194,7 +194,7 @@ def draw_whole(seed: int) -> WorldOptions:
 
 
 def draw_changing(seed: int) -> WorldOptions:
-    """The voters change all the time: for who wants to see just that."""
+    """Frequent voter changes."""
     options = _with_changes(draw_whole(seed) if seed % 3 == 0 else _with_disks(draw_plain(seed), seed), seed)
     rng = random.Random(f"changing {seed}")
     return attrs.evolve(
@@ -202,14 +202,14 @@ def draw_changing(seed: int) -> WorldOptions:
         voters=rng.choice([1, 2, 3, 3, 4, 5]),
         spares=rng.choice([1, 2, 3]),
         members_every_ms=int(50 * 20 ** rng.random()),
-        brokers_are_well=False,  # a new leader may be one that they do not know yet
+        brokers_are_well=False,  # brokers may not know a new leader yet
     )
 
 
 def cloned_voters(seed: int) -> WorldOptions:
-    """Voters are copied while they live; disks are slow, so that a copy soon has what its original has not.
+    """Running voters are cloned. Disks are slow, so a clone soon gets ahead of its original.
 
-    Nobody dies: a copy that is started while its original is down has no way to know that it is one.
+    No node crashes, because a clone cannot be detected while its original is down.
     """
     return WorldOptions(
         voters=3 + 2 * (seed % 2),
@@ -223,7 +223,7 @@ def cloned_voters(seed: int) -> WorldOptions:
 
 
 def draw_moving(seed: int) -> WorldOptions:
-    """Bare quorums whose voters change their addresses, or are copied; beside some lives another of the same name."""
+    """A bare quorum whose voters move or are cloned, sometimes beside a rival quorum."""
     rng = random.Random(f"moving {seed}")
     if rng.random() < 0.2:
         return cloned_voters(seed)
@@ -244,7 +244,7 @@ def draw_moving(seed: int) -> WorldOptions:
 
 
 def draw_eligible(seed: int) -> WorldOptions:
-    """Whole clusters that keep eligible leader replicas, and whose brokers come and go."""
+    """A whole cluster with eligible leader replicas and crashing brokers."""
     options = draw_whole(seed)
     rng = random.Random(f"eligible {seed}")
     return attrs.evolve(
@@ -257,7 +257,7 @@ def draw_eligible(seed: int) -> WorldOptions:
 
 
 def steady_brokers(seed: int) -> WorldOptions:
-    """Controllers die, stand still and hand over; brokers are well all the time, and must be left alone."""
+    """Controllers crash, pause and resign. Brokers stay healthy and must not be fenced."""
     rng = random.Random(f"steady {seed}")
     return WorldOptions(
         voters=rng.choice([1, 3, 3, 5]),
@@ -268,14 +268,14 @@ def steady_brokers(seed: int) -> WorldOptions:
         clients=rng.choice([1, 2]),
         think_ms=rng.choice([100, 1000]),
         heartbeat_ms=rng.choice([300, 2000]),
-        session_ms=9000,  # shorter ones can be over before a broker has found the next controller
+        session_ms=9000,  # a shorter session can expire during a failover
         idle_ms=rng.choice([500, 5000, 0]),
         laziness=rng.choice([0.0, 0.3]),
         crash_every_ms=_maybe(rng, 0.6, 2000, 10000),
         down_ms=(1, rng.choice([100, 3000, 20000])),
         pause_every_ms=_maybe(rng, 0.7, 2000, 10000),
-        # A silence of its own is forgiven in full once, then up to a session (`BrokerSessions.forgive`): two of these
-        # with no heartbeat between them must stay within that, or a broker that is well is rightly fenced.
+        # `BrokerSessions` extends sessions by a controller's first pause in full, then by at most one session
+        # timeout. Two pauses without a heartbeat between them must stay within that limit.
         pause_ms=(10, rng.choice([2000, 7000])),
         stop_every_ms=_maybe(rng, 0.4, 4000, 20000),
         resign_every_ms=_maybe(rng, 0.4, 1000, 10000),
@@ -285,7 +285,7 @@ def steady_brokers(seed: int) -> WorldOptions:
 
 
 def _with_disks(options: WorldOptions, seed: int) -> WorldOptions:
-    """Bad disks and bad clocks, in some worlds; drawn by themselves, so that they leave the rest as it is."""
+    """Adds disk and clock faults for some seeds. A separate generator keeps the other options stable."""
     rng = random.Random(f"disks {seed}")
     if rng.random() < 0.5:
         return options
@@ -301,7 +301,7 @@ def _with_disks(options: WorldOptions, seed: int) -> WorldOptions:
 
 
 def _with_changes(options: WorldOptions, seed: int) -> WorldOptions:
-    """Changes of who votes, links of different speeds, long pauses, disks put back: each in some worlds."""
+    """Adds voter changes, slow links, long pauses and restored disks, each for some seeds."""
     rng = random.Random(f"changes {seed}")
     if rng.random() < 0.35:
         options = attrs.evolve(
@@ -319,7 +319,7 @@ def _with_changes(options: WorldOptions, seed: int) -> WorldOptions:
 
 
 def _calm(rng: random.Random) -> WorldOptions:
-    """Little goes wrong, and that seldom: sessions live long enough to be lost by mistake."""
+    """Rare faults, so that broker sessions last long enough to be expired by mistake."""
     return WorldOptions(
         voters=rng.choice([1, 3, 3, 5]),
         shuffle_ties=True,
@@ -337,12 +337,12 @@ def _calm(rng: random.Random) -> WorldOptions:
 
 
 def election_storm(seed: int) -> WorldOptions:
-    """Of the worlds of that kind, the one of this seed."""
+    """Returns the election storm of a seed."""
     return _election_storm(random.Random(f"storm {seed}"))
 
 
 def deposed_leaders(seed: int) -> WorldOptions:
-    """Of the worlds of that kind, the one of this seed."""
+    """Returns the deposed-leaders options of a seed."""
     return _deposed_leaders(random.Random(f"deposed {seed}"))
 
 
@@ -378,7 +378,7 @@ def _mixture(rng: random.Random) -> WorldOptions:
 
 
 def _election_storm(rng: random.Random) -> WorldOptions:
-    """Messages take longer than the courtesies between candidates: several stand at once, and die while they vote."""
+    """Delays exceed the election backoff, so candidates compete. Nodes crash while voting."""
     return WorldOptions(
         voters=rng.choice([3, 4, 5, 5]),
         shuffle_ties=True,
@@ -401,7 +401,7 @@ def _election_storm(rng: random.Random) -> WorldOptions:
 
 
 def _deposed_leaders(rng: random.Random) -> WorldOptions:
-    """Leaders are cut off with long unflushed tails, replaced, and come back: logs part and have to be cut."""
+    """Leaders with long unflushed tails are partitioned and replaced, so logs diverge."""
     return WorldOptions(
         voters=rng.choice([3, 3, 4, 5]),
         observers=rng.choice([0, 1]),
@@ -455,7 +455,7 @@ WITHOUT: Final[Mapping[str, Mapping[str, Any]]] = {
     "laziness": {"laziness": 0.0},
     "broker-dies": {"broker_dies": False},
 }
-"""The kinds of trouble by name, and what a world without one has instead."""
+"""The options that disable each fault, by the fault's name."""
 
 
 def without(options: WorldOptions, name: str) -> WorldOptions:
@@ -463,10 +463,10 @@ def without(options: WorldOptions, name: str) -> WorldOptions:
 
 
 def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
-    """With one option set, by its name.
+    """Returns the options with one of them changed.
 
     Raises:
-        ValueError: there is no such option, or it is no such kind of value.
+        ValueError: the option is unknown, or the value has the wrong type.
     """
     known = {field.name for field in attrs.fields(WorldOptions)}
     if name not in known:
@@ -479,7 +479,7 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
 
 
 def difference(drawn: WorldOptions, options: WorldOptions) -> str:
-    """What has to stand on the command line to get from one to the other; empty if nothing."""
+    """Returns the command-line arguments that turn `drawn` into `options`."""
     left_out = [
         name for name in WITHOUT if without(drawn, name) != drawn and without(options, name) == options
     ]
@@ -505,4 +505,4 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "eligible": draw_eligible,
     "steady": steady_brokers,
 }
-"""What a seed may mean; "any" unless said otherwise."""
+"""The option generators that `--kind` selects. The default is "any"."""

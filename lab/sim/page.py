@@ -1,4 +1,4 @@
-"""One page that shows a run: the recording, as JSON, inside `page.html`, which draws it. It loads nothing else."""
+"""Renders a run as a self-contained HTML page: `page.html` with the recording embedded as JSON."""
 
 import json
 import pathlib
@@ -21,7 +21,7 @@ def write_page(path: pathlib.Path, recording: Recording, outcome: Outcome, comma
 
 
 def page(recording: Recording, outcome: Outcome, command: str) -> str:
-    """The whole page. The same run gives the same bytes."""
+    """Returns the HTML. The same run gives the same bytes."""
     run = json.dumps(_run(recording, outcome, command), separators=(",", ":"), ensure_ascii=False)
     before, after = TEMPLATE.read_text(encoding="utf-8").split(_PLACE)
     return before + run.replace("<", "\\u003c") + after  # no text may end the script or open a comment
@@ -53,7 +53,7 @@ def _run(recording: Recording, outcome: Outcome, command: str) -> dict[str, Any]
 
 
 def _options(options: WorldOptions) -> Iterator[tuple[str, str]]:
-    """What this world has that a plain one has not."""
+    """Yields the number of voters and the options that differ from the defaults."""
     plain = WorldOptions()
     for field in attrs.fields(WorldOptions):
         value = getattr(options, field.name)

@@ -1,8 +1,7 @@
-"""What travels inside envelopes, without being written as bytes; and the one read that clients make.
+"""Envelope payloads without serialization, and the read request of simulated clients.
 
-Requests and answers are values here. An Envelope carries bytes, so what is inside gets a number, and the number is
-what is carried: coding and decoding have laws of their own elsewhere (`tests/metadata/protocol`), and cost a world most
-of its speed.
+An envelope carries only its payload's index. Encoding would dominate the run time, and
+`tests/metadata/protocol` covers it.
 """
 
 from typing import Any
@@ -18,7 +17,7 @@ from quorate.metadata.protocol import configs, topics
 
 
 class Parcels:
-    """By number, as long as the world lasts."""
+    """The payloads of one run, by index."""
 
     def __init__(self) -> None:
         self._content: list[Any] = []
@@ -33,7 +32,7 @@ class Parcels:
 
 @attrs.frozen
 class ReadTopic:
-    """What a topic is, from the image of whoever is asked."""
+    """Reads a topic from the receiving node's image."""
 
     topic: str
 
@@ -42,9 +41,9 @@ class ReadTopic:
 class TopicRead:
     state: TopicState
     offset: int
-    """The last offset that the answer rests on."""
+    """The offset of the image that was read."""
     confirmed: bool = False
-    """A majority has said since it was asked that this node leads: nothing acknowledged before may be missing."""
+    """Whether a majority confirmed the node's leadership after the request, making it linearizable."""
 
 
 def read_topic(image: MetadataImage, request: ReadTopic, *, confirmed: bool = False) -> TopicRead:
@@ -56,7 +55,7 @@ def read_topic(image: MetadataImage, request: ReadTopic, *, confirmed: bool = Fa
 
 
 def code_of(response: Any) -> ErrorCode:
-    """That of the one item."""
+    """Returns the error code of the response's only item."""
     match response:
         case topics.CreateTopicsResponse(topics=items):
             return items[0].error_code

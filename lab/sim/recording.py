@@ -1,7 +1,7 @@
-"""What a trace keeps of a run for who wants to look at it: lines, messages, and the state of each node over time.
+"""A recording of a run for display: trace lines, messages and node states over time.
 
-Filled by `trace` alone, and only if asked for. All of it is plain lists and numbers, ready for JSON; texts and other
-values that repeat are kept once: `sent[3]` is an index into `texts`.
+The data is plain lists and numbers, ready for JSON. Repeated values are stored once in a `Pool` and
+referenced by index.
 """
 
 import re
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 
 EVENT: Final = "event"
 NOTE: Final = "note"
-TROUBLE: Final = "trouble"
+FAULT: Final = "fault"
 CLIENT: Final = "client"
 
 Message = list[Any]
-"""[when sent, when it arrives or None, from, to, kind, text, fate, seq]; times in simulated ms."""
+"""[sent ms, arrival ms or None, source, target, kind, text, fate, seq]."""
 ARRIVES: Final = 1
 FATE: Final = 6
 
 
 class Pool:
-    """Values, each once, in the order in which they came."""
+    """Distinct values in insertion order."""
 
     def __init__(self) -> None:
         self.values: list[Any] = []
@@ -42,15 +42,15 @@ class Pool:
 
 
 class Recording:
-    """See the module's docstring. `world.trace` fills it from the moment at which it is made."""
+    """Attaches itself to `world.trace`, which fills it from then on."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.lines: list[tuple[int, int, int, int, int]] = []
-        """(event, ms, who, kind, text)."""
+        """(event, ms, node, kind, text)."""
         self.messages: list[Message] = []
         self.states: list[tuple[int, ...]] = []
-        """(seq, ms, who, then as `_state_of` says)."""
+        """(seq, ms, node, followed by the fields of `_state_of`)."""
         self.cuts: list[list[Any]] = []
         """[from ms, to ms or None, ids inside, inward, outward]."""
         self.texts = Pool()
@@ -62,7 +62,7 @@ class Recording:
         for node in world.nodes:
             self.state(node)
 
-    # ---- filled by the trace -----------------------------------------------------------------------------
+    # ---- called by the trace -----------------------------------------------------------------------------
 
     def line(self, events: int, who: str, kind: str, text: str) -> None:
         self.lines.append(
@@ -87,6 +87,8 @@ class Recording:
         return entry
 
     def state(self, node: "SimNode") -> None:
+        if node not in self.world.nodes:
+            return  # a rival or a clone, which shares its id with a node of the cluster
         now = self._state_of(node)
         if self._last.get(node.id) != now:
             self._last[node.id] = now
@@ -97,13 +99,13 @@ class Recording:
         self.cuts.append(self._open[number])
 
     def cut_ends(self, number: int | None = None) -> None:
-        """One of them, or all."""
+        """Ends one network partition, or all if `number` is None."""
         for ended in list(self._open) if number is None else [number]:
             entry = self._open.pop(ended, None)
             if entry is not None:
                 entry[1] = self._now
 
-    # ---- what stands in it -------------------------------------------------------------------------------
+    # ---- encoding ----------------------------------------------------------------------------------------
 
     @property
     def _now(self) -> int:
@@ -111,13 +113,16 @@ class Recording:
 
     @staticmethod
     def _number(who: str) -> int:
-        """n3 is 3, a client c1000 is 1000, the world itself 0."""
+        """Returns 3 for node n3, 1000 for client c1000, and 0 for the simulator itself."""
         digits = re.sub(r"\D", "", who)
         return int(digits) if digits else 0
 
     def _state_of(self, node: "SimNode") -> tuple[int, ...]:
-        """(life, role, epoch, leader, vote, log start, log end, flushed end, high watermark, newest snapshot's end,
-        epochs of the log, voters in force); -1 where there is nothing to say."""
+        """Returns the node's state as numbers, with -1 for a missing value.
+
+        The fields are status, role, epoch, leader, vote, log start, log end, flushed end, high watermark,
+        latest snapshot, the log's epochs and the voters.
+        """
         status = "down" if not node.up else "paused" if node.paused else "up"
         summary = node.disk.log.summary()
         election: ElectionState = node.disk.election

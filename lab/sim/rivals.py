@@ -1,7 +1,7 @@
-"""A second quorum of the same cluster id, and with the same node ids: three controllers formatted anew by mistake.
+"""A second quorum, formatted by mistake with the same cluster id and node ids.
 
-It lives by itself, writes its own records and raises its own epochs. Everybody's file names the nodes of both as
-bootstrap servers. Nothing of it may ever reach the quorum of the world, nor the other way round.
+It has its own records and epochs. Every node lists both quorums as bootstrap servers, yet neither quorum may
+affect the other.
 """
 
 import random
@@ -16,7 +16,7 @@ _ACT_EVERY_MS = 300
 
 
 class Rivals:
-    """Its nodes, and those who write to it."""
+    """The nodes and clients of the second quorum."""
 
     def __init__(
         self, nodes: list[SimNode], clients: Clients, schedule: Schedule, rng: random.Random
@@ -24,8 +24,8 @@ class Rivals:
         self.nodes = nodes
         self._clients, self._schedule, self._rng = clients, schedule, rng
         for node in nodes:
-            node.when_committed = clients.resolve
-            node.when_cut = node.when_ended = self._start
+            node.on_commit = clients.resolve
+            node.on_power_cut = node.on_exit = self._start
             self._start(node)
         self._schedule.after(_ACT_EVERY_MS, self._act)
 

@@ -8,7 +8,7 @@ Action = Callable[[], None]
 
 
 class Schedule:
-    """What happens when. Only `run_next` moves the time."""
+    """The event queue. `run_next` advances the time."""
 
     def __init__(self, rng: random.Random, *, shuffle_ties: bool) -> None:
         self.now_ms = 0
@@ -18,7 +18,7 @@ class Schedule:
         self._last = 0
 
     def at(self, when_ms: int, action: Action) -> None:
-        """Plans an action; one in the past happens now, after what is already planned for now."""
+        """Schedules an action. A time in the past means now."""
         self._last += 1
         tie = self._rng.random() if self._shuffle_ties else 0.0
         heapq.heappush(self._queue, (max(when_ms, self.now_ms), tie, self._last, action))
@@ -27,7 +27,7 @@ class Schedule:
         self.at(self.now_ms + delay_ms, action)
 
     def run_next(self) -> bool:
-        """Does the next thing; False if nothing is planned."""
+        """Runs the next action. Returns False if the queue is empty."""
         if not self._queue:
             return False
         self.now_ms, _, _, action = heapq.heappop(self._queue)

@@ -1,7 +1,7 @@
-"""The clients of a whole cluster: each asks one thing after the other, and remembers what it was told.
+"""The clients of a whole cluster. Each sends one request at a time and records the result.
 
-Some ask controllers, some ask brokers. They quarrel about a few topics. An answer that does not come in time, or a
-connection that breaks, leaves the outcome open; then a client often asks for the same again, as real ones do.
+They contend for a few topics, through controllers or brokers. After a timeout or a broken connection the
+outcome is unknown, and the client often retries.
 """
 
 import random
@@ -16,15 +16,15 @@ from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import ReadTopic, TopicRead, code_of
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
-from quorate.lab.sim.wires import Gone, Wires
+from quorate.lab.sim.wires import NoResponse, Wires
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import configs, topics
 
 FIRST_CLIENT: Final = 1000
-AGAIN: Final = 0.6
-"""How often a client repeats what it does not know the outcome of."""
+RETRY_PROBABILITY: Final = 0.6
+"""The probability of a retry after an unknown outcome or a retriable error."""
 KINDS: Final = (*[Kind.CREATE] * 3, *[Kind.SET] * 4, Kind.DELETE, Kind.GROW, *[Kind.READ] * 3)
 
 _UNKNOWN: Final = frozenset({ErrorCode.request_timed_out})
@@ -46,7 +46,7 @@ _REFUSED: Final = frozenset(
 
 
 def request_of(operation: Operation) -> Any:
-    """What the client sends."""
+    """Builds the request for an operation."""
     match operation.kind:
         case Kind.CREATE:
             value = topics.CreatableTopicConfig(name=UNIQUE_KEY, value=operation.value)
@@ -76,10 +76,10 @@ def request_of(operation: Operation) -> Any:
 
 
 def ending_of(response: Any) -> Ending:
-    """What a client may conclude."""
-    if response is Gone.LOST:
+    """Classifies a response."""
+    if response is NoResponse.LOST:
         return Ending.UNKNOWN
-    if response is Gone.NOT_WRITTEN:
+    if response is NoResponse.NOT_WRITTEN:
         return Ending.NOTHING_DONE
     code = code_of(response)
     if code is ErrorCode.none:
@@ -93,9 +93,9 @@ def ending_of(response: Any) -> Ending:
 
 
 class Client:
-    """One of them: a `wires.Party` that never dies."""
+    """A client: a `wires.Party` that never crashes."""
 
-    life = 1
+    incarnation = 1
 
     def __init__(self, number: int, sessions: "Sessions", *, at_broker: bool, rng: random.Random) -> None:
         self.id = NodeId(FIRST_CLIENT + number)
@@ -103,20 +103,20 @@ class Client:
         self.at_broker = at_broker
         self._sessions, self._rng = sessions, rng
         self._target: SimNode | None = None
-        self._again: Operation | None = None
+        self._retry: Operation | None = None
 
     def act(self, action: Callable[[], None], what: str) -> None:
         action()
 
     def ask(self, targets: Sequence[SimNode]) -> None:
-        """Something; or the same again, to somebody else, where the last outcome is not known."""
+        """Sends a random request, or retries the last one at a newly chosen node."""
         sessions, rng = self._sessions, self._rng
         if self._target is None:
             self._target = rng.choice(targets)
         kind, topic, count = rng.choice(KINDS), f"topic-{rng.randrange(sessions.topics)}", rng.randint(1, 2)
-        if self._again is not None:
-            kind, topic, count = self._again.kind, self._again.topic, self._again.count
-            self._again = None
+        if self._retry is not None:
+            kind, topic, count = self._retry.kind, self._retry.topic, self._retry.count
+            self._retry = None
         elif kind is Kind.GROW:
             count = rng.randint(2, 6)
         operation = sessions.history.begin(self.id, kind, topic, sessions.moment(), count)
@@ -127,12 +127,12 @@ class Client:
         self.asking = None
         if ending in (Ending.UNKNOWN, Ending.NOTHING_DONE):
             self._target = None
-            if operation.kind is not Kind.READ and self._rng.random() < AGAIN:
-                self._again = operation
+            if operation.kind is not Kind.READ and self._rng.random() < RETRY_PROBABILITY:
+                self._retry = operation
 
 
 class Sessions:
-    """All clients, and what they went through."""
+    """All clients and their shared history."""
 
     def __init__(
         self,
@@ -162,18 +162,18 @@ class Sessions:
     def begin(self, controllers: Sequence[SimNode], brokers: Sequence[SimNode]) -> None:
         self._controllers, self._brokers = list(controllers), list(brokers)
         for client in self.clients:
-            self._rest(client)
+            self._schedule_request(client)
 
     @property
     def idle(self) -> bool:
         return all(client.asking is None for client in self.clients)
 
     def moment(self) -> int:
-        """Counts what happens: finer than milliseconds."""
+        """Advances the logical clock, which orders events within a millisecond."""
         self._last_moment += 1
         return self._last_moment
 
-    def _rest(self, client: Client) -> None:
+    def _schedule_request(self, client: Client) -> None:
         targets = self._brokers if client.at_broker else self._controllers
 
         def ask() -> None:
@@ -216,12 +216,12 @@ class Sessions:
             if not self._images.by_consequences_only:
                 self.check_acknowledged(operation)
         client.conclude(operation, ending)
-        self._rest(client)
+        self._schedule_request(client)
 
-    # ---- what was promised -------------------------------------------------------------------------------
+    # ---- checks ------------------------------------------------------------------------------------------
 
     def check_acknowledged(self, operation: Operation) -> None:
-        """An acknowledged change is in the log."""
+        """Checks that an acknowledged change is in the committed log."""
         if operation.kind in (Kind.CREATE, Kind.SET):
             check(
                 self._images.changes.written[operation.value] == 1,
@@ -229,14 +229,14 @@ class Sessions:
             )
 
     def check_all(self) -> None:
-        """At the end: what was acknowledged is in the log, what was not done is not, and one order explains all."""
+        """Checks that the log has all acknowledged and no rejected writes, and checks linearizability."""
         for operation in self.acknowledged:
             self.check_acknowledged(operation)
         for operation in self.history.operations:
             if operation.ending in (Ending.NOTHING_DONE, Ending.REFUSED):
                 check(
                     self._images.changes.written[operation.value] == 0,
-                    f"{operation}: the client was told that nothing was done, and it is in the log",
+                    f"{operation}: rejected, but in the committed log",
                 )
         problem = self.history.problem(self._images.changes.effects)
         check(problem is None, f"the history is not linearizable: {problem}")

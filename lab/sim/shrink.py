@@ -1,6 +1,6 @@
-"""A world that fails, made smaller: fewer steps, fewer kinds of trouble, fewer nodes, as long as something is violated.
+"""Shrinks a failing run to fewer steps, faults and nodes that still violate the same invariant.
 
-What is left is no proof of what matters, but a reader has less to look at. Each try is another world of the same seed.
+Each attempt reruns the seed with other options. The result is easier to read but need not be minimal.
 """
 
 import re
@@ -14,9 +14,9 @@ from quorate.lab.sim.options import WITHOUT, WorldOptions, without
 from quorate.lab.sim.world import Outcome, World
 
 EVENTS_A_SECOND: Final = 10_000
-"""Of CPU, more or less."""
+"""A rough rate per CPU second."""
 SHRINK_EVENTS: Final = 30 * EVENTS_A_SECOND
-"""So many events of simulated worlds are spent on it, about half a minute: counted, so it ends alike on any machine."""
+"""The budget for shrinking. It counts events, so every machine gets the same result."""
 _LESS: Final = {
     "voters": (1, 2, 3),
     "observers": (0, 1),
@@ -25,7 +25,7 @@ _LESS: Final = {
     "clients": (1, 2),
     "topics": (1,),
 }
-"""What to try instead, least first. A whole cluster keeps a broker: without one it is of another kind."""
+"""The values to try, smallest first. A whole cluster keeps at least one broker."""
 
 
 @attrs.frozen
@@ -34,17 +34,17 @@ class Shrunk:
 
     options: WorldOptions
     outcome: Outcome
-    """Its `steps` are those to replay it with."""
+    """Replay the run with `outcome.steps`."""
     tries: int
 
 
 def shrink(outcome: Outcome, options: WorldOptions, events: int = SHRINK_EVENTS) -> Shrunk:
-    """`outcome` is that of a failing world with these options."""
+    """Shrinks the run that failed with `outcome` under `options`."""
     return _Shrinker(outcome, options, events).run()
 
 
 def law_of(violation: str) -> str:
-    """The words of a violation that do not depend on who, where and when: one law is not exchanged for another."""
+    """Identifies the violated invariant by stripping nodes, offsets and times from the message."""
     words = re.sub(r"\(.*\)|\[.*?\]", "", violation.split(";")[0]).split()
     return " ".join(word for word in words if not any(sign.isdigit() for sign in word))
 
@@ -64,7 +64,7 @@ class _Shrinker:
         return Shrunk(self._options, self._outcome, self._tries)
 
     def _fewer_steps(self) -> bool:
-        """Only where it fails after healing: else it ends at the violation already."""
+        """Shortens the safety phase. This helps only if the run fails after healing."""
         found = False
         for part in (0.0, 0.25, 0.5, 0.75):
             found = self._try(lambda options: options, int(self._outcome.steps * part)) or found
@@ -99,5 +99,5 @@ def _at_most(field: str, value: Any, options: WorldOptions) -> WorldOptions:
 
 
 def _trimmed(outcome: Outcome) -> Outcome:
-    """The violation ends the world, so no later step is needed. It may have come between two events."""
+    """Drops the steps after the violation, which may lie between two events."""
     return attrs.evolve(outcome, steps=min(outcome.steps, outcome.events + 1))

@@ -1,4 +1,4 @@
-"""One line per event, for people, and a hash over them, for the test that a seed means one world only."""
+"""The trace of a run: one readable line per event, and a hash that tests determinism."""
 
 import hashlib
 from collections.abc import Callable, Iterable
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from quorate.lab.sim.recording import CLIENT, EVENT, FATE, NOTE, TROUBLE, Message, Recording
+from quorate.lab.sim.recording import CLIENT, EVENT, FATE, FAULT, NOTE, Message, Recording
 from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.events import (
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Trace:
-    """Off by default: most worlds pass, and then nobody reads it."""
+    """Counts events. Formats lines only if they are shown, hashed or recorded."""
 
     def __init__(self, schedule: Schedule, show: Callable[[str], None] | None = None) -> None:
         self._schedule = schedule
@@ -34,7 +34,7 @@ class Trace:
         self.events = 0
 
     def record_in(self, recording: Recording) -> None:
-        """From now on all of it is kept, with what no line tells: messages on their way, and what each node has."""
+        """Starts recording lines, messages and node states."""
         self.recording = recording
 
     def hash_lines(self) -> None:
@@ -59,14 +59,14 @@ class Trace:
             self._line(who, f"← {what}", CLIENT if who.startswith("c") else EVENT)
 
     def line(self, who: str, text: str) -> None:
-        """What somebody decided, and why."""
+        """Logs a node's decision."""
         if self._on:
             self._line(who, text, NOTE)
 
-    def trouble(self, who: str, text: str) -> None:
-        """What befalls somebody, or ends; without a name: all, or several."""
+    def fault(self, who: str, text: str) -> None:
+        """Logs the start or end of a fault. `who` is empty if it affects several nodes."""
         if self._on:
-            self._line(who, text, TROUBLE)
+            self._line(who, text, FAULT)
 
     def _line(self, who: str, text: str, kind: str) -> None:
         line = f"{self.events:>6} {self._schedule.now_ms:>7} {who:<3} {text}"
@@ -77,12 +77,12 @@ class Trace:
         if self.recording is not None:
             self.recording.line(self.events, who, kind, text)
 
-    # ---- for a recording only ----------------------------------------------------------------------------
+    # ---- recording ---------------------------------------------------------------------------------------
 
     def sent(
         self, source: NodeId, target: NodeId, message: attrs.AttrsInstance | str, arrives_ms: int | None
     ) -> Message | None:
-        """A message goes out; None: it is lost on its way. What is returned is for `failed`."""
+        """Records a message and returns its entry for `failed`. A lost message has no `arrives_ms`."""
         if self.recording is None:
             return None
         kind = message.partition(" ")[0] if isinstance(message, str) else type(message).__name__
@@ -90,7 +90,7 @@ class Trace:
         return self.recording.message(source, target, kind, text, arrives_ms)
 
     def failed(self, message: Message | None, fate: str) -> None:
-        """It does not get there after all."""
+        """Marks a recorded message as undelivered."""
         if message is not None:
             message[FATE] = fate
 
@@ -108,7 +108,7 @@ class Trace:
 
 
 def describe(event: Event) -> str:
-    """An event in a few words: its kind, and what distinguishes it."""
+    """Summarizes an event in one line."""
     match event:
         case RequestReceived(token=token, request=request):
             return f"#{token} {_brief(request)}"
@@ -125,7 +125,7 @@ def describe(event: Event) -> str:
             return _brief(event)
 
 
-_DULL = ("error", "data", "cluster_id", "voter", "endpoints")
+_OMITTED_FIELDS = ("error", "data", "cluster_id", "voter", "endpoints")
 _NOTHING = (None, (), 0, False, b"")
 
 
@@ -141,7 +141,7 @@ def _brief(value: attrs.AttrsInstance) -> str:
             words.append("preferred=" + ",".join(f"n{key.id}" for key in content))
         elif field.name == "candidate" or field.name == "replica":
             words.append(f"n{content.id}")
-        elif field.name not in _DULL and content not in _NOTHING:
+        elif field.name not in _OMITTED_FIELDS and content not in _NOTHING:
             text = str(content) if not isinstance(content, LeaderAndEpoch) else f"({content})"
             words.append(f"{field.name}={text}")
     return " ".join(words)

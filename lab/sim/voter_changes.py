@@ -1,7 +1,7 @@
-"""The operator of a quorum: adds spare controllers to the voters, removes voters, replaces those whose disk is lost.
+"""A simulated operator who adds, removes and replaces voters.
 
-Asks whoever leads, now and then somebody else; sometimes for a second change while the first one is under way. Careful
-in one thing only: no change that could leave a quorum without a majority of good disks.
+Some requests go to a follower or overlap another change. No request can leave the quorum without a majority
+of intact disks.
 """
 
 import random
@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.lab.sim.members import Members, Wish
+from quorate.lab.sim.members import Members, VoterChange
 from quorate.lab.sim.network import FIRST_PORT, LISTENER, Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.trace import Trace
@@ -24,12 +24,12 @@ from quorate.metadata.raft.core.messages import (
     Response,
 )
 
-MOST_VOTERS: Final = 6
-MOST_AT_ONCE: Final = 2
+MAX_VOTERS: Final = 6
+MAX_PENDING: Final = 2
 
 
 class VoterChanges:
-    """See the module's docstring."""
+    """Sends random AddVoter and RemoveVoter requests."""
 
     def __init__(
         self,
@@ -48,21 +48,23 @@ class VoterChanges:
 
     def ask(self) -> None:
         pending = len(self._members.pending())
-        if pending >= MOST_AT_ONCE or (pending and self._rng.random() < 0.7):
+        if pending >= MAX_PENDING or (pending and self._rng.random() < 0.7):
             return
-        target, change = self._somebody(), self._change()
+        target, change = self._pick_target(), self._change()
         if target is None or change is None:
             return
         key, joins = change
-        wish = Wish(key, joins, target, target.life)
-        if not self._members.can_ask(wish, self._nodes):
+        requested = VoterChange(key, joins, target, target.incarnation)
+        if not self._members.can_ask(requested, self._nodes):
             return
-        self._members.wishes.append(wish)
+        self._members.requests.append(requested)
         self._trace.line(target.name, f"is asked to {'add' if joins else 'remove'} voter {key}")
-        self._network.ask(target, self._request(wish), lambda response: self._on_response(wish, response))
+        self._network.ask(
+            target, self._request(requested), lambda response: self._on_response(requested, response)
+        )
 
-    def _somebody(self) -> SimNode | None:
-        """The leader, most of the time; one that only believes that it leads is as good."""
+    def _pick_target(self) -> SimNode | None:
+        """Picks a running node, usually a current or deposed leader."""
         up = [node for node in self._nodes if node.up]
         leaders = [node for node in up if node.core.leads]
         if leaders and self._rng.random() < 0.9:
@@ -76,27 +78,27 @@ class VoterChanges:
             return self._rng.choice(lost), False
         taken = {key.id for key in voters}
         spares = [node.key for node in self._nodes if node.id not in taken]
-        if spares and len(voters) < MOST_VOTERS and self._rng.random() < (0.8 if len(voters) < 3 else 0.5):
+        if spares and len(voters) < MAX_VOTERS and self._rng.random() < (0.8 if len(voters) < 3 else 0.5):
             return self._rng.choice(spares), True
         return (self._rng.choice(voters), False) if len(voters) > 1 else None
 
-    def _request(self, wish: Wish) -> Request:
+    def _request(self, requested: VoterChange) -> Request:
         timeout_ms = self._rng.choice([0, 500, 5000])
-        if not wish.joins:
-            return RemoveVoterRequest(voter=wish.key, timeout_ms=timeout_ms)
+        if not requested.joins:
+            return RemoveVoterRequest(voter=requested.key, timeout_ms=timeout_ms)
         return AddVoterRequest(
-            voter=wish.key,
-            endpoints=(Endpoint(LISTENER, "host", FIRST_PORT + wish.key.id),),
+            voter=requested.key,
+            endpoints=(Endpoint(LISTENER, "host", FIRST_PORT + requested.key.id),),
             timeout_ms=timeout_ms,
             ack_when_committed=self._rng.random() < 0.8,
         )
 
-    def _on_response(self, wish: Wish, response: Response) -> None:
-        if wish in self._members.wishes:
-            self._members.wishes.remove(wish)
+    def _on_response(self, requested: VoterChange, response: Response) -> None:
+        if requested in self._members.requests:
+            self._members.requests.remove(requested)
         if isinstance(response, AddVoterResponse | RemoveVoterResponse):
             done = response.error is ErrorCode.none
             self._marks[f"change of voters {'granted' if done else 'refused'}"] += 1
             self._trace.line(
-                wish.node.name, f"answers for {wish.key}: {response.message or response.error.name}"
+                requested.node.name, f"answers for {requested.key}: {response.message or response.error.name}"
             )

@@ -1,8 +1,7 @@
-"""What is asked besides the quorum's own messages: brokers ask controllers, clients ask both.
+"""Connections outside Raft: from brokers to controllers, and from clients to both.
 
-As over TCP: nothing is doubled, what is lost is sent again by the kernel and arrives late, and after a while of that
-the connection breaks. So a request may be carried out long after its sender gave it up; that is what makes outcomes
-unknown. The cuts, delays and losses are those of `network`.
+They behave like TCP over `network`: nothing is duplicated, lost packets are retransmitted, and repeated loss
+breaks the connection. A request can therefore take effect long after its sender timed out.
 """
 
 import enum
@@ -19,38 +18,38 @@ from quorate.metadata.ids import NodeId
 
 RESEND_MS: Final = (200, 1000)
 RESENDS: Final = 12
-"""Then the connection is given up."""
+"""The number of retransmissions before a connection breaks."""
 
 
-class Gone(enum.Enum):
-    """Why there is no answer."""
+class NoResponse(enum.Enum):
+    """The reason for a missing response."""
 
-    NOT_WRITTEN = "nobody listens there"
+    NOT_WRITTEN = "connection refused"
     LOST = "the connection broke"
 
 
 Reply = Callable[[Any], None]
-"""Takes a response, or `Gone`."""
+"""Takes a response, or `NoResponse`."""
 Connected = Callable[[], bool]
-"""Whether the connection by which a request came is open, at any later time too."""
+"""Reports whether a request's connection is still open."""
 
 
 class Party(Protocol):
-    """Who asks."""
+    """The sender of a request."""
 
     @property
     def id(self) -> NodeId: ...
 
     @property
-    def life(self) -> int: ...
+    def incarnation(self) -> int: ...
 
     def act(self, action: Callable[[], None], what: str) -> None:
-        """Does this in its own time: not while it is paused, and never once it is dead."""
+        """Runs the action, defers it during a pause, or drops it after a crash."""
         ...
 
 
 class Server(Party, Protocol):
-    """Who is asked."""
+    """The receiver of a request."""
 
     @property
     def up(self) -> bool: ...
@@ -59,12 +58,12 @@ class Server(Party, Protocol):
 
 
 @attrs.define(eq=False)
-class Errand:
-    """One request and its answer, on their way."""
+class Exchange:
+    """A request and its response in flight."""
 
     number: int
     source: Party
-    source_life: int
+    source_incarnation: int
     target: Server
     request: Any
     reply: Reply
@@ -73,106 +72,110 @@ class Errand:
 
 
 class Wires:
-    """All connections that are not the quorum's."""
+    """All connections outside Raft."""
 
     def __init__(self, network: Network, schedule: Schedule, marks: Counter[str], rng: random.Random) -> None:
         self._network, self._schedule, self._marks, self._rng = network, schedule, marks, rng
-        self._errands: dict[int, Errand] = {}
+        self._exchanges: dict[int, Exchange] = {}
         self._resets: Counter[tuple[NodeId, NodeId]] = Counter()
         self._last = 0
-        network.when_reset = self.reset
-        network.when_died = self.died
+        network.on_reset = self.reset
+        network.on_node_exit = self.died
 
     def ask(self, source: Party, target: Server, request: Any, reply: Reply) -> None:
-        """`reply` is called at most once, as an act of the source, if that is still the same life."""
+        """Sends a request. The source runs `reply` at most once, and not after a restart."""
         self._last += 1
-        errand = Errand(self._last, source, source.life, target, request, reply)
-        self._errands[errand.number] = errand
-        said = _word_of_request(request)
-        self._travel(errand, (source.id, target.id), said, lambda: self._arrive(errand))
+        exchange = Exchange(self._last, source, source.incarnation, target, request, reply)
+        self._exchanges[exchange.number] = exchange
+        label = _request_name(request)
+        self._travel(exchange, (source.id, target.id), label, lambda: self._arrive(exchange))
 
-    # ---- on the way --------------------------------------------------------------------------------------
+    # ---- delivery ----------------------------------------------------------------------------------------
 
     def _travel(
-        self, errand: Errand, way: tuple[NodeId, NodeId], said: str, arrive: Callable[[], None]
+        self, exchange: Exchange, way: tuple[NodeId, NodeId], label: str, arrive: Callable[[], None]
     ) -> None:
         source, target = way
 
         def attempt(number: int) -> None:
-            if errand.over:
+            if exchange.over:
                 return
             if self._network.lets_through(source, target):
                 arrive()
             elif number == RESENDS:
                 self._marks["connection given up"] += 1
-                self._break(errand)
+                self._break(exchange)
             else:
                 self._schedule.after(self._rng.randint(*RESEND_MS), lambda: attempt(number + 1))
 
         when = self._network.arrival(source, target)
-        self._network.trace.sent(source, target, said, when)
+        self._network.trace.sent(source, target, label, when)
         self._schedule.at(when, lambda: attempt(0))
 
-    def _arrive(self, errand: Errand) -> None:
-        target = errand.target
+    def _arrive(self, exchange: Exchange) -> None:
+        target = exchange.target
         if not target.up:
-            self._finish(errand, Gone.NOT_WRITTEN)
+            self._finish(exchange, NoResponse.NOT_WRITTEN)
             return
-        if errand.source.life != errand.source_life:
+        if exchange.source.incarnation != exchange.source_incarnation:
             self._marks["request of a dead sender arrives"] += 1
-        errand.arrived = True
-        name = _word_of_request(errand.request).removesuffix("Request")
+        exchange.arrived = True
+        name = _request_name(exchange.request).removesuffix("Request")
         target.act(
             lambda: target.serve(
-                errand.request, lambda response: self._answer(errand, response), self._connection(errand)
+                exchange.request,
+                lambda response: self._answer(exchange, response),
+                self._connection(exchange),
             ),
-            f"{name} of {errand.source.id}",
+            f"{name} of {exchange.source.id}",
         )
 
-    def _connection(self, errand: Errand) -> Connected:
-        source, way = errand.source, (errand.source.id, errand.target.id)
+    def _connection(self, exchange: Exchange) -> Connected:
+        source, way = exchange.source, (exchange.source.id, exchange.target.id)
         resets = self._resets[way]
-        return lambda: source.life == errand.source_life and self._resets[way] == resets
+        return lambda: source.incarnation == exchange.source_incarnation and self._resets[way] == resets
 
-    def _answer(self, errand: Errand, response: Any) -> None:
-        if not errand.over:
-            way = (errand.target.id, errand.source.id)
-            self._travel(errand, way, _word(response), lambda: self._finish(errand, response))
+    def _answer(self, exchange: Exchange, response: Any) -> None:
+        if not exchange.over:
+            way = (exchange.target.id, exchange.source.id)
+            self._travel(exchange, way, _response_name(response), lambda: self._finish(exchange, response))
 
-    def _finish(self, errand: Errand, response: Any) -> None:
-        if errand.over:
+    def _finish(self, exchange: Exchange, response: Any) -> None:
+        if exchange.over:
             return
-        errand.over = True
-        self._errands.pop(errand.number, None)
-        if errand.source.life == errand.source_life:
-            errand.source.act(lambda: errand.reply(response), f"{_word(response)} from {errand.target.id}")
+        exchange.over = True
+        self._exchanges.pop(exchange.number, None)
+        if exchange.source.incarnation == exchange.source_incarnation:
+            exchange.source.act(
+                lambda: exchange.reply(response), f"{_response_name(response)} from {exchange.target.id}"
+            )
 
-    # ---- breaking ----------------------------------------------------------------------------------------
+    # ---- failures ----------------------------------------------------------------------------------------
 
-    def _break(self, errand: Errand) -> None:
-        """Both ends hear of it, each in its time; what has arrived goes on."""
+    def _break(self, exchange: Exchange) -> None:
+        """Reports a broken connection after a delay. A delivered request is still processed."""
         delay = self._rng.randint(*self._network.delay_ms)
-        self._schedule.after(delay, lambda: self._finish(errand, Gone.LOST))
+        self._schedule.after(delay, lambda: self._finish(exchange, NoResponse.LOST))
 
     def reset(self, source: NodeId, target: NodeId) -> None:
         self._resets[source, target] += 1
-        for errand in list(self._errands.values()):
-            if errand.source.id == source and errand.target.id == target:
-                self._break(errand)
+        for exchange in list(self._exchanges.values()):
+            if exchange.source.id == source and exchange.target.id == target:
+                self._break(exchange)
 
     def died(self, node_id: NodeId) -> None:
-        for errand in list(self._errands.values()):
-            if errand.source.id == node_id:
-                errand.over = errand.arrived  # what its kernel has sent still arrives
-                if errand.over:
-                    del self._errands[errand.number]
-            elif errand.target.id == node_id and errand.arrived:
-                self._break(errand)
+        for exchange in list(self._exchanges.values()):
+            if exchange.source.id == node_id:
+                exchange.over = exchange.arrived  # a request already sent still arrives
+                if exchange.over:
+                    del self._exchanges[exchange.number]
+            elif exchange.target.id == node_id and exchange.arrived:
+                self._break(exchange)
 
 
-def _word_of_request(request: Any) -> str:
+def _request_name(request: Any) -> str:
     return type(request).__name__
 
 
-def _word(response: Any) -> str:
-    return response.value if isinstance(response, Gone) else type(response).__name__
+def _response_name(response: Any) -> str:
+    return response.value if isinstance(response, NoResponse) else type(response).__name__

@@ -1,9 +1,9 @@
-"""A world: nodes, clients and trouble, drawn from a seed; first it must stay safe, then, healed, it must get going.
+"""One simulation: nodes, clients and faults drawn from a seed.
 
-Safety phase: anything may fail, the laws hold after every event. Liveness phase: everything heals, and within a bounded
-time there is one leader whom all follow, a new write is acknowledged, and all nodes hold the same state.
+In the safety phase faults occur, and the invariants must hold after every event. In the liveness phase all
+faults end. Within a time limit the cluster must then elect a leader, acknowledge a write and converge.
 
-Controllers and brokers are imported on use: their schemas would double the time that `quorate lab` takes to start.
+Controllers and brokers are imported on use, because their schemas slow the start of `quorate lab`.
 """
 
 import itertools
@@ -42,16 +42,16 @@ FIRST_SPARE: Final = 150
 FIRST_BROKER: Final = 200
 FIRST_RIVAL_PORT: Final = 10_000
 LEADER_WITHIN_MS: Final = 10_000
-"""After healing: a few election timeouts, for worlds whose messages take a third of a second each way."""
+"""The limit for an election after healing: a few election timeouts."""
 CONVERGED_WITHIN_MS: Final = 30_000
-"""Long, for worlds where a snapshot travels 64 bytes at a time, each way taking up to 300 ms."""
+"""Allows for a snapshot fetched in 64-byte chunks over slow links."""
 _WITH_ELIGIBLE_LEADERS: Final = format_records(ELR_SINCE, {ELR_VERSION: 1})
 _BACKLOG: Final = 10
 
 
 @attrs.frozen(kw_only=True)
 class Outcome:
-    """What became of a world."""
+    """The result of a run."""
 
     seed: int
     steps: int
@@ -66,7 +66,7 @@ class Outcome:
 
 
 class World:
-    """See the module's docstring."""
+    """Builds the cluster of a seed and runs it."""
 
     trace_class = Trace
 
@@ -81,7 +81,7 @@ class World:
         self.trace = self.trace_class(self.schedule, show)
         self.network = Network(self.options, self.schedule, self.trace, self._fork())
         self.values = Values()
-        self.network.when_damaged = lambda: self.marks.update(["snapshot part damaged"])
+        self.network.on_corruption = lambda: self.marks.update(["snapshot part damaged"])
         self.first_voters = [
             ReplicaKey(NodeId(number), random_uuid(self.rng)) for number in range(1, self.options.voters + 1)
         ]
@@ -99,7 +99,7 @@ class World:
         self.nodes += [self._spare(index) for index in range(self.options.spares)]
         for node in self.nodes:
             self.network.nodes[FIRST_PORT + node.id] = node
-            node.when_committed = self.clients.resolve
+            node.on_commit = self.clients.resolve
         self.rivals = self._rivals()
         self.nemesis = Nemesis(
             self.options,
@@ -143,7 +143,7 @@ class World:
                 self.network.slow[link] = rng.randint(*self.options.slow_link_ms)
 
     def _whole_cluster(self) -> "Sessions":
-        """What only worlds with controllers and brokers have."""
+        """Builds the image checks, connections and clients of a whole cluster."""
         from quorate.lab.sim.parcels import Parcels
         from quorate.lab.sim.sessions import Sessions
         from quorate.lab.sim.wires import Wires
@@ -167,7 +167,7 @@ class World:
         return random.Random(self.rng.getrandbits(64))
 
     def _rivals(self) -> Rivals:
-        """The other quorum of the same name; none in most worlds, which must stay what they were."""
+        """Builds the second quorum, if any. A separate generator keeps the rest of the run stable."""
         if not self.options.rivals:
             return Rivals([], self.clients, self.schedule, random.Random(0))
         rng = random.Random(f"rivals {self.seed}")
@@ -187,7 +187,7 @@ class World:
         return Rivals(nodes, Clients(self.schedule, values, marks, rng), self.schedule, rng)
 
     def _copy(self, node: SimNode) -> SimNode:
-        """Another process that takes itself for the same replica; no law of this world excuses what it does."""
+        """Builds a second process with the same replica key. All invariants still apply."""
         rng = random.Random(f"copies {self.seed} {self.schedule.now_ms}")
         return self._running(node.config, node.disk, self.laws, self._machine, self.marks, rng)
 
@@ -204,12 +204,12 @@ class World:
             rng=random.Random(f"moves {self.seed}"),
         )
         if self.options.rivals:
-            moves.tell_everybody()
+            moves.update_bootstrap_servers()
             for node in observers:
                 node.before_start = moves.check_quorum
         return moves
 
-    # ---- building --------------------------------------------------------------------------------------
+    # ---- building ----------------------------------------------------------------------------------------
 
     def _voter(self, key: ReplicaKey) -> SimNode:
         return self._node(key, durable=True, formatted=True)
@@ -280,34 +280,34 @@ class World:
         )
 
     def _disk(self, formatted: bool) -> Disk:
-        """As `storage format` leaves it: a voter's with the bootstrap snapshot 0-0, which names the voters."""
+        """Builds a disk as `storage format` does. A voter's bootstrap snapshot lists the voters."""
         log = SimLog()
         if formatted:
             log.format(KRaftVersionRecord(k_raft_version=1), self._voters)
         return Disk(ElectionState.primordial(), log)
 
     def _wipe(self, node: SimNode) -> None:
-        """A new directory, formatted as that of a controller that will be added later: it knows no voters."""
+        """Gives the node a new directory with no initial voters."""
         self.laws.on_disk_lost(node.key, node.disk)
         key = ReplicaKey(node.id, random_uuid(self.rng))
         node.config = attrs.evolve(node.config, replica=key)
         node.disk = self._disk(formatted=False)
 
-    # ---- running ---------------------------------------------------------------------------------------
+    # ---- running -----------------------------------------------------------------------------------------
 
     def run(self, steps: int | None = None) -> Outcome:
-        """Both phases."""
+        """Runs the safety phase and the liveness phase."""
         steps = self.options.steps if steps is None else steps
         violation, leader_after = None, None
         try:
             while self.trace.events < steps and self.schedule.run_next():
                 pass
-            leader_after = self._get_going()
+            leader_after = self._check_liveness()
         except InvariantViolated as violated:
             violation = str(violated)
         except AssertionError as violated:
             violation = f"a check of the simulated disk: {violated}"
-        except Exception as problem:  # noqa: BLE001  whatever escapes from a node would have ended its process
+        except Exception as problem:  # noqa: BLE001  any exception would have crashed a real node
             violation = f"a node would have died of {problem!r}"
         return Outcome(
             seed=self.seed,
@@ -330,10 +330,10 @@ class World:
     def run_while(
         self, condition: Callable[[], bool], within_ms: int, what: str, *, behind: bool = False
     ) -> int:
-        """Runs as long as the condition holds; how many milliseconds that took.
+        """Runs while the condition holds and returns the elapsed milliseconds.
 
-        `behind`: what is waited for comes after all that is in the log already, which may take long where disks and
-        messages are slow. Then the time counts from the last commit, up to a limit.
+        With `behind`, the goal waits for a backlog in the log. Each commit then restarts the timeout, up to a
+        limit.
         """
         began = since = self.schedule.now_ms
         committed = self._committed()
@@ -352,7 +352,7 @@ class World:
         return max((node.core.high_watermark or 0 for node in self.nodes if node.up), default=0)
 
     def leader(self) -> SimNode | None:
-        """The leader that the newest epoch has, if it is up and can commit."""
+        """Returns the running leader of the newest epoch, if any."""
         leaders = [node for node in self.nodes if node.up and node.core.leads]
         newest = max(leaders, key=lambda node: node.core.election.epoch, default=None)
         epochs = [node.core.election.epoch for node in self.nodes if node.up]
@@ -362,20 +362,20 @@ class World:
 
     @property
     def acknowledged(self) -> Sequence[object]:
-        """The writes of which a client knows that they happened."""
+        """The writes acknowledged to clients."""
         return self.clients.acknowledged if self.sessions is None else self.sessions.acknowledged
 
-    def _get_going(self) -> int:
-        from quorate.lab.sim.ending import Ending, check_end
+    def _check_liveness(self) -> int:
+        from quorate.lab.sim.ending import LivenessPhase, check_end
 
-        self.nemesis.quiet()
+        self.nemesis.heal()
         took = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
         if self.options.move_every_ms is not None:
-            self._read_files_again()
+            self._restart_lost_observers()
         if self.sessions is None:
             self._write_once()
         else:
-            Ending(self, self.sessions).run()
+            LivenessPhase(self, self.sessions).run()
         self.run_while(
             lambda: not self._converged(), CONVERGED_WITHIN_MS, "agreement of all nodes", behind=True
         )
@@ -383,8 +383,8 @@ class World:
             check_end(self, self.sessions)
         return took
 
-    def _read_files_again(self) -> None:
-        """An observer that slept while one voter after the other moved may know none of their addresses."""
+    def _restart_lost_observers(self) -> None:
+        """Restarts the observers that know no voter's current address."""
         for node in self.nodes:
             if node.up and not node.is_voter:
                 voters = node.core.voters
@@ -408,7 +408,7 @@ class World:
         self.run_while(unanswered, CONVERGED_WITHIN_MS, "acknowledged write", behind=True)
 
     def _converged(self) -> bool:
-        """All have applied all that is committed. That equal offsets mean equal states is a law checked all along."""
+        """Whether all live nodes have applied the whole committed log."""
         end: Offset = self.laws.committed_end
         alive = [node for node in self.nodes if node not in self.nemesis.dead]
         return all(node.up and node.machine.applied == end for node in alive)

@@ -30,7 +30,7 @@ _Sets: TypeAlias = tuple[int, int]
 _Rules: TypeAlias = Map[_Who, _Sets]
 
 _NOTHING: Final[_Sets] = (0, 0)
-_NOBODY: Final[_Rules] = Map()
+_NO_RULES: Final[_Rules] = Map()
 
 
 def _bits(*operations: Operation) -> int:
@@ -155,7 +155,7 @@ class AclIndex:
         patterns = [(Pattern.LITERAL, name), (Pattern.LITERAL, WILDCARD)]
         patterns += [(Pattern.PREFIXED, name[:length]) for length in of_type.ascending]
         for kind, text in patterns:
-            rules = (of_type.literals if kind is Pattern.LITERAL else of_type.prefixes).get(text, _NOBODY)
+            rules = (of_type.literals if kind is Pattern.LITERAL else of_type.prefixes).get(text, _NO_RULES)
             denied, _ = rules.get(who, _NOTHING)
             if denied & _DENIED_BY[operation]:
                 return Decision(False, _denying(kind, text, resource, who, operation, denied))
@@ -196,7 +196,7 @@ class _Changes:
         is_prefix = acl.pattern_type == Pattern.PREFIXED
         patterns = self._prefixes if is_prefix else self._literals
         name, who, bit = acl.resource_name, (acl.principal, acl.host), 1 << acl.operation
-        rules = patterns.get(name, _NOBODY)
+        rules = patterns.get(name, _NO_RULES)
         denied, allowed = rules.get(who, _NOTHING)
         if acl.permission_type == Permission.DENY:
             denied = denied | bit if is_there else denied & ~bit

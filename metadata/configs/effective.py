@@ -84,14 +84,6 @@ def topic_defaults(node: NodeConfigs) -> dict[str, str]:
     return {key.name: text for key, text in inherited if text is not None and text != key.default}
 
 
-def effective_broker_value(name: str, node: NodeConfigs) -> str | None:
-    """The effective, parsed value of a broker config; None: it has no value."""
-    for _, level in node.levels():
-        if name in level:
-            return level[name]
-    return BROKER_KEYS.by_name[name].default
-
-
 def effective_topic_configs(
     overrides: Mapping[str, str], node: NodeConfigs, names: Collection[str] | None = None
 ) -> list[EffectiveConfig]:

@@ -21,7 +21,6 @@ from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.image.security import DelegationToken, ScramCredential, UserAndMechanism
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage, TopicsImage
-from quorate.metadata.records.features import METADATA_VERSION
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -71,10 +70,6 @@ class Changes:
     producer_ids_changed: bool
     migration_changed: bool
     recoveries_changed: bool
-
-    @property
-    def metadata_version_changed(self) -> bool:
-        return METADATA_VERSION in self.changed_features
 
     def __bool__(self) -> bool:
         """Whether anything changed."""

@@ -1,12 +1,13 @@
 """Configurations of resources, as an image and as changes to one. What a key means is not known here."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
 from immutables import Map
 
 from quorate.metadata.image.patch import patched
+from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.values import value_class
 
@@ -27,6 +28,7 @@ class ConfigsImage:
     EMPTY: ClassVar["ConfigsImage"]
 
     _resources: Map[Resource, Map[str, str]] = attrs.field(repr=False)
+    _order: SortedKeys[Resource] = attrs.field(repr=False, eq=False)
 
     def of(self, resource_type: int, name: str) -> Map[str, str]:
         """The settings of one resource."""
@@ -34,7 +36,7 @@ class ConfigsImage:
 
     def resources(self) -> Iterator[tuple[Resource, Map[str, str]]]:
         """(resource, settings) of all, by type and name."""
-        return ((resource, self._resources[resource]) for resource in sorted(self._resources))
+        return ((resource, self._resources[resource]) for resource in self._order)
 
     def unordered(self) -> Iterator[tuple[Resource, Map[str, str]]]:
         """As `resources`, in an order that differs between processes: for sums, never for decisions."""
@@ -44,7 +46,7 @@ class ConfigsImage:
         return len(self._resources)
 
 
-ConfigsImage.EMPTY = ConfigsImage(Map())
+ConfigsImage.EMPTY = ConfigsImage(Map(), SortedKeys())
 
 
 class ConfigsDelta:
@@ -70,8 +72,15 @@ class ConfigsDelta:
             self.changed[resource] = dict.fromkeys(keys)
 
     def apply(self) -> ConfigsImage:
-        after: Mapping[Resource, Map[str, str] | None] = {
-            resource: patched(self._base.of(*resource), keys) or None
-            for resource, keys in self.changed.items()
-        }
-        return ConfigsImage(patched(self._base._resources, after))
+        resources, order = self._base._resources, self._base._order
+        removed, added = [], []
+        for resource, keys in self.changed.items():
+            before = resources.get(resource, _NONE)
+            if after := patched(before, keys):
+                resources = resources.set(resource, after)
+                if not before:
+                    added.append(resource)
+            elif before:
+                resources = resources.delete(resource)
+                removed.append(resource)
+        return ConfigsImage(resources, order.changed(removed, added) if removed or added else order)

@@ -6,7 +6,7 @@ changed place once. Sub-deltas are made when the first record asks for them: mos
 
 Replay is strict, as in Kafka's controller: what cannot be true raises `ReplayError` and means that somebody is wrong.
 Control records and transaction records never come here: the first belong to the quorum, the second to
-`transactions.TransactionGate`.
+`committed.CommittedImage`.
 """
 
 import uuid
@@ -172,10 +172,6 @@ class MetadataDelta:
     @property
     def changed_features(self) -> Mapping[str, int | None]:
         return {} if self._features is None else self._features.changed
-
-    @property
-    def features_changed(self) -> bool:
-        return bool(self.changed_features)
 
     def changes(self) -> Changes:
         """All of it, as one value for publishers."""

@@ -1,10 +1,9 @@
-"""Which topics have replicas on a broker: a bit per chunk of partitions and broker.
+"""Which chunks of partitions have a replica on a broker, or need an election: a bit per chunk and key.
 
 Fencing or stopping a broker asks for its replicas; walking two million partitions for it would stop the loop for
-seconds. Every chunk of rows (`rows`) has a number, and each broker a set of chunk numbers, kept as pages of 1,024 bits:
-one or two bytes per partition in all. The bits are exact: a chunk's bit is cleared when its last replica on the broker
-goes. Numbers are a matter of this process (they follow the order in which topics came), so the index takes no part in
-comparing images.
+seconds. Every chunk of rows has a number, and each key (`rows.INDEX_KEYS`) a set of chunk numbers, kept as pages of
+1,024 bits. The bits are exact: a chunk's bit is cleared when its last row with that key changes. Numbers follow the
+order in which this node got the topics, so the index takes no part in comparing images.
 """
 
 import uuid
@@ -24,27 +23,36 @@ class ReplicaIndex:
     EMPTY: ClassVar["ReplicaIndex"]
 
     pages: Map[int, Map[int, int]] = attrs.field(repr=False)
-    """broker (or `rows.DEGRADED`) -> page -> bits of chunk numbers."""
+    """key -> page -> bits of chunk numbers."""
     topics: Map[int, uuid.UUID] = attrs.field(repr=False)
     """chunk number -> topic."""
     next_number: int
 
-    def chunks_of(self, broker_id: int) -> dict[uuid.UUID, set[int]]:
-        """topic -> numbers of its chunks with a replica on the broker, in the order in which the chunks came."""
-        found: dict[uuid.UUID, set[int]] = {}
-        for number in self._numbers(broker_id):
-            found.setdefault(self.topics[number], set()).add(number)
-        return found
+    def chunks_of(self, keys: Iterable[int]) -> "ChunkSet":
+        """The chunks that have any of these keys."""
+        found: dict[int, int] = {}
+        for key in keys:
+            if key in self.pages:
+                for page, bits in self.pages[key].items():
+                    found[page] = found.get(page, 0) | bits
+        return ChunkSet(found)
 
-    def share_a_chunk(self, key: int, other: int) -> bool:
-        others: Map[int, int] = self.pages.get(other, Map())
-        pages: Map[int, int] = self.pages.get(key, Map())
-        return any(bits & others.get(page, 0) for page, bits in pages.items())
 
-    def _numbers(self, broker_id: int) -> Iterator[int]:
-        pages: Map[int, int] = self.pages.get(broker_id, Map())
-        for page in sorted(pages):
-            bits = pages[page]
+@attrs.frozen
+class ChunkSet:
+    """Chunk numbers, rising."""
+
+    _pages: dict[int, int]
+
+    def __and__(self, other: "ChunkSet") -> "ChunkSet":
+        return ChunkSet({page: bits & other._pages.get(page, 0) for page, bits in self._pages.items()})
+
+    def __contains__(self, number: int) -> bool:
+        page, bit = divmod(number, _PAGE_BITS)
+        return bool(self._pages.get(page, 0) >> bit & 1)
+
+    def __iter__(self) -> Iterator[int]:
+        for page, bits in sorted(self._pages.items()):
             while bits:
                 lowest = bits & -bits
                 yield page * _PAGE_BITS + lowest.bit_length() - 1
@@ -74,25 +82,24 @@ class ReplicaIndexEdit:
         self._new[number] = topic_id
         return number
 
-    def forget_chunk(self, number: int, brokers: Iterable[int]) -> None:
-        """The chunk is gone; `brokers` held its replicas."""
+    def forget_chunk(self, number: int, keys: Iterable[int]) -> None:
+        """The chunk is gone; it had these keys."""
         self._forgotten.append(number)
-        self.drop(number, brokers)
+        self.drop(number, keys)
 
-    def add(self, number: int, brokers: Iterable[int]) -> None:
-        """These brokers hold replicas of the chunk now."""
-        self._mark(self._add, number, brokers)
+    def add(self, number: int, keys: Iterable[int]) -> None:
+        """The chunk has these keys now."""
+        self._mark(self._add, number, keys)
 
-    def drop(self, number: int, brokers: Iterable[int]) -> None:
-        """These brokers hold none any more."""
-        self._mark(self._drop, number, brokers)
+    def drop(self, number: int, keys: Iterable[int]) -> None:
+        """The chunk has lost these keys."""
+        self._mark(self._drop, number, keys)
 
     @staticmethod
-    def _mark(marks: dict[tuple[int, int], int], number: int, brokers: Iterable[int]) -> None:
+    def _mark(marks: dict[tuple[int, int], int], number: int, keys: Iterable[int]) -> None:
         page, bit = divmod(number, _PAGE_BITS)
-        for broker in brokers:
-            key = (broker, page)
-            marks[key] = marks.get(key, 0) | 1 << bit
+        for key in keys:
+            marks[key, page] = marks.get((key, page), 0) | 1 << bit
 
     def finish(self) -> ReplicaIndex:
         return ReplicaIndex(self._pages(), self._topics(), self._next_number)
@@ -100,20 +107,20 @@ class ReplicaIndexEdit:
     def _pages(self) -> Map[int, Map[int, int]]:
         if not self._add and not self._drop:
             return self._base.pages
-        by_broker = self._base.pages.mutate()
-        for broker, page in self._add | self._drop:
-            mine: Map[int, int] = by_broker.get(broker, Map())
-            dropped, added = self._drop.get((broker, page), 0), self._add.get((broker, page), 0)
+        by_key = self._base.pages.mutate()
+        for key, page in self._add | self._drop:
+            mine: Map[int, int] = by_key.get(key, Map())
+            dropped, added = self._drop.get((key, page), 0), self._add.get((key, page), 0)
             bits = (mine.get(page, 0) & ~dropped) | added
             if bits:
                 mine = mine.set(page, bits)
             elif page in mine:
                 mine = mine.delete(page)
             if mine:
-                by_broker[broker] = mine
-            elif broker in by_broker:
-                del by_broker[broker]
-        return by_broker.finish()
+                by_key[key] = mine
+            elif key in by_key:
+                del by_key[key]
+        return by_key.finish()
 
     def _topics(self) -> Map[int, uuid.UUID]:
         if not self._new and not self._forgotten:

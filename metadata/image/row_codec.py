@@ -1,9 +1,10 @@
 """Partition records straight from packed rows to CBOR and back, without objects in between.
 
-Most records of a large snapshot or log are Partition records, and they have few shapes. A shape is a record version
-and the lengths of the six lists of brokers. Each shape has a template to write it and a pattern to read it.
+Most records of a large snapshot or log are Partition records or changes of an ISR. Both have a head, a partition id,
+a topic id and a tail. Tails repeat often, so they are cached. A pattern reads a tail. A template writes it: there
+is one for each shape, which is a record version and the lengths of the six lists of brokers.
 
-`records.codec` defines the format. The bytes here are the same. It gets every record that matches no shape,
+`records.codec` defines the format. The bytes here are the same. It gets every record that matches no pattern,
 so it alone refuses malformed records.
 """
 
@@ -11,7 +12,7 @@ import re
 import struct
 import uuid
 from collections.abc import Sequence
-from functools import lru_cache
+from functools import partial
 from itertools import islice
 from operator import itemgetter
 from typing import Any, Final
@@ -19,92 +20,138 @@ from typing import Any, Final
 import attrs
 from cbor2 import CBORDecodeError, dumps, loads
 
-from quorate.metadata.image.rows import LISTS, row_layout, rows_of
-from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, PartitionRows
-from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionRecord
+from quorate.metadata.ids import uuid_from_bytes
+from quorate.metadata.image.memo import Memo
+from quorate.metadata.image.rows import LISTS, row_layout, split_chunk
+from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, IsrChange, PartitionRows
+from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
 
-_INTEGER: Final = rb"([\x00-\x17\x20]|\x18.|\x19..|\x1a....)"
-_UUID: Final = rb"(\x50.{16})"
-_RECOVERY_STATE: Final = b"([%c%c])" % (RECOVERED, RECOVERING)
+_LONGEST_LIST: Final = 5
+"""Of brokers. The patterns spell out each length."""
+_ARRAY: Final = 4
+_STRINGS: Final = (2, 3)
+_IN_HEAD: Final = 23
+"""The largest argument that fits into the first byte of an item."""
+
 _HEADS: Final = {
     version: array_head(fields) + bytes((PartitionRecord.api_key, version))
     for version, fields in ((1, 13), (2, 15))
 }
-_LONGEST_LIST: Final = 23
-"""The head of such an array is one byte."""
-_SHAPES_TRIED: Final = 4
-_VALUES_KEPT: Final = 8192
-_ARRAY: Final = 4
-_STRINGS: Final = (2, 3)
-
-_encoded: Final = lru_cache(_VALUES_KEPT)(dumps)
+_CHANGE_HEADS: Final = {
+    version: array_head(fields) + bytes((PartitionChangeRecord.api_key, version))
+    for version, fields in ((1, 11), (2, 13))
+}
 
 
-@lru_cache(_VALUES_KEPT)
-def _decoded(item: bytes) -> Any:
-    value = loads(item)
-    if dumps(value) != item:
-        raise ValueError("not canonical")
-    return value
+def _list_of(item: bytes) -> bytes:
+    return b"(?:%b)" % b"|".join(array_head(count) + item * count for count in range(_LONGEST_LIST + 1))
+
+
+_INTEGER: Final = rb"(?:[\x00-\x17\x20]|\x18[\x18-\xff]|\x19[^\0].|\x1a(?!\0\0)[\x00-\x7f]...)"
+"""An int32 from -1 up, in its shortest form."""
+_UUID: Final = rb"\x50.{16}"
+_NULL: Final = b"\xf6"
+_BROKERS: Final = _list_of(_INTEGER)
+_TAIL: Final = _BROKERS * 4 + _INTEGER + b"[%c%c]" % (RECOVERED, RECOVERING) + _INTEGER * 2 + _list_of(_UUID)
+_CHANGE_TAIL: Final = _BROKERS + b"(?:%b|%b)" % (_NULL, _INTEGER) + _NULL * 5
+_TAILS: Final = {
+    _HEADS[1]: _TAIL,
+    _HEADS[2]: _TAIL + _BROKERS * 2,
+    _CHANGE_HEADS[1]: _CHANGE_TAIL,
+    _CHANGE_HEADS[2]: _CHANGE_TAIL + _NULL * 2,
+}
+_HEAD_BYTES: Final = 3
+_ANY_HEAD: Final = re.compile(b"|".join(_TAILS))
+_FEW_RECORDS: Final = 4
+"""Smaller batches go to the codec, so that most commands never compile the patterns."""
+
+
+def _pattern(head: bytes) -> re.Pattern[bytes] | None:
+    if head not in _TAILS:
+        return None
+    return re.compile(b"%b(%b)(%b)(%b)" % (head, _INTEGER, _UUID, _TAILS[head]), re.DOTALL)
+
+
+def _decode_tail(tail: bytes) -> bytes | IsrChange:
+    """The pattern has checked all types and ranges."""
+    fields = loads(b"\x9f%b\xff" % tail)  # an array of indefinite length
+    if fields[-1] is None:
+        return IsrChange(tuple(fields[0]), fields[1])
+    replicas, isr, removing, adding, leader, recovery, leader_epoch, partition_epoch, directories, *more = (
+        fields
+    )
+    eligible, last_known = more or ((), ())
+    counts = bytes((len(replicas), len(isr), len(removing), len(adding), len(eligible), len(last_known)))
+    brokers = (*replicas, *isr, *removing, *adding, *eligible, *last_known)
+    return counts + _LAYOUTS[counts].pack(
+        recovery, leader, leader_epoch, partition_epoch, *brokers, *directories
+    )
+
+
+def _encode_tail(version: int, row: bytes) -> bytes:
+    shape = _SHAPES[version][row[:LISTS]]
+    values = shape.in_record_order(shape.layout.unpack_from(row, LISTS))
+    return shape.template % tuple(map(_ENCODED.__getitem__, values))
 
 
 @attrs.frozen
 class _Shape:
-    """Template and pattern have partition id, topic id, then the values of the row in the record's order."""
-
-    counts: bytes
     layout: struct.Struct
     template: bytes
     in_record_order: "itemgetter[Any]"
-    pattern: re.Pattern[bytes]
-    groups_in_row_order: tuple[int, ...]
 
 
-@lru_cache(256)
-def _shape(version: int, counts: bytes) -> _Shape | None:
-    if version not in _HEADS or max(counts) > _LONGEST_LIST or (version == 1 and any(counts[4:])):
-        return None
+def _shape(version: int, counts: bytes) -> _Shape:
+    if max(counts) > _IN_HEAD or (version == 1 and any(counts[4:])):
+        raise LookupError("no shape")
     size = 4 + sum(counts) + counts[0]
     places = iter(range(size))
     recovery, leader, leader_epoch, partition_epoch = islice(places, 4)
     replicas, isr, removing, adding, eligible, last_known = ([*islice(places, count)] for count in counts)
-    directories = [*places]
     fields: list[int | list[int]] = [replicas, isr, removing, adding, leader, recovery, leader_epoch]
-    fields += [partition_epoch, directories, *([eligible, last_known] if version > 1 else [])]
-    template, pattern, order = _HEADS[version] + b"%b%b", _HEADS[version] + _INTEGER + _UUID, []
+    fields += [partition_epoch, [*places], *([eligible, last_known] if version > 1 else [])]
+    items: list[int | bytes] = []
     for field in fields:
-        head, values = (b"", [field]) if isinstance(field, int) else (array_head(len(field)), field)
-        item = _UUID if field is directories else _RECOVERY_STATE if field == recovery else _INTEGER
-        template += head + b"%b" * len(values)
-        pattern += head + item * len(values)
-        order += values
-    groups = tuple(order.index(place) + 3 for place in range(size))
+        items += [field] if isinstance(field, int) else [array_head(len(field)), *field]
     return _Shape(
-        counts, row_layout(counts), template, itemgetter(*order), re.compile(pattern, re.DOTALL), groups
+        row_layout(counts),
+        b"".join([b"%b" if isinstance(item, int) else item for item in items]),
+        itemgetter(*[item for item in items if isinstance(item, int)]),
     )
+
+
+_PATTERNS: Final = Memo(_pattern)
+_ENCODED: Final = Memo(dumps)
+_DECODED: Final = Memo[bytes, int](loads)
+_LAYOUTS: Final = Memo(row_layout)
+_DECODED_TAILS: Final = Memo(_decode_tail)
+_ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version)) for version in _HEADS}
+_SHAPES: Final = {version: Memo(partial(_shape, version)) for version in _HEADS}
 
 
 def encode_chunk(chunk: bytes, topic_id: uuid.UUID, first: int, version: int) -> EncodedRecords | None:
     """The Partition records of a chunk whose first slot is partition `first`; None if a row has no shape."""
-    topic, records = dumps(topic_id.bytes), []
-    for slot, begin in rows_of(chunk):
-        shape = _shape(version, chunk[begin : begin + LISTS])
-        if shape is None:
-            return None
-        values = shape.in_record_order(shape.layout.unpack_from(chunk, begin + LISTS))
-        records.append(shape.template % (_encoded(first + slot), topic, *map(_encoded, values)))
+    try:
+        head, topic, tails = _HEADS[version], b"\x50" + topic_id.bytes, _ENCODED_TAILS[version]
+        records = [
+            head + _ENCODED[index] + topic + tails[row]
+            for index, row in enumerate(split_chunk(chunk), first)
+            if row
+        ]
+    except LookupError:
+        return None
     return EncodedRecords(len(records), b"".join(records))
 
 
 def packed_records(batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows]:
-    """The records of a batch, with runs of Partition records as rows.
+    """The records of a batch, with runs of Partition records and of ISR changes as `PartitionRows`.
 
     Raises:
         MalformedRecord: as `RecordBatch.records`.
     """
-    if batch.is_control or not (_HEADS[1] in batch.data or _HEADS[2] in batch.data):
+    if batch.is_control or batch.record_count < _FEW_RECORDS or not _ANY_HEAD.search(batch.data):
         return batch.records()
     try:
         return _read(bytes(batch.payload), batch.record_count)
@@ -115,26 +162,24 @@ def packed_records(batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows]:
 def _read(payload: bytes, count: int) -> list[AnyRecord | PartitionRows]:
     found: list[PartitionRows | None] = []
     others: list[bytes] = []
-    shapes: list[_Shape] = []
-    rows: dict[int, bytes] = {}
-    at, topic = len(array_head(count)), b""
+    rows: dict[int, bytes | IsrChange] = {}
+    at, last_topic = len(array_head(count)), b""
     for _ in range(count):
-        matched = _match(payload, at, shapes)
-        if matched is None:
+        pattern = _PATTERNS[payload[at : at + _HEAD_BYTES]]
+        match = None if pattern is None else pattern.match(payload, at)
+        if match is None:
             others.append(payload[at : _end_of_item(payload, at)])
             found.append(None)
-            at, topic = at + len(others[-1]), b""
+            at, last_topic = at + len(others[-1]), b""
             continue
-        shape, match = matched
-        index, at = _decoded(match[1]), match.end()
+        number, topic, tail = match.groups()
+        index, at = _DECODED[number], match.end()
         if not 0 <= index < MAX_PARTITIONS_PER_TOPIC:
             raise ValueError("no partition id")
-        if match[2] != topic or index in rows:
-            topic, rows = match[2], {}
-            found.append(PartitionRows(uuid.UUID(bytes=topic[1:]), rows))
-        rows[index] = shape.counts + shape.layout.pack(
-            *map(_decoded, match.group(*shape.groups_in_row_order))
-        )
+        if topic != last_topic or index in rows:
+            last_topic, rows = topic, {}
+            found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows))
+        rows[index] = _DECODED_TAILS[tail]
     records = decode_payload(join_payload(len(others), others))
     if (
         at != len(payload)
@@ -146,21 +191,6 @@ def _read(payload: bytes, count: int) -> list[AnyRecord | PartitionRows]:
     return [next(following) if one is None else one for one in found]
 
 
-def _match(payload: bytes, at: int, shapes: list[_Shape]) -> tuple[_Shape, re.Match[bytes]] | None:
-    """Tries the recent shapes, then that of the record, which joins them."""
-    for shape in shapes:
-        if match := shape.pattern.match(payload, at):
-            return shape, match
-    if not payload.startswith((_HEADS[1], _HEADS[2]), at):
-        return None
-    record = loads(payload[at : _end_of_item(payload, at)])
-    new = _shape(record[1], bytes(map(len, record[4:8] + record[13:])).ljust(LISTS, b"\0"))
-    if new is None or not (match := new.pattern.match(payload, at)):
-        return None
-    shapes[:] = [new, *shapes][:_SHAPES_TRIED]
-    return new, match
-
-
 def _end_of_item(payload: bytes, at: int) -> int:
     """Skips one CBOR item (RFC 8949, 3). Records have no maps, tags or indefinite lengths."""
     left = 1
@@ -169,7 +199,7 @@ def _end_of_item(payload: bytes, at: int) -> int:
         if major in (5, 6) or argument > 27:
             raise ValueError("not part of a record")
         at, left = at + 1, left - 1
-        if argument > _LONGEST_LIST:
+        if argument > _IN_HEAD:
             size = 1 << (argument - 24)
             at, argument = at + size, int.from_bytes(payload[at : at + size])
         if major in _STRINGS:

@@ -15,22 +15,30 @@ index of replicas knows (`replica_index`). Digests hash these bytes, so a change
 
 import uuid
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from struct import Struct
 from typing import Final
 
-import attrs
-
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
+from quorate.metadata.image.memo import Memo
 from quorate.metadata.records import PartitionRecord
+from quorate.metadata.values import value_class
 
 CHUNK_SLOTS: Final = 64
 LISTS: Final = 6
 """A row starts with the lengths of this many lists of brokers."""
-DEGRADED: Final = -(2**32)
-"""Stands beside the broker ids in the index of replicas, for partitions without a leader or with a short ISR."""
+
+# The keys of the index of replicas: the first three are added to the id of the replica's broker.
+IN_SYNC: Final = 1 << 32
+OUT_OF_SYNC: Final = 2 << 32
+ELIGIBLE: Final = 3 << 32
+LEADERLESS: Final = 4 << 32
+NOT_PREFERRED: Final = 5 << 32
+"""The preferred replica is in the ISR, and another one leads."""
+HAS_ELR: Final = 6 << 32
+"""It has eligible leader replicas, or last known ones."""
 
 _HEAD: Final = Struct(">BBBBBBbiii")
 _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
@@ -38,8 +46,6 @@ _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
 _LEADERS: Final = Struct(">7xi8xi")
 """Of a row with `_HEAD`: its leader, and its first broker behind the head."""
 _WIDE: Final = 255
-_LEADER_AT: Final = 7
-_NEGATIVE: Final = 0x80
 _REMOVING_AT: Final = 2
 """The place of the count of removing replicas among the counts; that of the adding ones follows."""
 _CHUNK_HEAD: Final = Struct(">IH")
@@ -50,7 +56,7 @@ _UUID_BYTES: Final = 16
 _NUMBER_BYTES: Final = 4
 
 
-@attrs.frozen
+@value_class
 class PartitionRegistration:
     """The state of one partition.
 
@@ -120,7 +126,16 @@ def pack_row(partition: PartitionRegistration | PartitionRecord) -> bytes:
     state = (p.leader_recovery_state, p.leader, p.leader_epoch, p.partition_epoch)
     head = _HEAD.pack(*counts, *state) if max(counts) < _WIDE else _WIDE_HEAD.pack(_WIDE, *counts, *state)
     directories = directories_for(p.directories, len(p.replicas))
-    return b"".join((head, _ints(len(brokers)).pack(*brokers), *[d.bytes for d in directories]))
+    return b"".join(
+        (head, _ints(len(brokers)).pack(*brokers), *[d.int.to_bytes(_UUID_BYTES) for d in directories])
+    )
+
+
+def _directories(ids: bytes) -> tuple[uuid.UUID, ...]:
+    return tuple([uuid_from_bytes(ids[at : at + _UUID_BYTES]) for at in range(0, len(ids), _UUID_BYTES)])
+
+
+_DIRECTORIES: Final = Memo(_directories)
 
 
 def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
@@ -141,12 +156,7 @@ def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
     at += (end_elr + f) * _INT_BYTES
     return PartitionRegistration(
         brokers[:a],
-        tuple(
-            [
-                uuid_from_bytes(buffer[i : i + _UUID_BYTES])
-                for i in range(at, at + a * _UUID_BYTES, _UUID_BYTES)
-            ]
-        ),
+        _DIRECTORIES[buffer[at : at + a * _UUID_BYTES]],
         brokers[a:end_isr],
         brokers[end_isr:end_removing],
         brokers[end_removing:end_adding],
@@ -166,19 +176,44 @@ def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
     return _ints(_WIDE_HEAD.unpack_from(buffer, at)[1]).unpack_from(buffer, at + _WIDE_HEAD.size)
 
 
-def row_index_keys(buffer: bytes, at: int = 0) -> tuple[int, ...]:
-    """The replicas of a row, and DEGRADED if it is."""
-    count = buffer[at]
-    if count == _WIDE:
-        partition = unpack_row(buffer, at)
-        replicas, is_degraded = (
-            partition.replicas,
-            partition.leader < 0 or len(partition.isr) < len(partition.replicas),
-        )
+def with_isr(row: bytes, isr: tuple[int, ...], leader: int | None) -> bytes | None:
+    """The row after a change of its ISR, and of its leader if one is named. None: the row is too wide for this."""
+    a, b, c, d, e, f, recovery, old_leader, leader_epoch, partition_epoch = _HEAD.unpack_from(row)
+    if a == _WIDE or len(isr) >= _WIDE:
+        return None
+    if leader is None:
+        leader = old_leader
     else:
-        replicas = _ints(count).unpack_from(buffer, at + _HEAD.size)
-        is_degraded = buffer[at + 1] < count or buffer[at + _LEADER_AT] >= _NEGATIVE
-    return (*replicas, DEGRADED) if is_degraded else replicas
+        leader_epoch += 1
+    head = _HEAD.pack(a, len(isr), c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
+    at = _HEAD.size + a * _INT_BYTES
+    return head + row[_HEAD.size : at] + _ints(len(isr)).pack(*isr) + row[at + b * _INT_BYTES :]
+
+
+def _index_keys(row: bytes) -> tuple[int, ...]:
+    if not row:
+        return ()
+    count, in_sync, _, _, eligible, last_known, _, leader, _, _ = _HEAD.unpack_from(row)
+    if count == _WIDE or eligible or last_known:
+        partition = unpack_row(row)
+        replicas, isr, leader = partition.replicas, partition.isr, partition.leader
+        keys = [ELIGIBLE + broker for broker in partition.eligible_leader_replicas]
+        if keys or partition.last_known_elr:
+            keys.append(HAS_ELR)
+    else:
+        brokers = _ints(count + in_sync).unpack_from(row, _HEAD.size)
+        replicas, isr, keys = brokers[:count], brokers[count:], []
+    for broker in replicas:
+        keys.append(broker + (IN_SYNC if broker in isr else OUT_OF_SYNC))
+    if leader < 0:
+        keys.append(LEADERLESS)
+    elif replicas and leader != replicas[0] and replicas[0] in isr:
+        keys.append(NOT_PREFERRED)
+    return tuple(keys)
+
+
+INDEX_KEYS: Final = Memo(_index_keys)
+"""row -> its keys in the index of replicas."""
 
 
 def row_leaders(buffer: bytes, at: int = 0) -> tuple[int, int]:
@@ -238,8 +273,8 @@ def rows_of(chunk: bytes) -> Iterator[tuple[int, int]]:
             yield slot, offsets[slot]
 
 
-def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, int]]:
-    """(slot, begin) of every row with a replica on the broker.
+def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
+    """(slot, row) of every row with a replica on the broker.
 
     The broker's four bytes are searched first: most rows of a big chunk are somebody else's, and are not looked at.
     """
@@ -251,29 +286,22 @@ def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, int]]:
     while at >= 0:
         slot = bisect_right(offsets, at) - 1
         if broker_id in row_replicas(chunk, offsets[slot]):
-            yield slot, offsets[slot]
+            yield slot, chunk[offsets[slot] : offsets[slot + 1]]
         at = chunk.find(wanted, offsets[slot + 1])
 
 
-def index_keys_of(chunk: bytes) -> set[int]:
-    """Every broker that holds a replica of some partition of the chunk, and DEGRADED if one of them is."""
-    found: set[int] = set()
-    for _, begin in rows_of(chunk):
-        found.update(row_index_keys(chunk, begin))
-    return found
+def index_keys_of(rows: Iterable[bytes]) -> set[int]:
+    """The keys of all these rows in the index of replicas."""
+    keys: set[int] = set()
+    return keys.union(*map(INDEX_KEYS.__getitem__, rows))
 
 
-def edit_chunk(chunk: bytes, number: int, rows: Mapping[int, bytes]) -> tuple[bytes, int]:
-    """(the chunk with these slots replaced, how many of them are new); an empty chunk is `b""`."""
-    offsets = row_offsets(chunk)
-    old_slots = max(len(offsets) - 1, 0)
-    content = [chunk[offsets[i] : offsets[i + 1]] for i in range(old_slots)]
-    content += [b""] * (max(rows) + 1 - old_slots)
-    added = 0
-    for slot, row in rows.items():
-        added += not content[slot]
-        content[slot] = row
-    begin = _CHUNK_HEAD.size + (len(content) + 1) * _OFFSET_BYTES
-    starts = accumulate(map(len, content), initial=begin)
-    head = _CHUNK_HEAD.pack(number, len(content)) + _offsets(len(content) + 1).pack(*starts)
-    return head + b"".join(content), added
+def split_chunk(chunk: bytes) -> list[bytes]:
+    """The rows by slot; an empty chunk is `b""`."""
+    return [chunk[begin:end] for begin, end in pairwise(row_offsets(chunk))]
+
+
+def join_chunk(number: int, rows: Sequence[bytes]) -> bytes:
+    """The chunk of these rows; the last one must exist."""
+    starts = accumulate(map(len, rows), initial=_CHUNK_HEAD.size + (len(rows) + 1) * _OFFSET_BYTES)
+    return b"".join((_CHUNK_HEAD.pack(number, len(rows)), _offsets(len(rows) + 1).pack(*starts), *rows))

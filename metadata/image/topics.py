@@ -13,24 +13,29 @@ from immutables import Map
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
+from quorate.metadata.image.replica_index import ChunkSet, ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
     CHUNK_SLOTS,
-    DEGRADED,
+    HAS_ELR,
+    IN_SYNC,
+    INDEX_KEYS,
+    OUT_OF_SYNC,
     PartitionRegistration,
     chunk_content,
     chunk_number,
     directories_for,
-    edit_chunk,
     index_keys_of,
+    join_chunk,
     pack_row,
     row_at,
-    row_index_keys,
     row_is_reassigning,
     rows_of,
     rows_with,
+    split_chunk,
     unpack_row,
+    with_isr,
 )
+from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.records import (
     RECOVERED,
     RECOVERING,
@@ -41,17 +46,26 @@ from quorate.metadata.records import (
     RemoveTopicRecord,
     TopicRecord,
 )
+from quorate.metadata.values import value_class
 
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """A partition number at or above this is refused: the rows of a topic are found by number."""
 
 
 @attrs.frozen
+class IsrChange:
+    """A PartitionChange record that sets the ISR, perhaps the leader, and nothing else."""
+
+    isr: tuple[int, ...]
+    leader: int | None
+
+
+@value_class
 class PartitionRows:
-    """Consecutive Partition records of one topic, checked and packed by `row_codec`."""
+    """Consecutive Partition records of one topic as rows, and changes of its ISRs; checked by `row_codec`."""
 
     topic_id: uuid.UUID
-    rows: Mapping[int, bytes] = attrs.field(repr=False)
+    rows: Mapping[int, bytes | IsrChange] = attrs.field(repr=False)
 
 
 @attrs.frozen(eq=False)
@@ -65,12 +79,17 @@ class TopicImage:
 
     def partition(self, index: int) -> PartitionRegistration | None:
         """The partition of that number, or None."""
+        row = self.row(index)
+        return unpack_row(row) if row else None
+
+    def row(self, index: int) -> bytes:
+        """The packed partition of that number; empty if there is none."""
         place, slot = divmod(index, CHUNK_SLOTS)
         if not 0 <= place < len(self._chunks):
-            return None
+            return b""
         chunk = self._chunks[place]
         begin, end = row_at(chunk, slot)
-        return unpack_row(chunk, begin) if begin != end else None
+        return chunk[begin:end]
 
     def partitions(self) -> Iterator[tuple[int, PartitionRegistration]]:
         """(number, partition) of all, by number."""
@@ -121,7 +140,8 @@ class TopicsImage:
 
     _topics: Map[uuid.UUID, TopicImage] = attrs.field(repr=False)
     _ids: Map[str, uuid.UUID] = attrs.field(repr=False, eq=False)
-    _index: ReplicaIndex = attrs.field(repr=False, eq=False)
+    _names: SortedKeys[str] = attrs.field(repr=False, eq=False)
+    index: ReplicaIndex = attrs.field(repr=False, eq=False)
     partition_count: int
 
     @property
@@ -137,47 +157,67 @@ class TopicsImage:
 
     def names(self) -> list[str]:
         """All names, sorted."""
-        return sorted(self._ids)
+        return list(self._names)
+
+    def names_from(self, first: str) -> Iterator[str]:
+        """The sorted names, without those below `first`."""
+        return self._names.starting_at(first)
 
     def __iter__(self) -> Iterator[TopicImage]:
         """All topics, by name."""
-        return (self._topics[self._ids[name]] for name in self.names())
+        return (self._topics[self._ids[name]] for name in self._names)
 
     def unordered(self) -> Iterator[TopicImage]:
         """All topics, in an order that differs between processes: for sums, never for decisions."""
         return iter(self._topics.values())
 
     def partitions_with_replica(
-        self, broker_id: int
+        self, broker_id: int, *keys: int
     ) -> Iterator[tuple[TopicImage, int, PartitionRegistration]]:
-        """(topic, number, partition) of every partition with a replica on the broker; topics by age."""
-        for topic_id, numbers in self._index.chunks_of(broker_id).items():
-            topic = self._topics[topic_id]
-            for place, chunk in enumerate(topic.chunks):
-                if not chunk or chunk_number(chunk) not in numbers:
-                    continue
-                for slot, begin in rows_with(chunk, broker_id):
-                    yield topic, place * CHUNK_SLOTS + slot, unpack_row(chunk, begin)
+        """(topic, number, partition) of every partition with a replica on the broker; topics by age.
+
+        `keys`: only the partitions that have one of these (`rows.INDEX_KEYS`).
+        """
+        chunks, wanted = self.index.chunks_of((IN_SYNC + broker_id, OUT_OF_SYNC + broker_id)), set(keys)
+        for topic, first, chunk in self._chunks_in(chunks & self.index.chunks_of(keys) if keys else chunks):
+            for slot, row in rows_with(chunk, broker_id):
+                if not keys or not wanted.isdisjoint(INDEX_KEYS[row]):
+                    yield topic, first + slot, unpack_row(row)
+
+    def partitions_with_key(self, key: int) -> Iterator[tuple[uuid.UUID, int]]:
+        """(topic id, number) of every partition that has this key (`rows.INDEX_KEYS`); topics by age."""
+        for topic, first, chunk in self._chunks_in(self.index.chunks_of((key,))):
+            for index, row in enumerate(split_chunk(chunk), first):
+                if key in INDEX_KEYS[row]:
+                    yield topic.id, index
+
+    def _chunks_in(self, numbers: ChunkSet) -> Iterator[tuple[TopicImage, int, bytes]]:
+        """(topic, its first partition in the chunk, chunk)"""
+        seen: set[uuid.UUID] = set()
+        for number in numbers:
+            topic_id = self.index.topics[number]
+            if topic_id not in seen:
+                seen.add(topic_id)
+                topic = self._topics[topic_id]
+                for place, chunk in enumerate(topic.chunks):
+                    if chunk and chunk_number(chunk) in numbers:
+                        yield topic, place * CHUNK_SLOTS, chunk
 
     def brokers_with_replicas(self) -> list[int]:
         """The ids of all brokers that hold a replica, rising; registered or not."""
-        return sorted(key for key in self._index.pages if key != DEGRADED)
+        ids = {key - state for key in self.index.pages for state in (IN_SYNC, OUT_OF_SYNC)}
+        return sorted(one for one in ids if -(2**31) <= one < 2**31)
 
-    @property
-    def is_degraded(self) -> bool:
-        """Whether any partition has no leader, or a replica outside its ISR."""
-        return DEGRADED in self._index.pages
-
-    def may_be_degraded_at(self, broker_id: int) -> bool:
-        """False only if every partition of the broker has a leader and a full ISR."""
-        return self._index.share_a_chunk(DEGRADED, broker_id)
+    def has_key(self, key: int) -> bool:
+        """Whether any partition has this key (`rows.INDEX_KEYS`)."""
+        return key in self.index.pages
 
     def has_replicas(self, broker_id: int) -> bool:
         """Whether any partition has a replica on the broker."""
-        return broker_id in self._index.pages
+        return self.has_key(IN_SYNC + broker_id) or self.has_key(OUT_OF_SYNC + broker_id)
 
 
-TopicsImage.EMPTY = TopicsImage(Map(), Map(), ReplicaIndex.EMPTY, 0)
+TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 0)
 
 
 class TopicsDelta:
@@ -242,8 +282,22 @@ class TopicsDelta:
 
     def replay_rows(self, run: PartitionRows) -> None:
         if self._name_of(run.topic_id) is None:
-            raise ReplayError(f"a PartitionRecord belongs to a topic that does not exist: {run.topic_id}")
-        self._rows.setdefault(run.topic_id, {}).update(run.rows)
+            raise ReplayError(f"a partition belongs to a topic that does not exist: {run.topic_id}")
+        rows, topic = self._rows.setdefault(run.topic_id, {}), self._base_topic(run.topic_id)
+        for index, new in run.rows.items():
+            if isinstance(new, bytes):
+                rows[index] = new
+                continue
+            before = rows.get(index) or (topic and topic.row(index))
+            if before and (after := with_isr(before, new.isr, new.leader)):
+                rows[index] = after
+            else:
+                leader = UNCHANGED if new.leader is None else new.leader
+                self.replay_change(
+                    PartitionChangeRecord(
+                        partition_id=index, topic_id=run.topic_id, isr=new.isr, leader=leader
+                    )
+                )
 
     def replay_change(self, record: PartitionChangeRecord) -> None:
         before = self._partition(record.topic_id, record.partition_id)
@@ -258,7 +312,9 @@ class TopicsDelta:
                 raise ReplayError(f"{record} names a topic that does not exist")
             self._clear_elr(topic_id)
             return
-        for topic in [*self._base._topics, *self._names]:
+        index = self._base.index
+        indexed = [index.topics[number] for number in index.chunks_of((HAS_ELR,))]
+        for topic in dict.fromkeys([*indexed, *self._rows]):
             if self._name_of(topic) is not None:
                 self._clear_elr(topic)
 
@@ -311,13 +367,13 @@ class TopicsDelta:
     def apply(self) -> TopicsImage:
         """The next image: only what changed is rewritten."""
         base = self._base
-        index = ReplicaIndexEdit(base._index)
+        index = ReplicaIndexEdit(base.index)
         count = base.partition_count
-        ids = base._ids
+        ids, names = base._ids, base._names
         topics = base._topics.mutate()
         for topic_id, topic in self._deleted.items():
             for chunk in filter(None, topic.chunks):
-                index.forget_chunk(chunk_number(chunk), index_keys_of(chunk))
+                index.forget_chunk(chunk_number(chunk), index_keys_of(split_chunk(chunk)))
             count -= topic.partition_count
             ids = ids.delete(topic.name)
             del topics[topic_id]
@@ -328,7 +384,9 @@ class TopicsDelta:
             topics[topic_id] = after
         if self._created:
             ids = ids.update(self._created)
-        return TopicsImage(topics.finish(), ids, index.finish(), count)
+        if self._created or self._deleted:
+            names = names.changed([topic.name for topic in self._deleted.values()], self._created)
+        return TopicsImage(topics.finish(), ids, names, index.finish(), count)
 
 
 def _with_rows(topic: TopicImage, rows: Mapping[int, bytes], index: ReplicaIndexEdit) -> TopicImage:
@@ -350,22 +408,16 @@ def _rewrite(
     topic_id: uuid.UUID, chunk: bytes, slots: dict[int, bytes], index: ReplicaIndexEdit
 ) -> tuple[bytes, int]:
     number = chunk_number(chunk) if chunk else index.new_chunk(topic_id)
-    lost: set[int] = set()
-    gained: set[int] = set()
+    rows = split_chunk(chunk)
+    rows += [b""] * (max(slots) + 1 - len(rows))
+    replaced = [rows[slot] for slot in slots]
     for slot, row in slots.items():
-        begin, end = row_at(chunk, slot) if chunk else (0, 0)
-        before = row_index_keys(chunk, begin) if begin != end else ()
-        after = row_index_keys(row)
-        if before != after:
-            gained.update(after)
-            lost.update(before)
-    edited, added = edit_chunk(chunk, number, slots)
-    if gained:
-        index.add(number, gained)
-    if lost - gained:
-        # Another partition of the chunk may still be there: only now is it worth walking all of its rows.
-        index.drop(number, lost - index_keys_of(edited))
-    return edited, added
+        rows[slot] = row
+    before, after = index_keys_of(filter(None, replaced)), index_keys_of(slots.values())
+    index.add(number, after - before)
+    if lost := before - after:
+        index.drop(number, lost - index_keys_of(rows))  # another row of the chunk may still have the key
+    return join_chunk(number, rows), replaced.count(b"")
 
 
 def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> PartitionRegistration:

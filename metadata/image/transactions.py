@@ -1,77 +1,59 @@
 """Metadata transactions: records that become visible together, over several batches (KIP-868).
 
-The gate stands between committed batches and the delta. Outside a transaction it lets every batch through; from a
-Begin record on it holds records back until End, or drops them at Abort. A node that publishes only what the gate
-releases never shows half of a transaction. Loading a snapshot ends whatever was open: `reset`.
+This is the only reader of their Begin, End and Abort records. Nodes and offline tools use it through `CommittedImage`.
 """
 
-from collections.abc import Sequence
-
-import attrs
+from collections.abc import Iterator, Sequence
+from typing import Final, Literal, TypeVar
 
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.records import (
-    AbortTransactionRecord,
-    AnyRecord,
-    BeginTransactionRecord,
-    EndTransactionRecord,
-)
+from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
+
+R = TypeVar("R")
+
+Part = Literal["visible", "begin", "held", "end", "abort"]
+"""Held records become visible at the end of their transaction; an abort drops them."""
+
+_MARKERS: Final[dict[type, Part]] = {
+    BeginTransactionRecord: "begin",
+    EndTransactionRecord: "end",
+    AbortTransactionRecord: "abort",
+}
 
 
-@attrs.frozen
-class Release:
-    """Records that are visible from now on; the transaction records themselves are not among them."""
-
-    records: tuple[tuple[int, AnyRecord], ...]
-    """(offset, record), in the order of the log."""
-    last_offset: int
-    """The last offset that the image contains after them; behind the last record where a transaction ended there."""
-
-
-class TransactionGate:
-    """Holds back the records of an open transaction."""
-
-    __slots__ = ("_began_at", "_held")
+class TransactionReader:
+    """Follows one log from its start or from a snapshot."""
 
     def __init__(self) -> None:
-        self._began_at: int | None = None
-        self._held: list[tuple[int, AnyRecord]] = []
+        self.began_at: int | None = None
+        """The offset at which the open transaction began."""
 
-    @property
-    def is_open(self) -> bool:
-        """Inside a transaction: the image ends before it, and no snapshot can be taken at the log's end."""
-        return self._began_at is not None
-
-    def reset(self) -> None:
-        """Forgets an open transaction: a snapshot has taken its place."""
-        self._began_at = None
-        self._held = []
-
-    def offer(self, base_offset: int, records: Sequence[AnyRecord]) -> Release | None:
-        """Takes a committed batch in; says what is visible now, or None if nothing new is.
+    def split(self, base_offset: int, records: Sequence[R]) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
+        """The parts of the next batch: the kind, first offset, last offset and data records of each.
 
         Raises:
             ReplayError: a transaction inside a transaction, or an end without a beginning.
         """
-        visible: list[tuple[int, AnyRecord]] = []
-        last = base_offset - 1
-        for offset, record in enumerate(records, base_offset):
-            if isinstance(record, BeginTransactionRecord):
-                if self._began_at is not None:
-                    raise ReplayError(
-                        f"offset {offset}: {record} inside the transaction that began at {self._began_at}"
-                    )
-                self._began_at = offset
-            elif isinstance(record, EndTransactionRecord | AbortTransactionRecord):
-                if self._began_at is None:
-                    raise ReplayError(f"offset {offset}: {record} outside of any transaction")
-                if isinstance(record, EndTransactionRecord):
-                    visible += self._held
-                self.reset()
-                last = offset
-            elif self._began_at is not None:
-                self._held.append((offset, record))
-            else:
-                visible.append((offset, record))
-                last = offset
-        return Release(tuple(visible), last) if last >= base_offset else None
+        first = offset = base_offset
+        run: list[R] = []
+        for record in records:
+            marker = _MARKERS.get(type(record))
+            if marker is None:
+                run.append(record)
+                offset += len(record.rows) if isinstance(record, PartitionRows) else 1
+                continue
+            if marker == "begin" and self.began_at is not None:
+                raise ReplayError(
+                    f"offset {offset}: {record} inside the transaction that began at {self.began_at}"
+                )
+            if marker != "begin" and self.began_at is None:
+                raise ReplayError(f"offset {offset}: {record} outside of any transaction")
+            if run:
+                yield "visible" if marker == "begin" else "held", first, offset - 1, run
+            self.began_at = offset if marker == "begin" else None
+            yield marker, offset, offset, ()
+            first = offset = offset + 1
+            run = []
+        if run:
+            yield "visible" if self.began_at is None else "held", first, offset - 1, run

@@ -52,7 +52,7 @@ DIGEST_FORM: Final = b"\x01"
 _DIGEST_LEVEL: Final = 30
 """Other records are hashed as this metadata.version writes them, whatever the image's own is: it loses nothing."""
 _SUM_BYTES: Final = 32
-_NOBODY: Final = NodeId(-1)
+_NO_BROKER: Final = NodeId(-1)
 
 _Record = TypeVar("_Record")
 
@@ -200,12 +200,12 @@ def _producer_ids(producer_ids: ProducerIdsImage) -> Iterator[AnyDataRecord]:
     if producer_ids.next_producer_id >= 0:
         # Who asked for the last block is not kept, as in Kafka.
         yield ProducerIdsRecord(
-            broker_id=_NOBODY, broker_epoch=-1, next_producer_id=producer_ids.next_producer_id
+            broker_id=_NO_BROKER, broker_epoch=-1, next_producer_id=producer_ids.next_producer_id
         )
 
 
 def _acls(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    for acl_id in sorted(image.acls.by_id):
+    for acl_id in sorted(image.acls.by_id, key=lambda one: one.int):
         yield acl_record(acl_id, image.acls.by_id[acl_id])
 
 

@@ -28,30 +28,10 @@ from quorate.metadata.network.connection import (
     Connection,
     Failure,
     FailureKind,
-    Plaintext,
     connect,
 )
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, says_moved
-
-__all__ = [
-    "Address",
-    "CallFailed",
-    "ClientSecurity",
-    "ClusterClient",
-    "ClusterView",
-    "ConnectFailed",
-    "Connection",
-    "Failure",
-    "FailureKind",
-    "NeedsBroker",
-    "NoAnswer",
-    "Node",
-    "OutcomeUnknown",
-    "Plaintext",
-    "connect",
-    "open_client",
-]
 
 CONNECT_MS: Final = 3_000
 """The timeout of one node for the connection and its ApiVersions."""

@@ -17,13 +17,14 @@ import ssl
 from collections import deque
 from collections.abc import Awaitable, Callable
 from enum import Enum
-from functools import cache
+from functools import cache, cached_property
 from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
+from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.handshakes import explain_handshake
@@ -300,6 +301,12 @@ class Connection:
         self._earlier = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
         self._life = trio.CancelScope()
         self._loss: Failure | None = None
+
+    @cached_property
+    def replica(self) -> ReplicaKey | None:
+        """The replica that the peer reports to be; None: it reports none."""
+        peer = self.peer
+        return None if peer.replica_id < 0 else ReplicaKey(NodeId(peer.replica_id), peer.replica_directory_id)
 
     @property
     def is_open(self) -> bool:

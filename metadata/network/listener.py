@@ -24,6 +24,7 @@ import attrs
 import structlog
 import trio
 
+from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
@@ -105,7 +106,7 @@ class Security(Protocol):
         ...
 
 
-class Plaintext:
+class ServerPlaintext:
     """No authentication: every client is `User:ANONYMOUS`."""
 
     async def authenticate(
@@ -134,7 +135,7 @@ class Listener:
         self.cut = 0
         """Connections closed because of their client's behaviour."""
         self._service = service
-        self._security: Security = Plaintext() if security is None else security
+        self._security: Security = ServerPlaintext() if security is None else security
         self._limiter = ConnectionLimiter(Limits()) if room is None else room
         self._decoder = decoder
         self._turns = trio.Lock()  # fair: connections with more requests than their share continue in turn
@@ -189,7 +190,7 @@ class Listener:
     async def _accept(self, source: trio.abc.Listener[Any], nursery: trio.Nursery) -> None:
         async with source:
             while True:
-                await trio.sleep(self._limiter.wait_ms(_now_ms()) / 1000)
+                await trio.sleep(self._limiter.wait_ms(now_ms()) / 1000)
                 try:
                     stream = await source.accept()
                 except OSError as error:
@@ -200,7 +201,7 @@ class Listener:
                     continue
                 self._accept_stream(stream, nursery)
                 for _ in range(_ACCEPTED_AT_ONCE - 1):
-                    if self._limiter.wait_ms(_now_ms()) > 0 or (stream := accept_now(source)) is None:
+                    if self._limiter.wait_ms(now_ms()) > 0 or (stream := accept_now(source)) is None:
                         break
                     self._accept_stream(stream, nursery)
 
@@ -243,7 +244,7 @@ class Listener:
         while True:
             idle_ms = self._limiter.limits.idle_ms
             await trio.sleep(idle_ms / 10_000)
-            before = _now_ms() - idle_ms
+            before = now_ms() - idle_ms
             for connection in self._connections:
                 if connection.active_ms <= before:
                     connection.close()
@@ -503,7 +504,7 @@ class _Connection:
         return advertised(self._service, self._listener_name, call.request, let_in=True)
 
     def _now_ms(self) -> int:
-        """As the function of this name, but faster."""
+        """As `clock.now_ms`, but faster."""
         return int(self._clock() * 1000)
 
     @property
@@ -556,10 +557,6 @@ class _Written:
 
     def gone(self) -> None:
         """No caller waits for it."""
-
-
-def _now_ms() -> int:
-    return int(trio.current_time() * 1000)
 
 
 def host_of(stream: trio.abc.Stream) -> str:

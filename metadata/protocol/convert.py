@@ -299,3 +299,20 @@ def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool)
         return ErrorCode(stated)
     check(not isinstance(stated, uuid.UUID), "no message has a uuid default but zero")
     return stated if isinstance(stated, bool | str | bytes) else int(stated)
+
+
+@attrs.define
+class Source:
+    """The source of one generated reader or writer, and the objects that it refers to."""
+
+    flexible: bool
+    lines: list[str] = attrs.field(factory=list)
+    names: dict[str, Any] = attrs.field(factory=dict)
+
+    def add(self, *lines: str) -> None:
+        self.lines.extend("    " + line for line in lines)
+
+    def bind(self, prefix: str, thing: object) -> str:
+        name = f"{prefix}{len(self.names)}"
+        self.names[name] = thing
+        return name

@@ -13,6 +13,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.own_tags import own_tag
+from quorate.metadata.values import value_class
 
 MAX_INT32: Final = 2**31 - 1
 NOT_TRACKED: Final = 2**63 - 1
@@ -97,7 +98,7 @@ class BeginQuorumEpochRequestTopicData:
 
 
 @attrs.frozen(kw_only=True)
-class LeaderEndpoint:
+class Listener:
     name: str
     host: str
     port: int
@@ -110,14 +111,14 @@ class BeginQuorumEpochRequest:
     cluster_id: str | None = None
     voter_id: int = -1
     topics: tuple[BeginQuorumEpochRequestTopicData, ...] = ()
-    leader_endpoints: tuple[LeaderEndpoint, ...] = ()
+    leader_endpoints: tuple[Listener, ...] = ()
     leader_directory_id: uuid.UUID = own_tag(10_000, "uuid", default=ZERO_UUID)
     new_endpoint: str = own_tag(10_001, "string", default="")
     """The leader's advertised endpoint, if the log has another one. The voter is asked to test it."""
 
 
 @attrs.frozen(kw_only=True)
-class BeginQuorumEpochResponsePartitionData:
+class QuorumEpochResponsePartitionData:
     partition_index: int
     error_code: ErrorCode = ErrorCode.none
     leader_id: int
@@ -125,9 +126,9 @@ class BeginQuorumEpochResponsePartitionData:
 
 
 @attrs.frozen(kw_only=True)
-class BeginQuorumEpochResponseTopicData:
+class QuorumEpochResponseTopicData:
     topic_name: str
-    partitions: tuple[BeginQuorumEpochResponsePartitionData, ...] = ()
+    partitions: tuple[QuorumEpochResponsePartitionData, ...] = ()
 
 
 @attrs.frozen(kw_only=True)
@@ -135,7 +136,7 @@ class BeginQuorumEpochResponse:
     api_key: ClassVar[int] = 53
 
     error_code: ErrorCode = ErrorCode.none
-    topics: tuple[BeginQuorumEpochResponseTopicData, ...] = ()
+    topics: tuple[QuorumEpochResponseTopicData, ...] = ()
     node_endpoints: tuple[NodeEndpoint, ...] = ()
     new_endpoint_works: bool = own_tag(10_000, "bool", default=False)
     """The voter has reached the leader at its new endpoint."""
@@ -169,21 +170,7 @@ class EndQuorumEpochRequest:
 
     cluster_id: str | None = None
     topics: tuple[EndQuorumEpochRequestTopicData, ...] = ()
-    leader_endpoints: tuple[LeaderEndpoint, ...] = ()
-
-
-@attrs.frozen(kw_only=True)
-class EndQuorumEpochResponsePartitionData:
-    partition_index: int
-    error_code: ErrorCode = ErrorCode.none
-    leader_id: int
-    leader_epoch: int
-
-
-@attrs.frozen(kw_only=True)
-class EndQuorumEpochResponseTopicData:
-    topic_name: str
-    partitions: tuple[EndQuorumEpochResponsePartitionData, ...] = ()
+    leader_endpoints: tuple[Listener, ...] = ()
 
 
 @attrs.frozen(kw_only=True)
@@ -191,7 +178,7 @@ class EndQuorumEpochResponse:
     api_key: ClassVar[int] = 54
 
     error_code: ErrorCode = ErrorCode.none
-    topics: tuple[EndQuorumEpochResponseTopicData, ...] = ()
+    topics: tuple[QuorumEpochResponseTopicData, ...] = ()
     node_endpoints: tuple[NodeEndpoint, ...] = ()
 
 
@@ -201,7 +188,7 @@ class FetchReplicaState:
     replica_epoch: int = -1
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class FetchPartition:
     partition: int
     current_leader_epoch: int = -1
@@ -213,7 +200,7 @@ class FetchPartition:
     high_watermark: int = NOT_TRACKED
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class FetchTopic:
     topic_id: uuid.UUID = ZERO_UUID
     partitions: tuple[FetchPartition, ...] = ()
@@ -225,7 +212,7 @@ class ForgottenTopic:
     partitions: tuple[int, ...] = ()
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class FetchRequest:
     api_key: ClassVar[int] = 1
 
@@ -393,13 +380,6 @@ class DescribeQuorumResponsePartitionData:
 class DescribeQuorumResponseTopicData:
     topic_name: str
     partitions: tuple[DescribeQuorumResponsePartitionData, ...] = ()
-
-
-@attrs.frozen(kw_only=True)
-class Listener:
-    name: str
-    host: str
-    port: int
 
 
 @attrs.frozen(kw_only=True)

@@ -13,11 +13,9 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final
 
-import attrs
-
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID, uuid_from_bytes
-from quorate.metadata.protocol.convert import StructPlan, WireField, message_plan
+from quorate.metadata.protocol.convert import Source, StructPlan, WireField, message_plan
 
 Read = Callable[[bytes, int], tuple[Any, int]]
 
@@ -56,7 +54,7 @@ def read_message(value_class: type, version: int, buffer: bytes, position: int, 
     Raises:
         RemoteProtocolError: these bytes are not such a message.
     """
-    read = _message_reader(value_class, version, is_request)
+    read = message_reader(value_class, version, is_request)
     return _read_whole(read, value_class, version, buffer, position, lenient=is_request)
 
 
@@ -84,7 +82,7 @@ def _read_whole(
 
 
 @cache
-def _message_reader(value_class: type, version: int, is_request: bool) -> Read:
+def message_reader(value_class: type, version: int, is_request: bool) -> Read:
     return _struct_reader(message_plan(value_class, version, is_request=is_request))
 
 
@@ -155,22 +153,7 @@ def _too_long(name: str, size: int) -> Malformed:
     return Malformed(f"{name} has a length of {size}, which is impossible here")
 
 
-@attrs.define
-class _Source:
-    """The source of one reader, and the objects that it refers to."""
-
-    flexible: bool
-    lines: list[str] = attrs.field(factory=list)
-    names: dict[str, Any] = attrs.field(factory=dict)
-
-    def add(self, *lines: str) -> None:
-        self.lines.extend("    " + line for line in lines)
-
-    def bind(self, prefix: str, thing: object) -> str:
-        name = f"{prefix}{len(self.names)}"
-        self.names[name] = thing
-        return name
-
+class _Source(Source):
     def compiled(self, result: str) -> Read:
         scope: dict[str, Any] = self.names | {
             "read_varint": read_varint,

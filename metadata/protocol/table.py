@@ -23,8 +23,8 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.api_names import api_called
 from quorate.metadata.protocol.convert import message_plan
-from quorate.metadata.protocol.reading import read_message, skip_tags
-from quorate.metadata.protocol.writing import write_message
+from quorate.metadata.protocol.reading import message_reader, read_message, skip_tags
+from quorate.metadata.protocol.writing import message_writer, write_message
 from quorate.metadata.values import value_class
 
 API_VERSIONS: Final = cluster.ApiVersionsRequest.api_key
@@ -236,6 +236,14 @@ def _read_head(frame: bytes) -> tuple[int, int, int, str | None, int]:
     if end > len(frame):
         raise RemoteProtocolError(f"a client id of {size} bytes in a frame of {len(frame)}")
     return key, version, correlation_id, client_id, end
+
+
+def prepare_codecs(*api_keys: int) -> None:
+    """Builds the codecs of the newest versions now. Otherwise the first message of each API waits for that."""
+    for api in map(APIS.__getitem__, api_keys):
+        for kind, is_request in ((api.request, True), (api.response, False)):
+            message_reader(kind, api.last, is_request)
+            message_writer(kind, api.last, is_request)
 
 
 def decode_request(frame: bytes | memoryview) -> RequestFrame:

@@ -11,7 +11,7 @@ NO_TIME: Final = -1
 
 
 @attrs.frozen(kw_only=True)
-class CreatableRenewers:
+class TokenPrincipal:
     principal_type: str
     principal_name: str
 
@@ -23,7 +23,7 @@ class CreateDelegationTokenRequest:
     owner_principal_type: str | None = None
     owner_principal_name: str | None = None
     """None or empty: the client."""
-    renewers: tuple[CreatableRenewers, ...] = ()
+    renewers: tuple[TokenPrincipal, ...] = ()
     max_lifetime_ms: int = -1
     """Not positive: as long as the controller allows."""
 
@@ -82,23 +82,11 @@ class ExpireDelegationTokenResponse:
 
 
 @attrs.frozen(kw_only=True)
-class DescribeDelegationTokenOwner:
-    principal_type: str
-    principal_name: str
-
-
-@attrs.frozen(kw_only=True)
 class DescribeDelegationTokenRequest:
     api_key: ClassVar[int] = 41
 
-    owners: tuple[DescribeDelegationTokenOwner, ...] | None = None
+    owners: tuple[TokenPrincipal, ...] | None = None
     """None: the tokens of all owners."""
-
-
-@attrs.frozen(kw_only=True)
-class DescribedDelegationTokenRenewer:
-    principal_type: str
-    principal_name: str
 
 
 @attrs.frozen(kw_only=True)
@@ -112,7 +100,7 @@ class DescribedDelegationToken:
     max_timestamp: int
     token_id: str
     hmac: bytes = attrs.field(repr=False)
-    renewers: tuple[DescribedDelegationTokenRenewer, ...] = ()
+    renewers: tuple[TokenPrincipal, ...] = ()
 
 
 @attrs.frozen(kw_only=True)

@@ -9,9 +9,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final
 
-import attrs
-
-from quorate.metadata.protocol.convert import StructPlan, UnencodableValue, WireField, message_plan
+from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
 
 Write = Callable[[bytearray, Any], None]
@@ -26,7 +24,7 @@ def write_message(out: bytearray, version: int, value: Any, *, is_request: bool)
         UnencodableValue: the version cannot express the value, or a field is not of its type.
     """
     value_class: type = type(value)
-    _write_whole(_message_writer(value_class, version, is_request), out, version, value)
+    _write_whole(message_writer(value_class, version, is_request), out, version, value)
 
 
 def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
@@ -46,7 +44,7 @@ def _write_whole(write: Write, out: bytearray, version: int, value: Any) -> None
 
 
 @cache
-def _message_writer(value_class: type, version: int, is_request: bool) -> Write:
+def message_writer(value_class: type, version: int, is_request: bool) -> Write:
     return _struct_writer(message_plan(value_class, version, is_request=is_request))
 
 
@@ -83,22 +81,7 @@ def _dropped(name: str, value: object) -> UnencodableValue:
     return UnencodableValue(f"this version has no field {name}, which is {value!r}")
 
 
-@attrs.define
-class _Source:
-    """The source of one writer, and the objects that it refers to."""
-
-    flexible: bool
-    lines: list[str] = attrs.field(factory=list)
-    names: dict[str, Any] = attrs.field(factory=dict)
-
-    def add(self, *lines: str) -> None:
-        self.lines.extend("    " + line for line in lines)
-
-    def bind(self, prefix: str, thing: object) -> str:
-        name = f"{prefix}{len(self.names)}"
-        self.names[name] = thing
-        return name
-
+class _Source(Source):
     def compiled(self) -> Write:
         scope: dict[str, Any] = self.names | {
             "put_varint": put_varint,

@@ -15,7 +15,6 @@ from quorate.metadata.raft.core.effects import (
     Effects,
     Flush,
     ReadAnswer,
-    RejectClusterId,
     SendRequest,
     SendResponse,
 )
@@ -91,14 +90,8 @@ def carry_out(effects: Effects, handler: EffectHandler) -> SnapshotInstalled | N
         installed = SnapshotInstalled(handler.log.summary())
     if effects.append:
         handler.log.append(effects.append, effects.flushed_to)
-    for message in effects.send:
-        match message:
-            case SendRequest():
-                handler.send_request(message)
-            case SendResponse(token=token, response=response):
-                handler.send_response(token, _with_data(handler.log, response))
-            case RejectClusterId(token=token):
-                handler.reject_cluster_id(token)
+    if effects.send:
+        _send(effects, handler)
     if effects.flush is not None:
         handler.start_flush(effects.flush)
     if effects.committed is not None:
@@ -110,6 +103,20 @@ def carry_out(effects: Effects, handler: EffectHandler) -> SnapshotInstalled | N
     if effects.superseded_by is not None:
         handler.superseded(effects.superseded_by)
     return installed
+
+
+def _send(effects: Effects, handler: EffectHandler) -> None:
+    """Equal responses in a row share their data: they agree in offsets, size limit, epoch and high watermark."""
+    last: tuple[Response, Response] | None = None
+    for message in effects.send:
+        if isinstance(message, SendResponse):
+            if last is None or last[0] != message.response:
+                last = message.response, _with_data(handler.log, message.response)
+            handler.send_response(message.token, last[1])
+        elif isinstance(message, SendRequest):
+            handler.send_request(message)
+        else:
+            handler.reject_cluster_id(message.token)
 
 
 def _with_data(log: Log, response: Response) -> Response:

@@ -24,7 +24,6 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.records.batch import CorruptBatch, decode_batches
 
 WireRequest = (
@@ -171,14 +170,11 @@ def _begin_to_wire(request: raft.BeginQuorumEpochRequest, cluster_id: str) -> wi
         leader_epoch=request.epoch,
     )
     topic = wire.BeginQuorumEpochRequestTopicData(topic_name=METADATA_TOPIC, partitions=(partition,))
-    endpoints = tuple(
-        wire.LeaderEndpoint(name=one.name, host=one.host, port=one.port) for one in request.endpoints
-    )
     return wire.BeginQuorumEpochRequest(
         cluster_id=cluster_id,
         voter_id=request.voter.id,
         topics=(topic,),
-        leader_endpoints=endpoints,
+        leader_endpoints=_listeners(request.endpoints),
         leader_directory_id=request.leader_directory_id or ZERO_UUID,
         new_endpoint=_endpoint_to_wire(request.new_endpoint),
     )
@@ -193,7 +189,7 @@ def _begin_from_wire(request: wire.BeginQuorumEpochRequest) -> raft.BeginQuorumE
         epoch=Epoch(partition.leader_epoch),
         leader_id=NodeId(partition.leader_id),
         voter=_key(request.voter_id, partition.voter_directory_id),
-        endpoints=tuple(Endpoint(one.name, one.host, one.port) for one in request.leader_endpoints),
+        endpoints=_endpoints(request.leader_endpoints),
         leader_directory_id=_known(request.leader_directory_id),
         new_endpoint=_endpoint_from_wire(request.new_endpoint),
     )
@@ -342,25 +338,19 @@ def response_to_wire(response: raft.Response) -> WireResponse:
             )
             topic = wire.VoteResponseTopicData(topic_name=METADATA_TOPIC, partitions=(vote,))
             return wire.VoteResponse(topics=(topic,), node_endpoints=nodes)
-        case raft.BeginQuorumEpochResponse():
-            begun = wire.BeginQuorumEpochResponsePartitionData(
+        case raft.BeginQuorumEpochResponse() | raft.EndQuorumEpochResponse():
+            part = wire.QuorumEpochResponsePartitionData(
                 partition_index=0, error_code=response.error, leader_id=leader_id, leader_epoch=leader.epoch
             )
-            begin_topic = wire.BeginQuorumEpochResponseTopicData(
-                topic_name=METADATA_TOPIC, partitions=(begun,)
-            )
+            epoch_topic = wire.QuorumEpochResponseTopicData(topic_name=METADATA_TOPIC, partitions=(part,))
+            if isinstance(response, raft.EndQuorumEpochResponse):
+                return wire.EndQuorumEpochResponse(topics=(epoch_topic,), node_endpoints=nodes)
             return wire.BeginQuorumEpochResponse(
-                topics=(begin_topic,),
+                topics=(epoch_topic,),
                 node_endpoints=nodes,
                 new_endpoint_works=response.new_endpoint_works,
                 replaying=response.replaying,
             )
-        case raft.EndQuorumEpochResponse():
-            ended = wire.EndQuorumEpochResponsePartitionData(
-                partition_index=0, error_code=response.error, leader_id=leader_id, leader_epoch=leader.epoch
-            )
-            end_topic = wire.EndQuorumEpochResponseTopicData(topic_name=METADATA_TOPIC, partitions=(ended,))
-            return wire.EndQuorumEpochResponse(topics=(end_topic,), node_endpoints=nodes)
         case raft.FetchResponse():
             return _fetched_to_wire(response, leader_id, nodes)
         case raft.FetchSnapshotResponse():
@@ -523,17 +513,6 @@ def _change_from_wire(
 
 
 # ---- pieces ------------------------------------------------------------------------------------------
-
-
-def describe_quorum_nodes(voters: VoterSet) -> tuple[wire.DescribeQuorumNode, ...]:
-    """The voters with all their listeners, as in DescribeQuorum v2."""
-    return tuple(
-        wire.DescribeQuorumNode(
-            node_id=voter.voter_id,
-            listeners=_listeners(voter.endpoints),
-        )
-        for voter in voters.voters.values()
-    )
 
 
 def _listeners(endpoints: Sequence[Endpoint]) -> tuple[wire.Listener, ...]:

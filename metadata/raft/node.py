@@ -10,18 +10,20 @@ flushed once (group commit, without a linger timer).
 
 import gc
 import math
-import time
 import uuid
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 import structlog
 import trio
 
+from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import check
-from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
-from quorate.metadata.raft.core import pacing, retention, snapshots, takeover
+from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core import pacing, replication, retention, snapshots, takeover
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -44,7 +46,7 @@ from quorate.metadata.raft.core.events import (
     Token,
 )
 from quorate.metadata.raft.core.log_interface import Log
-from quorate.metadata.raft.core.messages import LeaderAndEpoch, Request, Response
+from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch, Request, Response
 from quorate.metadata.raft.core.retention import RetentionLimits
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
@@ -52,11 +54,13 @@ from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.effects_executor import carry_out
+from quorate.metadata.raft.image_cache import Cached, ImageCache
+from quorate.metadata.raft.old_objects import freeze_as_topics_grow
 from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
 from quorate.metadata.records.batch import RecordBatch
 
-_APPLY_BYTES_PER_READ: Final = 128 * 1024
-_SLICE_MS: Final = 20
+_APPLY_BYTES_PER_READ: Final = 32 * 1024
+_SLICE_MS: Final = 5
 """How long a turn may apply committed records before the inbox is checked again."""
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
@@ -90,6 +94,10 @@ class StateMachine(Protocol):
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
         """Replaces the whole state; yields between slices. Until it is exhausted, `on_committed` and `on_claimed` are
         not called; all other methods may be."""
+        ...
+
+    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
+        """Replaces the whole state by a committed image that ends there."""
         ...
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
@@ -127,16 +135,6 @@ class Transport(Protocol):
     def send(self, request: SendRequest) -> None: ...
 
 
-def now_ms() -> int:
-    """The node's clock: trio's, in whole milliseconds."""
-    return int(trio.current_time() * 1000)
-
-
-def wall_ms() -> int:
-    """The wall clock, in whole milliseconds since 1970: for times that operators and other hosts read."""
-    return time.time_ns() // 1_000_000
-
-
 class RaftNode:
     """See the module's docstring. `run` lasts as long as the node."""
 
@@ -152,6 +150,7 @@ class RaftNode:
         free_space_floor_bytes: int = 0,
         retention_limits: RetentionLimits | None = None,
         disk_speed: DiskSpeed | None = None,
+        cache: ImageCache | None = None,
     ) -> None:
         self.core = core
         self.log = log
@@ -161,6 +160,7 @@ class RaftNode:
         self._transport = transport
         self._machine = machine
         self._schedule = schedule
+        self._cache = cache
         self._floor_bytes = free_space_floor_bytes
         self._retention_limits = retention_limits or RetentionLimits()
         self._clock: Callable[[], float] = trio.current_time
@@ -169,8 +169,7 @@ class RaftNode:
         self._sleeping: trio.CancelScope | None = None
         """While the node's task sleeps: the scope whose deadline wakes it."""
         self._sleeps_until_ms: int | None = None
-        self._core_due_ms: int | None = None
-        """The core's next deadline, cached until the next step."""
+        self._core_due_ms: int | None = None  # cached until the next step
         self._core_asked = False
         self._unfinished = True
         """Whether another turn is needed, even without events."""
@@ -186,8 +185,7 @@ class RaftNode:
         self._last_read_id = 0
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
         self._committed: Offset | None = None
-        self.free_bytes: int | None = None
-        """Free disk space at the last check; None before."""
+        self.free_bytes: int | None = None  # at the last check
         self._loading: Iterator[None] | None = None
         self._loading_end = FIRST_OFFSET
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
@@ -212,7 +210,11 @@ class RaftNode:
         self._last_token += 1
         token = Token(self._last_token)
         self._replies[token] = reply
-        self.submit(RequestReceived(token, request, cluster_id))
+        self._inbox.append(RequestReceived(token, request, cluster_id))
+        if isinstance(request, FetchRequest) and replication.is_paced(self.core, request):
+            self._run_turn_later()  # observers fetch at the same time, so one turn takes them all
+        else:
+            self._run_turn_if_idle()
 
     def _on_flushed(self, flush: Flush) -> None:
         self.submit(LogFlushed(flush.end_offset, flush.generation))
@@ -223,7 +225,7 @@ class RaftNode:
         return self.core.log.voters
 
     def now_ms(self) -> int:
-        """As the function of this name, but faster."""
+        """As `clock.now_ms`, but faster."""
         return int(self._clock() * 1000)
 
     def request_turn(self) -> None:
@@ -232,9 +234,8 @@ class RaftNode:
         self._wanted += 1
         if self._single_client and self._wanted == 1 and self._committed == self.core.log.end.offset:
             self._run_turn_if_idle()
-            return
-        self._unfinished = True
-        self._wake.set()
+        else:
+            self._run_turn_later()
 
     def confirm_read(self, tell: Callable[[bool], None]) -> None:
         """Calls `tell(True)` once the image has everything that was acknowledged before this call, on any node;
@@ -260,6 +261,15 @@ class RaftNode:
     def claimed_epoch(self) -> Epoch | None:
         """The epoch in which this node is the active controller; None if it is not."""
         return self._claimed
+
+    @property
+    def active_controller(self) -> LeaderAndEpoch:
+        """The leader, as clients may know it. This node names itself only once it is active: before that its image may
+        lack the last records that former leaders acknowledged."""
+        leader = self.leader
+        return (
+            LeaderAndEpoch(leader.epoch) if self.core.leads and self.claimed_epoch != leader.epoch else leader
+        )
 
     @property
     def high_watermark(self) -> Offset | None:
@@ -288,11 +298,15 @@ class RaftNode:
             nursery.start_soon(self._snapshotter)
             self._clock = trio.lowlevel.current_clock().current_time
             self._schedule.begin(now_ms())
-            self._begin_with_snapshot()
+            self._loading = self._load_at_start()
+            self._loading_end = self._snapshot_end()
             self._step(Started())
             self._check_space()
             nursery.start_soon(self._watch_space)
             nursery.start_soon(self._watch_retention)
+            if self._cache is not None:
+                nursery.start_soon(self._cache.keep_current, self._to_cache)
+                nursery.start_soon(freeze_as_topics_grow, self._topic_count)
             task_status.started()
             while not self._stopped.is_set():
                 until, began = self._sleeps_until_ms, self.now_ms()
@@ -340,6 +354,10 @@ class RaftNode:
         self._sleeps_until_ms = until_ms
         return math.inf if until_ms is None else until_ms / 1000 + _ROUNDING_S
 
+    def _run_turn_later(self) -> None:
+        self._unfinished = True
+        self._wake.set()
+
     def _run_turn_if_idle(self) -> None:
         """Takes a turn immediately if the node is idle and no flush is running; otherwise the node's task does later.
 
@@ -351,8 +369,7 @@ class RaftNode:
             return
         resting, self._sleeping = self._sleeping, None
         if resting is None or self._flushes.running:
-            self._unfinished = True
-            self._wake.set()
+            self._run_turn_later()
             return
         try:
             self._turn()
@@ -420,6 +437,7 @@ class RaftNode:
         self._elections.write(election)
 
     def wait_for_flush(self) -> None:
+        check(self.core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
         self._flushes.wait()
 
     def send_request(self, request: SendRequest) -> None:
@@ -491,15 +509,40 @@ class RaftNode:
 
     # ---- applying ------------------------------------------------------------------------------------
 
-    def _begin_with_snapshot(self) -> None:
-        newest = self.core.log.newest_snapshot
-        if newest is not None:
-            self._load(newest)
+    def _load_at_start(self) -> Iterator[None]:
+        cached = None if self._cache is None else (yield from self._cache.load(self.core.log))
+        if cached is not None:
+            self._loading_end = Offset(cached.image.offset + 1)
+            end = OffsetAndEpoch(self._loading_end, Epoch(cached.image.provenance.epoch))
+            self._machine.load_image(end, cached.image)
+            self._schedule.applied(cached.bytes_since(self._snapshot_end()))
+            self.note(f"has loaded its image cache, which ends at {end}")
+        elif (newest := self.core.log.newest_snapshot) is not None:
+            yield from self._load(newest)
 
-    def _load(self, snapshot_id: OffsetAndEpoch) -> None:
+    def _load(self, snapshot_id: OffsetAndEpoch) -> Iterator[None]:
         self._claimed = None
-        self._loading = self._machine.load_snapshot(snapshot_id, self.log.snapshot_records(snapshot_id))
         self._loading_end = snapshot_id.offset
+        return self._machine.load_snapshot(snapshot_id, self.log.snapshot_records(snapshot_id))
+
+    def _snapshot_end(self) -> Offset:
+        return (self.core.log.newest_snapshot or LOG_START).offset
+
+    def _topic_count(self) -> int:
+        current = self._to_cache()
+        return 0 if current is None else current.image.topics.topic_count
+
+    def _is_catching_up(self) -> bool:
+        """Then a snapshot or a cache would be old before it is written."""
+        return self._loading is not None or self.core.replaying
+
+    def _to_cache(self) -> Cached | None:
+        source = None if self._is_catching_up() else self._machine.snapshot_source()
+        return (
+            None
+            if source is None or source.image is None
+            else Cached(source.image, self._schedule.bytes_since, self._snapshot_end())
+        )
 
     def _apply(self) -> bool:
         """Applies committed records to the state machine, for one slice; True if more is left."""
@@ -510,16 +553,16 @@ class RaftNode:
             newest = self.core.log.newest_snapshot
             check(newest is not None, "the log starts after the applied offset, and there is no snapshot")
             if newest is not None:
-                self._load(newest)
+                self._loading = self._load(newest)
         if self._loading is not None:
             for _ in self._loading:
                 if now_ms() >= until:
+                    gc.freeze()
                     return True
             self._loading = None
             self.applied = self._loading_end
-            # The loaded state is permanent: full garbage collections must not traverse it each time.
-            gc.collect()
-            gc.freeze()
+            if self.applied:  # the loaded state is permanent: full garbage collections must not traverse it
+                gc.freeze()
         target = self._committed
         while target is not None and self.applied < target:
             batches = self.log.read(self.applied, target, _APPLY_BYTES_PER_READ)
@@ -586,23 +629,21 @@ class RaftNode:
             self._snapshot_wanted = trio.Event()
             source = self._machine.snapshot_source()
             limit = snapshots.max_snapshot_end(self.core)
-            if source is None or source.snapshot_id.offset > limit or self._loading is not None:
-                self._snapshot_after_ms = (
-                    now_ms() + _SNAPSHOT_RETRY_MS
-                )  # still due: its records must be flushed first
+            if source is None or source.snapshot_id.offset > limit or self._is_catching_up():
+                self._snapshot_after_ms = now_ms() + _SNAPSHOT_RETRY_MS  # it stays due
             else:
                 covered_bytes = self._schedule.bytes_since
                 if source.snapshot_id not in self.core.log.snapshots:
                     await self._write_snapshot(source)
                 self._schedule.taken(now_ms(), bytes_after=self._schedule.bytes_since - covered_bytes)
+            del source  # an old image must not stay in memory
             self._snapshot_running = False
 
     async def _write_snapshot(self, source: SnapshotSource) -> None:
-        await write_snapshot(self.core, self.log, source)
+        before_finish = None
+        if self._cache is not None and source.image is not None:
+            cached = Cached(source.image, self._schedule.bytes_since, self._snapshot_end())
+            before_finish = partial(self._cache.catch_up, cached)
+        await write_snapshot(self.core, self.log, source, before_finish)
         self.submit(SnapshotCreated(source.snapshot_id))
         self._delete_old_snapshots()
-
-
-def leader_id_of(leader: LeaderAndEpoch) -> NodeId:
-    """The leader's id as in Kafka's responses: -1 if unknown."""
-    return NodeId(-1) if leader.leader_id is None else leader.leader_id

@@ -5,7 +5,6 @@ another replica gets no requests (`core.addresses`). A link never retries: the c
 and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
 """
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -19,12 +18,13 @@ from quorate.metadata.network.connection import (
     ClientSecurity,
     ConnectFailed,
     Connection,
+    Failure,
     FailureKind,
     connect,
 )
-from quorate.metadata.network.connection import Failure as NoAnswer
+from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.raft.core.effects import SendRequest
-from quorate.metadata.raft.core.events import Event, Failure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.events import Event, PeerFailure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     FetchRequest,
     FetchResponse,
@@ -36,15 +36,12 @@ from quorate.metadata.raft.fetch_codec import FetchCodec
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
 from quorate.metadata.records.features import KRAFT_VERSION
 
-_IDLE_S: Final = 60.0
-"""An unconnected link without requests is removed after this time: peers change addresses."""
-
 _FAILURES: Final = {
-    FailureKind.REFUSED: Failure.REFUSED,
-    FailureKind.RESET: Failure.RESET,
-    FailureKind.CLOSED: Failure.RESET,
-    FailureKind.UNSUPPORTED_VERSION: Failure.UNSUPPORTED,
-    FailureKind.WRONG_REPLICA: Failure.WRONG_REPLICA,
+    FailureKind.REFUSED: PeerFailure.REFUSED,
+    FailureKind.RESET: PeerFailure.RESET,
+    FailureKind.CLOSED: PeerFailure.RESET,
+    FailureKind.UNSUPPORTED_VERSION: PeerFailure.UNSUPPORTED,
+    FailureKind.WRONG_REPLICA: PeerFailure.WRONG_REPLICA,
 }
 """All other kinds say nothing about the peer's process: the core handles them as a timeout."""
 
@@ -82,40 +79,22 @@ class PeerLinks:
         self._fetches = FetchCodec(cluster_id=cluster_id, client_id=self._client_id, listener=listener)
         self._timeout_ms = request_timeout_ms
         self._security = security
-        self._links: dict[tuple[str, int, ReplicaKey | None], _Link] = {}
+        self._pool = LinkPool(self._find, self._put, self.fail)
         self._warned: dict[tuple[str, int], str] = {}
         self._outcomes: dict[tuple[str, int], LeaderAndEpoch | str] = {}
-        self._nursery: trio.Nursery | None = None
         self._submit: Submit | None = None
 
     async def run(
         self, submit: Submit, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Runs until cancelled. `submit` takes the results: the node's inbox."""
-        async with trio.open_nursery() as nursery:
-            self._nursery, self._submit = nursery, submit
-            task_status.started()
-            await trio.sleep_forever()
+        self._submit = submit
+        await self._pool.run(task_status=task_status)
 
     def send(self, request: SendRequest) -> None:
         """Sends a request. Exactly one event reports the result, to the inbox of a node that may be in a turn."""
         endpoint, replica = request.peer.endpoint, request.peer.replica
-        where = (endpoint.host, endpoint.port, replica)
-        link = self._links.get(where)
-        if link is None:
-            if self._nursery is None or self._submit is None:
-                raise RuntimeError("PeerLinks.send before run")
-            link = self._links[where] = _Link(endpoint, replica, self)
-            self._nursery.start_soon(self._run_link, link)
-        link.send(request)
-
-    async def _run_link(self, link: "_Link") -> None:
-        try:
-            await link.run()
-        finally:
-            where = (link.endpoint.host, link.endpoint.port, link.replica)
-            if self._links.get(where) is link:
-                del self._links[where]
+        self._pool.send((endpoint.host, endpoint.port, replica), request)
 
     async def open(self, endpoint: Endpoint, host: str | None = None) -> Connection:
         return await connect(
@@ -135,12 +114,14 @@ class PeerLinks:
         hosts = list(dict.fromkeys(str(address[0]) for *_, address in found))
         return hosts if len(hosts) > 1 else (None,)
 
-    async def find(self, endpoint: Endpoint, replica: ReplicaKey | None) -> Connection:
+    async def _find(self, destination: tuple[str, int, ReplicaKey | None]) -> Connection:
         """A connection to that replica, at any of the addresses to which the name resolves.
 
         Raises:
             ConnectFailed: it is at none of them; with the last reason.
         """
+        name, port, replica = destination
+        endpoint = Endpoint(self._listener, name, port)
         problem: ConnectFailed | None = None
         for host in (None,) if replica is None else await self.resolve(endpoint):
             try:
@@ -148,32 +129,41 @@ class PeerLinks:
             except ConnectFailed as failed:
                 problem = failed
                 continue
-            found = replica_behind(connection)
-            if replica is None or found is None or found.matches(replica) or self.is_another_log(connection):
+            found = connection.replica
+            if replica is None or found is None or found.matches(replica) or self._is_another_log(connection):
                 return connection
             connection.close()
             await connection.run()
             problem = _wrong_replica(endpoint, replica, found)
         raise problem or ConnectFailed(FailureKind.UNREACHABLE, f"{endpoint} has no address")
 
-    def is_another_log(self, connection: Connection) -> bool:
+    def _is_another_log(self, connection: Connection) -> bool:
         """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""
         return connection.peer.quorum_name not in ("", self._cluster_id)
 
-    def put(self, connection: Connection, request: SendRequest) -> None:
+    def _put(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
-        endpoint = request.peer.endpoint
+        endpoint, found = request.peer.endpoint, connection.replica
+        if not (request.peer.is_meant(found) or (found and self._is_another_log(connection))):
+            wanted = request.peer.replica
+            why = (
+                _no_voter(endpoint, found)
+                if wanted is None
+                else _wrong_replica(endpoint, wanted, None).failure
+            )
+            self.fail(request, why)
+            return
         if isinstance(request.request, VersionsRequest):  # known since the connection was opened
             response = VersionsResponse(
                 kraft_versions=_kraft_versions(connection),
-                replica=replica_behind(connection),
+                replica=connection.replica,
                 incarnation_id=connection.peer.incarnation_id if connection.peer.incarnation_id.int else None,
             )
             self._tell(ResponseReceived(request.correlation, response))
             return
 
         def on_reply(reply: Any) -> None:
-            if isinstance(reply, NoAnswer):
+            if isinstance(reply, Failure):
                 self.fail(request, reply)
                 return
             try:
@@ -182,7 +172,7 @@ class PeerLinks:
                 )
             except RemoteProtocolError as error:
                 why = self._warn_unusable(endpoint, reply, error)
-                self.fail(request, NoAnswer(kind=FailureKind.NOT_KAFKA, written=True, text=why))
+                self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why))
                 return
             self._outcomes[endpoint.host, endpoint.port] = response.leader
             if self._warned:
@@ -195,7 +185,7 @@ class PeerLinks:
             asked = request_to_wire(request.request, self._cluster_id)
             connection.send(asked, on_reply, timeout_ms=self._timeout_ms)
 
-    def fail(self, request: SendRequest, failure: NoAnswer) -> None:
+    def fail(self, request: SendRequest, failure: Failure) -> None:
         endpoint = request.peer.endpoint
         if failure.kind is not FailureKind.CLOSED:  # closed by this node at shutdown, not by the peer
             self._outcomes[endpoint.host, endpoint.port] = failure.text
@@ -203,7 +193,7 @@ class PeerLinks:
         looked_for_everywhere = anywhere and failure.kind is FailureKind.WRONG_REPLICA
         if failure.kind in _LOGGED and not looked_for_everywhere:
             self._warn_once(endpoint, failure.text)
-        self._tell(RequestFailed(request.correlation, _FAILURES.get(failure.kind, Failure.TIMED_OUT)))
+        self._tell(RequestFailed(request.correlation, _FAILURES.get(failure.kind, PeerFailure.TIMED_OUT)))
 
     def last_said(self) -> dict[Address, str]:
         """The result of the last request to each address, for operators."""
@@ -247,16 +237,8 @@ def _kraft_versions(connection: Connection) -> tuple[int, int] | None:
     return None
 
 
-def replica_behind(connection: Connection) -> ReplicaKey | None:
-    """The replica that the peer reports to be; None: it reports none."""
-    said = connection.peer
-    if said.replica_id < 0:
-        return None
-    return ReplicaKey(NodeId(said.replica_id), said.replica_directory_id)
-
-
-def _no_voter(endpoint: Endpoint, found: ReplicaKey | None) -> NoAnswer:
-    return NoAnswer(
+def _no_voter(endpoint: Endpoint, found: ReplicaKey | None) -> Failure:
+    return Failure(
         kind=FailureKind.WRONG_REPLICA,
         written=False,
         text=f"{Address(endpoint.host, endpoint.port)} is node {found}, which is no voter in this node's log: it may "
@@ -272,60 +254,6 @@ def _wrong_replica(endpoint: Endpoint, wanted: ReplicaKey, found: ReplicaKey | N
         f"{Address(endpoint.host, endpoint.port)} is {who}, not node {wanted}: is this address, or that node's "
         "advertised.listeners, a mistake? Or was its directory formatted again (`quorate quorum replace-controller`)?",
     )
-
-
-class _Link:
-    """The connection to one address, and its queued requests."""
-
-    def __init__(self, endpoint: Endpoint, replica: ReplicaKey | None, links: PeerLinks) -> None:
-        self.endpoint = endpoint
-        self.replica = replica
-        self._found: ReplicaKey | None = None
-        """The replica that the peer reports to be."""
-        self._links = links
-        self._connection: Connection | None = None
-        self._waiting: deque[SendRequest] = deque()
-        self._wanted = trio.Event()
-
-    def send(self, request: SendRequest) -> None:
-        if self._connection is not None and self._connection.is_open:
-            self._put(self._connection, request)
-        else:
-            self._waiting.append(request)
-            self._wanted.set()
-
-    async def run(self) -> None:
-        """Connects when requests are queued; ends after an idle time without any."""
-        while True:
-            with trio.move_on_after(_IDLE_S):
-                await self._wanted.wait()
-            if not self._waiting:
-                return
-            self._wanted = trio.Event()
-            try:
-                connection = await self._links.find(self.endpoint, self.replica)
-            except ConnectFailed as problem:
-                self._fail_waiting(problem.failure)
-                continue
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(connection.run)
-                self._connection = connection
-                self._found = replica_behind(connection)
-                while self._waiting:
-                    self._put(connection, self._waiting.popleft())
-            self._connection = None
-
-    def _put(self, connection: Connection, request: SendRequest) -> None:
-        if request.peer.is_meant(self._found) or (self._found and self._links.is_another_log(connection)):
-            self._links.put(connection, request)
-        elif self.replica is None:
-            self._links.fail(request, _no_voter(self.endpoint, self._found))
-        else:
-            self._links.fail(request, _wrong_replica(self.endpoint, self.replica, None).failure)
-
-    def _fail_waiting(self, failure: NoAnswer) -> None:
-        while self._waiting:
-            self._links.fail(self._waiting.popleft(), failure)
 
 
 def _leader_named(leader: LeaderAndEpoch, own_id: NodeId) -> str:

@@ -1,6 +1,6 @@
 """Writes a node's own snapshots from its image (shell)."""
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, Self
 
 import attrs
@@ -11,14 +11,15 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import Log
+from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import AnyRecord, KRaftVersionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, encode_records, join_payload
 
-_SNAPSHOT_SLICE_MS: Final = 4
-_SNAPSHOT_SHARE: Final = 4
-"""After each slice, writing a snapshot pauses this many times as long: it takes a fifth of the event loop at most."""
+_SNAPSHOT_SLICE_MS: Final = 2
+_SNAPSHOT_SHARE: Final = 14
+"""After each slice, writing a snapshot pauses this many times as long: a fifteenth of the event loop at most."""
 _SNAPSHOT_BATCH_RECORDS: Final = 256
 
 
@@ -30,6 +31,7 @@ class SnapshotSource:
     append_time_ms: int
     """Wall clock, of the last batch in the image."""
     records: Iterator[AnyRecord | EncodedRecords]
+    image: MetadataImage | None = None
 
     @classmethod
     def of(cls, image: MetadataImage) -> Self | None:
@@ -38,21 +40,35 @@ class SnapshotSource:
         if at.offset < 0:
             return None
         return cls(
-            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)), at.append_time_ms, snapshot_records(image)
+            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)),
+            at.append_time_ms,
+            snapshot_records(image),
+            image,
         )
 
 
-async def write_snapshot(core: RaftCore, log: Log, source: SnapshotSource) -> None:
+async def write_snapshot(
+    core: RaftCore,
+    log: Log,
+    source: SnapshotSource,
+    before_finish: Callable[[], Awaitable[None]] | None = None,
+) -> None:
     """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread."""
     writer = log.new_snapshot(source.snapshot_id)
     try:
-        began = trio.current_time()
+        began, unflushed = trio.current_time(), 0
         for batch in snapshot_batches(core, source):
             writer.append(batch)
             spent = trio.current_time() - began
-            if spent * 1000 >= _SNAPSHOT_SLICE_MS:
+            unflushed += len(batch.data)
+            if unflushed >= MAX_UNFLUSHED_BYTES:
+                await trio.to_thread.run_sync(writer.flush)
+                began, unflushed = trio.current_time(), 0
+            elif spent * 1000 >= _SNAPSHOT_SLICE_MS:
                 await trio.sleep(spent * _SNAPSHOT_SHARE)
                 began = trio.current_time()
+        if before_finish is not None:
+            await before_finish()
         await trio.to_thread.run_sync(writer.finish)
     except BaseException:
         writer.abort()

@@ -17,10 +17,11 @@ from typing import Final, Self
 import attrs
 from crc32c import crc32c
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
+from quorate.metadata.values import value_class
 
 BATCH_FORMAT: Final = 1
 CONTROL: Final = 0b0000_0001
@@ -39,7 +40,7 @@ class CorruptBatch(ValueError):
     """Bytes that are not a whole, intact batch. The text says what is wrong with them."""
 
 
-@attrs.frozen
+@value_class
 class RecordBatch:
     """One sealed batch.
 
@@ -84,10 +85,10 @@ class RecordBatch:
         for record in found:
             if (record.type_number < 0) is not is_control:
                 raise self._misplaced(found)
-        check(
-            len(found) == self.record_count,
-            f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}",
-        )
+        if len(found) != self.record_count:
+            raise InvariantViolated(
+                f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}"
+            )
         return found
 
     def _misplaced(self, records: Sequence[AnyRecord]) -> MalformedRecord:

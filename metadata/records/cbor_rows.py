@@ -49,7 +49,7 @@ class _Converter:
 
 
 @attrs.frozen
-class ApiCodec:
+class RowForm:
     """One class at one version."""
 
     made: type[Any]
@@ -169,7 +169,7 @@ def _integers(kind: Scalar) -> _Converter:
     return _Converter(convert, convert, "{v} == ()")
 
 
-def _struct(form: ApiCodec) -> _Converter:
+def _struct(form: RowForm) -> _Converter:
     def pack(value: Any) -> Any:
         if type(value) is not form.made:
             raise Unfit(f"{form.made.__name__} needed, not {value!r:.50}")
@@ -253,12 +253,12 @@ def _none_or(converter: _Converter) -> _Converter:
     return _Converter(pack, unpack, passes)
 
 
-def _form(made: type[Any], type_number: int | None, fields: tuple[Field, ...], version: int) -> ApiCodec:
+def _form(made: type[Any], type_number: int | None, fields: tuple[Field, ...], version: int) -> RowForm:
     """The form of a record, or of a struct, which has no type number and shows no version."""
     present = tuple((f.name, _of_field(f, version)) for f in fields if f.declared.since <= version)
     absent = tuple(f for f in fields if f.declared.since > version)
     head = () if type_number is None else (type_number, version)
-    return ApiCodec(made, present, _packer(head, present, absent), _unpacker(made, head, present, absent))
+    return RowForm(made, present, _packer(head, present, absent), _unpacker(made, head, present, absent))
 
 
 def _packer(
@@ -324,7 +324,7 @@ def _slot(made: type[Any], name: str) -> Callable[[Any, Any], None]:
     return cast(Callable[[Any, Any], None], getattr(made, name).__set__)
 
 
-FORMS: Final[Mapping[tuple[int, ...], ApiCodec]] = {
+FORMS: Final[Mapping[tuple[int, ...], RowForm]] = {
     (made.type_number, version): _form(made, made.type_number, made.fields(), version)
     for made in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())
     for version in range(made.versions[0], made.versions[1] + 1)

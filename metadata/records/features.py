@@ -52,14 +52,12 @@ LIGHTWEIGHT: Final = "quorate.lightweight"
 are in sync whenever it is unfenced. Never finalized."""
 
 # The first level with …
-LEADER_RECOVERY_SINCE: Final = 3
 FEATURE_RECORDS_SINCE: Final = 4
 NO_OP_SINCE: Final = 5
 REGISTRATION_CHANGE_SINCE: Final = 6
 CONTROLLED_SHUTDOWN_SINCE: Final = 7
 MIGRATION_SINCE: Final = 8
 SCRAM_SINCE: Final = 11
-ISR_SHRINK_KEEPS_LEADER_EPOCH_SINCE: Final = 12
 TRANSACTIONS_SINCE: Final = 13
 DELEGATION_TOKENS_SINCE: Final = 14
 CONTROLLER_REGISTRATION_SINCE: Final = 15

@@ -360,6 +360,10 @@ class KafkaBatch:
     is_control: bool
     records: tuple[AnyRecord, ...]
 
+    @property
+    def end_offset(self) -> Offset:
+        return Offset(self.base_offset + len(self.records))
+
 
 def encode_batch(batch: KafkaBatch) -> bytes:
     """The bytes of a batch in Kafka's log."""

@@ -70,7 +70,9 @@ class RegisterBrokerRecord(DataRecord):
     rack: str | None = field(
         default=None, metadata=kafka(STRING, "The broker's rack, or none.", nullable=True)
     )
-    fenced: bool = field(default=True, metadata=kafka(BOOL, "Fenced brokers lead nothing and serve nobody."))
+    fenced: bool = field(
+        default=True, metadata=kafka(BOOL, "Fenced brokers lead nothing and serve no clients.")
+    )
     in_controlled_shutdown: bool = field(
         default=False, metadata=kafka(BOOL, "The broker is handing over what it leads, to stop.", since=1)
     )

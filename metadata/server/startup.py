@@ -4,21 +4,24 @@ Controllers and brokers differ in the state machine that they bring and in wheth
 is the same, and here.
 """
 
+import contextlib
 import random
-import time
-import uuid
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Final
 
 import attrs
 import structlog
 import trio
 
+from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address, SecurityProtocol
+from quorate.metadata.network.background import first_error
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
+from quorate.metadata.network.listener import Listener
+from quorate.metadata.network.request import Service
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.server_login import ListenerSecurity
@@ -28,17 +31,20 @@ from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
 from quorate.metadata.raft.core.retention import RetentionLimits
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
+from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
+from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig
-from quorate.metadata.raft.node import RaftNode, StateMachine, Superseded, wall_ms
+from quorate.metadata.raft.node import RaftNode, StateMachine, Superseded
 from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
 
-_log = structlog.get_logger("node")
+DRAIN_MS: Final = 1_000
+"""How long the clients of a stopping node still get responses."""
 
-RunningT = TypeVar("RunningT")
+_log = structlog.get_logger("node")
 
 
 class CannotListen(Exception):
@@ -76,15 +82,27 @@ class Assembled:
     def cluster_id(self) -> str:
         return self.directory.meta.cluster_id
 
-    @property
-    def directory_id(self) -> uuid.UUID:
-        return self.directory.meta.directory_id
+
+@attrs.frozen(kw_only=True)
+class Running:
+    """What a node reports once its listeners are bound."""
+
+    cluster_id: str
+    endpoints: Mapping[str, Endpoint]
+    """By listener, as advertised."""
+    metrics: Address | None = None
+    """The address of the metrics endpoint."""
+
+    @classmethod
+    def of(cls, cluster_id: str, bound: Iterable[BoundListener], metrics: BoundMetrics | None) -> "Running":
+        endpoints = {one.name: one.advertised for one in bound}
+        return cls(cluster_id=cluster_id, endpoints=endpoints, metrics=metrics.address if metrics else None)
 
 
 async def restart_after_recovery(
     config: NodeConfig,
-    live: Callable[[Callable[[RunningT], None]], Awaitable[None]],
-    task_status: trio.TaskStatus[RunningT],
+    live: Callable[[Callable[[Running], None]], Awaitable[None]],
+    task_status: trio.TaskStatus[Running],
 ) -> None:
     """Lets a node live; and once more, without its copy of the log, each time a recovery has given that log up.
 
@@ -93,21 +111,21 @@ async def restart_after_recovery(
     """
     started = False
 
-    def tell(running: RunningT) -> None:
+    def tell(running: Running) -> None:
         nonlocal started
         if not started:
             started = True
             task_status.started(running)
 
     while True:
-        given_up: list[Superseded] = []
+        given_up: BaseException | None = None
         try:
             await live(tell)
         except* Superseded as group:
-            given_up = list(_leaves(group))
-        if not given_up:
+            given_up = first_error(group)
+        if not isinstance(given_up, Superseded):
             return
-        recovery_id = given_up[0].recovery_id
+        recovery_id = given_up.recovery_id
         _log.warning(
             "the quorum was recovered from another log: this node discards its copy and restarts",
             node=config.node_id,
@@ -115,19 +133,6 @@ async def restart_after_recovery(
             recovery=uuid_to_text(recovery_id),
         )
         await trio.to_thread.run_sync(partial(discard_copy, config.metadata_log_dir, recovery_id))
-
-
-def _leaves(group: BaseExceptionGroup[Superseded]) -> Iterator[Superseded]:
-    for one in group.exceptions:
-        if isinstance(one, BaseExceptionGroup):
-            yield from _leaves(one)
-        else:
-            yield one
-
-
-def wall_offset_ms() -> int:
-    """Wall clock minus the node's clock, in ms: for append times of the core's own records, which decide nothing."""
-    return int(time.time() * 1000) - int(trio.current_time() * 1000)
 
 
 def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirectory:
@@ -167,19 +172,19 @@ def assemble(
     """
     login = login or controller_login(config)
     meta = directory.meta
-    listener = config.controller_listener_names[0]
     quorum = QuorumConfig(
         replica=ReplicaKey(config.node_id, meta.directory_id),
         cluster_id=meta.cluster_id,
         recovery_id=meta.recovery_id,
         incarnation_id=random_uuid(rng),
-        listener=listener,
+        listener=config.controller_listener_names[0],
         endpoints=endpoints,
         kraft_versions=(SUPPORTED[KRAFT_VERSION].lowest, SUPPORTED[KRAFT_VERSION].highest),
         bootstrap=config.bootstrap_endpoints,
         auto_join=auto_join,
+        suspects_in_order=True,
         durable=is_controller,
-        wall_offset_ms=wall_offset_ms(),
+        wall_offset_ms=wall_ms() - now_ms(),
         election_timeout_ms=config.election_timeout_ms,
         fetch_timeout_ms=config.fetch_timeout_ms,
         election_backoff_max_ms=config.election_backoff_max_ms,
@@ -191,24 +196,30 @@ def assemble(
     links = PeerLinks(
         node_id=config.node_id,
         cluster_id=quorum_name(meta.cluster_id, meta.recovery_id),
-        listener=listener,
+        listener=quorum.listener,
         request_timeout_ms=config.request_timeout_ms,
         security=login,
     )
+    schedule = SnapshotSchedule.of(config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms)
     node = RaftNode(
         core=RaftCore(quorum, directory.election, directory.log.summary(), rng),
         log=directory.log,
         elections=directory.elections,
         transport=links,
         machine=machine,
-        schedule=SnapshotSchedule.of(
-            config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms
-        ),
+        schedule=schedule,
         free_space_floor_bytes=config.free_space_floor_bytes,
         disk_speed=DiskSpeed(config.slow_flush_ms),
         retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
+        cache=_image_cache(config, directory),
     )
     return Assembled(directory=directory, node=node, links=links, login=login)
+
+
+def _image_cache(config: NodeConfig, directory: OpenDirectory) -> ImageCache:
+    meta = directory.meta
+    owner = f"{quorum_name(meta.cluster_id, meta.recovery_id)} in {uuid_to_text(meta.directory_id)}"
+    return ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)
 
 
 def controller_login(config: NodeConfig) -> ClientLogin:
@@ -220,36 +231,40 @@ def controller_login(config: NodeConfig) -> ClientLogin:
     return ClientLogin(config.controller_security)
 
 
-def known_users(
-    config: NodeConfig, image: Callable[[], MetadataImage]
-) -> Callable[[ListenerSettings], CredentialStore]:
-    """Whom the listeners of a node know; each has PLAIN users of its own."""
+def make_listeners(
+    config: NodeConfig,
+    service: Service,
+    image: Callable[[], MetadataImage],
+    make: Callable[..., Listener] = Listener,
+) -> list[Listener]:
+    """The configured listeners, with shared limits. `image` has the credentials of SCRAM users and tokens.
 
-    def known(settings: ListenerSettings) -> CredentialStore:
-        users = {} if settings.sasl is None else settings.sasl.plain_users
-        return CredentialStore(
-            plain_users=users,
+    Raises:
+        CannotSecure: a listener's certificates cannot be used.
+    """
+
+    def security(settings: ListenerSettings | None) -> ListenerSecurity | None:
+        if settings is None or settings.protocol is SecurityProtocol.PLAINTEXT:
+            return None
+        users = CredentialStore(
+            plain_users={} if settings.sasl is None else settings.sasl.plain_users,
             image=image,
             wall_ms=wall_ms,
             token_secret=config.delegation_token_secret_key,
         )
+        return ListenerSecurity(settings, users, wall_ms=wall_ms)
 
-    return known
+    room = connection_limiter(config)
+    return [
+        make(one.name, service, security=security(config.listener_security.get(one.name)), room=room)
+        for one in config.listeners
+    ]
 
 
-def listener_security(
-    config: NodeConfig, name: str, known: Callable[[ListenerSettings], CredentialStore]
-) -> ListenerSecurity | None:
-    """What a listener asks of its clients; None: nothing.
-
-    Raises:
-        CannotSecure: its certificates cannot be used.
-    """
-    settings = config.listener_security.get(name)
-    if settings is None or settings.protocol is SecurityProtocol.PLAINTEXT:
-        return None
-    users = known(settings)
-    return ListenerSecurity(settings, users, wall_ms=users.wall_ms)
+async def stop_listeners(listeners: Iterable[Listener]) -> None:
+    async with trio.open_nursery() as nursery:
+        for listener in listeners:
+            nursery.start_soon(listener.stop, DRAIN_MS)
 
 
 def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
@@ -267,13 +282,15 @@ def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
     )
 
 
-async def bind_listeners(config: NodeConfig) -> list[BoundListener]:
-    """Binds every configured listener, so that an occupied port is known before anything else happens.
+@contextlib.asynccontextmanager
+async def bound_sockets(config: NodeConfig) -> AsyncIterator[tuple[list[BoundListener], BoundMetrics | None]]:
+    """Binds the listeners and the metrics endpoint, so that an occupied port is known before anything else happens.
 
     Raises:
         CannotListen: one of them cannot be bound; none stays bound.
     """
     bound: list[BoundListener] = []
+    metrics = None
     advertised = {one.name: one for one in config.advertised_listeners}
     try:
         for listener in config.listeners:
@@ -283,35 +300,16 @@ async def bind_listeners(config: NodeConfig) -> list[BoundListener]:
             known = advertised.get(listener.name, listener)
             reached = Endpoint(listener.name, known.host, known.port or port)
             bound.append(BoundListener(name=listener.name, advertised=reached, sources=sources))
-    except BaseException:
-        await close_listeners(bound)
-        raise
-    return bound
-
-
-async def bind_metrics(config: NodeConfig, bound: Sequence[BoundListener]) -> BoundMetrics | None:
-    """Binds the endpoint of the metrics, beside the listeners; None where none is configured.
-
-    Raises:
-        CannotListen: it cannot be bound; then the listeners do not stay bound either.
-    """
-    where = config.metrics_listener
-    if where is None:
-        return None
-    try:
-        sources = await _bind(config, where, "metrics", "quorate.metrics.listener")
-    except BaseException:
-        await close_listeners(bound)
-        raise
-    return BoundMetrics(address=Address(where.host, sources[0].socket.getsockname()[1]), sources=sources)
-
-
-async def close_listeners(bound: Sequence[BoundListener], metrics: BoundMetrics | None = None) -> None:
-    """Unbinds sockets without a server, so that the same addresses can be bound again. Harmless twice."""
-    with trio.CancelScope(shield=True):  # who is cancelled would close the first one only
-        for one in (*bound, *(() if metrics is None else (metrics,))):
-            for source in one.sources:
-                await trio.aclose_forcefully(source)
+        if config.metrics_listener is not None:
+            sources = await _bind(config, config.metrics_listener, "metrics", "quorate.metrics.listener")
+            address = Address(config.metrics_listener.host, sources[0].socket.getsockname()[1])
+            metrics = BoundMetrics(address=address, sources=sources)
+        yield bound, metrics
+    finally:
+        with trio.CancelScope(shield=True):  # a cancelled task would close the first one only
+            for one in (*bound, *(() if metrics is None else (metrics,))):
+                for source in one.sources:
+                    await trio.aclose_forcefully(source)
 
 
 async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> list[trio.SocketListener]:

@@ -11,8 +11,8 @@ import trio
 
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import CallFailed, ClusterClient, NoAnswer, open_client
-from quorate.metadata.network.connection import ClientSecurity
+from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
+from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.config.node import NodeConfig

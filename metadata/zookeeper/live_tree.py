@@ -1,11 +1,10 @@
 """Reads all of Kafka's metadata from a live ZooKeeper (shell).
 
 The tree is read level by level, with pipelined reads, while other clients may write. So the result is no consistent
-snapshot: a second read detects concurrent writes (`rereading`, `unfenced`), and a write whose assumptions failed reads
-the actual znodes (`around`).
+snapshot: a second read detects concurrent writes (`differences`).
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol, TypeVar
 
 import attrs
@@ -14,7 +13,6 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.places import category_of
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Remove, Write
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 
 T = TypeVar("T")
@@ -39,7 +37,7 @@ ROOTS: Final = (
     paths.CONSUMERS,
 )
 """Kafka's top-level znodes; others below the chroot are ignored. Offsets of old consumers may be millions, and no
-migration needs them: they are read on demand."""
+migration needs them: they are not read."""
 
 AT_ONCE: Final = 1000
 """Znodes read between two progress reports."""
@@ -55,113 +53,35 @@ def no_progress(category: Category, done: int, total: int) -> None:
     """Ignores progress."""
 
 
-async def read_tree(
-    zookeeper: ZooKeeper, *, consumers: bool = False, progress: Progress = no_progress
-) -> dict[str, Znode]:
-    """All of Kafka's znodes; `consumers`: with offsets of old consumers. Omits znodes that are deleted meanwhile.
+async def read_tree(zookeeper: ZooKeeper, *, progress: Progress = no_progress) -> dict[str, Znode]:
+    """All of Kafka's znodes. Omits znodes that are deleted meanwhile.
 
     Raises:
         ZooKeeperError: a read failed; nothing was retried.
     """
     await zookeeper.sync()
-    reading = _Reading(zookeeper=zookeeper, consumers=consumers, progress=progress)
+    reading = _Reading(zookeeper=zookeeper, progress=progress)
     await reading.level(["/", *ROOTS])
     await reading.below([root for root in ROOTS if root in reading.tree])
     return dict(sorted(reading.tree.items()))
 
 
-async def around(zookeeper: ZooKeeper, write: Write) -> dict[str, Znode]:
-    """The existing znodes that `Write.resolved` and `Write.is_done` need.
-
-    Raises:
-        ZooKeeperError: a read failed.
-    """
-    await zookeeper.sync()
-    reading = _Reading(zookeeper=zookeeper, consumers=True, progress=no_progress)
-    wanted = {"/"}
-    for step in write.steps:
-        path = step.prefix if isinstance(step, Announce) else step.path
-        while path != "/":
-            wanted.add(path)
-            path = paths.parent(path)
-    await reading.level(sorted(wanted))
-    removed = [step.path for step in write.steps if isinstance(step, Remove)]
-    await reading.below([path for path in removed if path in reading.tree])
-    return reading.tree
-
-
-async def rereading(zookeeper: ZooKeeper, first: Tree) -> tuple["Unfenced", ...]:
-    """Reads again, and returns the differences.
-
-    Raises:
-        ZooKeeperError: a read failed.
-    """
-    consumers = any(path.startswith(f"{paths.CONSUMERS}/") for path in first)
-    return differences(first, await read_tree(zookeeper, consumers=consumers))
-
-
-@attrs.frozen(kw_only=True)
-class Unfenced:
-    """A znode written by a client that no epoch check fenced."""
-
-    category: Category
-    path: str
-    what: str
-    """`made`, `gone`, `made again`, `data changed`, `children changed`."""
-    zxid: int
-    """Of the change, if known; of a deleted znode, the last one seen."""
-
-
-def differences(first: Tree, second: Tree) -> tuple[Unfenced, ...]:
-    """Writes between two reads. `children changed` is reported only if no other difference explains it: a child was
-    created and deleted in between."""
-    found: list[Unfenced] = []
-    touched: set[str] = set()
+def differences(first: Tree, second: Tree) -> tuple[str, ...]:
+    """The paths that were written between two reads. A parent is listed for its children only if no other difference
+    explains their change: a child was created and deleted in between."""
+    found: list[str] = []
+    explained: set[str] = set()
     for path in sorted({*first, *second}):
         before, after = first.get(path), second.get(path)
-        what = _difference(before, after)
-        if what:
-            node = after or before
-            touched |= {path, paths.parent(path)} if what == "made again" else {paths.parent(path)}
-            zxid = 0 if node is None else max(node.stat.czxid, node.stat.mzxid)
-            found.append(Unfenced(category=category_of(path), path=path, what=what, zxid=zxid))
-    for path in sorted(first.keys() & second.keys()):
-        if first[path].stat.pzxid != second[path].stat.pzxid and path not in touched:
-            zxid = second[path].stat.pzxid
-            found.append(Unfenced(category=category_of(path), path=path, what="children changed", zxid=zxid))
-    return tuple(found)
-
-
-def unfenced(tree: Tree, claim_zxid: int, ours: Collection[str] = ()) -> tuple[Unfenced, ...]:
-    """Writes of other clients after the claim.
-
-    `claim_zxid`: of the transaction that claimed `/controller`. `ours`: paths that the claimant has written since;
-    changes of their parents are attributed to it too.
-    """
-    own = {*ours, *(paths.parent(path) for path in ours)}
-    found: list[Unfenced] = []
-    for path in sorted(set(tree).difference(own)):
-        stat = tree[path].stat
-        if stat.czxid > claim_zxid:
-            what, zxid = "made", stat.czxid
-        elif stat.mzxid > claim_zxid:
-            what, zxid = "data changed", stat.mzxid
-        elif stat.pzxid > claim_zxid:
-            what, zxid = "children changed", stat.pzxid
-        else:
-            continue
-        found.append(Unfenced(category=category_of(path), path=path, what=what, zxid=zxid))
-    return tuple(found)
-
-
-def _difference(before: Znode | None, after: Znode | None) -> str:
-    if before is None:
-        return "made"
-    if after is None:
-        return "gone"
-    if before.stat.czxid != after.stat.czxid:
-        return "made again"
-    return "" if before.stat.mzxid == after.stat.mzxid else "data changed"
+        if before is not None and after is not None:
+            if before.stat.czxid != after.stat.czxid:
+                explained.add(path)
+            elif before.stat.mzxid == after.stat.mzxid:
+                continue
+        found.append(path)
+        explained.add(paths.parent(path))
+    others = sorted((first.keys() & second.keys()) - explained)
+    return (*found, *(path for path in others if first[path].stat.pzxid != second[path].stat.pzxid))
 
 
 @attrs.define(kw_only=True)
@@ -169,7 +89,6 @@ class _Reading:
     """One traversal of the tree."""
 
     zookeeper: ZooKeeper
-    consumers: bool
     progress: Progress
     tree: dict[str, Znode] = attrs.Factory(dict)
     _done: dict[Category, int] = attrs.Factory(dict)
@@ -178,7 +97,9 @@ class _Reading:
     async def below(self, parents: Sequence[str]) -> None:
         """Reads all descendants of `parents`, which were read already."""
         while parents:
-            having = [path for path in parents if self.tree[path].stat.num_children and self._is_wanted(path)]
+            having = [
+                path for path in parents if self.tree[path].stat.num_children and path != paths.CONSUMERS
+            ]
             lists = await _in_pieces(self.zookeeper.children_many, having)
             found = [
                 f"{path}/{name}"
@@ -198,9 +119,6 @@ class _Reading:
             nodes = await self.zookeeper.get_many(piece)
             self.tree.update({node.path: node for node in nodes if node is not None})
             self._tell(piece)
-
-    def _is_wanted(self, path: str) -> bool:
-        return self.consumers or path != paths.CONSUMERS
 
     def _tell(self, piece: Sequence[str]) -> None:
         touched: dict[Category, None] = {}

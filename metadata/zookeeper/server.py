@@ -20,9 +20,11 @@ import attrs
 import structlog
 import trio
 
+from quorate.metadata import clock
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Offset
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.disk.flush_thread import FlushThread
@@ -95,7 +97,7 @@ class ZooKeeperServer:
         journal: Journal,
         state: ServerState[Any],
         *,
-        wall_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
+        wall_ms: Callable[[], int] = clock.wall_ms,
         tls: ssl.SSLContext | None = None,
         snapshot_bytes: int = _SNAPSHOT_BYTES,
     ) -> None:
@@ -219,14 +221,14 @@ class ZooKeeperServer:
             wish,
             session=session,
             password=secrets.token_bytes(PASSWORD_BYTES),
-            now_ms=_now_ms(),
+            now_ms=clock.now_ms(),
             time_ms=self._wall_ms(),
         )
         self._move()
         return accepted
 
     def _handle(self, connection: _Connection, messages: Any) -> None:
-        now_ms, time_ms = _now_ms(), self._wall_ms()
+        now_ms, time_ms = clock.now_ms(), self._wall_ms()
         try:
             for message in messages:
                 self.service.handle(connection.client, message, now_ms=now_ms, time_ms=time_ms)
@@ -292,7 +294,7 @@ class ZooKeeperServer:
         while True:
             begun = trio.current_time()
             await trio.sleep(tick_s / 4)
-            now_ms = _now_ms()
+            now_ms = clock.now_ms()
             if trio.current_time() - begun > tick_s:
                 # this process was paused, and read no heartbeats: extend all sessions
                 for session in self.service.state.sessions.sessions:
@@ -345,10 +347,6 @@ def _append(file: File, part: bytes, position: int, directory: Path) -> int:
         return write_fully(file, [part], position)
 
 
-def _now_ms() -> int:
-    return int(trio.current_time() * 1000)
-
-
 @attrs.define
 class _Spent:
     """Durations of flushes, as measured by the event loop."""
@@ -396,20 +394,15 @@ async def running_server(
     """
     sources = await trio.open_tcp_listeners(port, host=host or None)
     try:
-        journal, state, recovered = open_journal(directory, tick_ms=tick_ms, now_ms=_now_ms(), files=files)
+        journal, state, recovered = open_journal(
+            directory, tick_ms=tick_ms, now_ms=clock.now_ms(), files=files
+        )
         try:
             server = ZooKeeperServer(journal, state, tls=tls)
             address = Address(host, sources[0].socket.getsockname()[1])
-            failure: Exception | None = None
-            async with trio.open_nursery() as nursery:
+            async with background_tasks() as nursery:
                 await nursery.start(server.serve, sources)
-                try:
-                    yield Running(server, address, recovered)
-                except Exception as error:  # noqa: BLE001  raised again as itself, without the nursery's group
-                    failure = error
-                nursery.cancel_scope.cancel()
-            if failure is not None:
-                raise failure
+                yield Running(server, address, recovered)
         finally:
             journal.close()
     finally:

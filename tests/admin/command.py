@@ -18,7 +18,7 @@ from quorate.admin.clusters.cluster_files import Wanted, lay_out
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"
-"""Set to 1, the golden files are written anew; the difference is what is reviewed."""
+"""Set to 1, the golden files are written again; the difference is what is reviewed."""
 _TIMEOUT_S = 60
 
 

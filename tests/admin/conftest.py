@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 
 import pytest
 
@@ -10,7 +11,7 @@ from quorate.admin.entry import main
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import Ran, dev_cluster
 
-_TRIES = 200
+_WITHIN_S = 60
 
 
 @pytest.fixture(scope="module")
@@ -18,7 +19,10 @@ def cluster(tmp_path_factory):
     """The ready line of a running cluster, which has an authorizer and lets everybody do everything."""
     directory = tmp_path_factory.mktemp("dev") / "cluster"
     guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
-    with dev_cluster(directory, Wanted(controller_settings=guarded, broker_settings=guarded)) as ready:
+    patient = {"broker.session.timeout.ms": "120000"}  # a stalled machine must not fence a broker
+    with dev_cluster(
+        directory, Wanted(controller_settings=guarded | patient, broker_settings=guarded)
+    ) as ready:
         yield ready
 
 
@@ -57,7 +61,8 @@ def settled(ask):
     """Asks until the document is as expected; gives it, and fails on what is last seen otherwise."""
 
     def ask_until(line, expected):
-        for _ in range(_TRIES):
+        deadline = time.monotonic() + _WITHIN_S
+        while time.monotonic() < deadline:
             code, document = ask(line)
             if code == 0 and expected(document):
                 return document

@@ -13,7 +13,9 @@ import trio
 from quorate.admin.cli.errors import NoAnswer
 from quorate.admin.commands.demo import unexpected
 from tests.admin.command import Ran, environment, quorate
+from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
+from tests.fork_server import NEW_INTERPRETER
 
 pytestmark = pytest.mark.e2e
 
@@ -146,7 +148,7 @@ def test_the_same_directory_starts_the_same_cluster(tmp_path):
     assert [topic["name"] for topic in json.loads(found.out)["topics"]] == ["kept"]
 
 
-def test_a_killed_node_is_told_of_and_can_be_started_by_hand(tmp_path):
+def test_a_killed_node_is_reported_and_can_be_started_by_hand(tmp_path):
     with Dev("--dir", str(tmp_path / "c"), "--brokers", "0") as dev:
         _, before = _status(dev.ready)
         leader = next(node for node in dev.ready["controllers"] if node["id"] == before["leader_id"])
@@ -225,6 +227,7 @@ def test_what_was_acknowledged_is_on_every_disk_and_the_disks_are_whole(tmp_path
     with Dev("--dir", str(tmp_path / "c"), "--brokers", "0", "--in-process") as dev:
         defaults = ("configs", "alter", "--broker-defaults", "--bootstrap", dev.ready["bootstrap"])
         assert run(*defaults, "--add-config", "log.cleaner.threads=3").code == 0
+        until_caught_up(node["address"] for node in dev.ready["controllers"])
         dev.end(signal.SIGTERM)
 
     for node in dev.ready["controllers"]:
@@ -249,7 +252,7 @@ def test_a_demo_that_goes_wrong_ends_with_exit_code_1(failure):
 
 
 def test_the_demo_ends_well_and_leaves_nothing_behind(tmp_path):
-    ran = quorate("demo", env={"TMPDIR": str(tmp_path)})
+    ran = quorate("demo", env={"TMPDIR": str(tmp_path), **NEW_INTERPRETER})
 
     assert ran.code == 0, ran.out + ran.err
     assert ran.err == ""

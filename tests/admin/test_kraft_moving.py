@@ -17,8 +17,9 @@ from quorate.admin.directories.kraft_directory import NotKrafts, read_kraft_dire
 from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.metadata.ids import Endpoint, NodeId, random_uuid
 from quorate.metadata.image.writer import digest
-from quorate.metadata.raft.log.directory import InitialVoter, open_directory
+from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import AlreadyFormatted
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import (
     BeginTransactionRecord,
@@ -167,7 +168,7 @@ def test_the_epoch_is_above_all_that_any_of_them_has_heard_of(kraft, tmp_path):
     assert imported(kraft_import.look([one, other]), tmp_path / "ours").epoch > 5_000
 
 
-def test_what_is_torn_at_the_end_is_left_out_and_told(kraft, tmp_path):
+def test_what_is_torn_at_the_end_is_left_out_and_reported(kraft, tmp_path):
     directory = kraft("3.9.2")
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     segment.write_bytes(segment.read_bytes()[:-5])

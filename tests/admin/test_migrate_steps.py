@@ -307,7 +307,7 @@ def test_what_cannot_be_copied_ends_run_with_1_and_once_it_is_mended_run_goes_on
     assert quorate("run").code == 0
 
 
-def test_what_a_former_attempt_has_left_is_told_by_every_command_with_one_way_on(
+def test_what_a_former_attempt_has_left_is_reported_by_every_command_with_one_way_on(
     quorate, place, config, tmp_path
 ):
     """As after a way back by hand from Kafka's own controllers, whose documentation forgets /migration."""

@@ -22,7 +22,7 @@ def answer(supported, finalized):
 OF_4_3 = {"metadata.version": 30, "group.version": 1, "share.version": 1, "streams.version": 1}
 
 
-def test_the_command_that_brings_them_is_told():
+def test_the_command_that_brings_them_is_reported():
     (line,) = missing_groups(answer(OF_4_3, {"metadata.version": 21}), "127.0.0.1:9092")
     assert line == (
         "not available: the new consumer protocol (group.version is 0), share groups (share.version is 0), "
@@ -36,5 +36,5 @@ def test_the_command_that_brings_them_is_told():
     [(OF_4_3, OF_4_3), ({"metadata.version": 21}, {"metadata.version": 21})],
     ids=["all there", "brokers of 3.9 have none"],
 )
-def test_nothing_is_told_where_nothing_can_be_done(supported, finalized):
+def test_nothing_is_reported_where_nothing_can_be_done(supported, finalized):
     assert missing_groups(answer(supported, finalized), "127.0.0.1:9092") == []

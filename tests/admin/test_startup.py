@@ -62,14 +62,14 @@ def test_a_command_imports_what_it_needs(
     assert len([name for name in modules if name.startswith("kio.schema.")]) < 50
 
 
-def test_only_the_first_garbage_collection_is_postponed() -> None:
+def test_garbage_is_collected_less_often() -> None:
     child = """
 import gc
 from quorate.admin.entry import main
 usual = gc.get_threshold()
 main()
 assert gc.get_threshold() > usual
-kept = [[] for _ in range(400_000)]
-assert gc.get_threshold() == usual
+kept = [[] for _ in range(50_000)]
+assert gc.get_count()[0] < 20_000
 """
     subprocess.run([sys.executable, "-P", "-c", child, "--help"], env=environment(), check=True)

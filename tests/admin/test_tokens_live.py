@@ -92,6 +92,7 @@ def test_from_beginning_to_end(as_alice, by_token):
         code, refused = by_token(token, line)
         assert code == 1
         assert "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED" in refused["error"]["why"]
+        assert "password or certificate" in refused["error"]["what_to_do"]
 
     code, renewed = as_alice(f"tokens renew --hmac {token['hmac']} --renew-time-period 60000")
     assert code == 0

@@ -8,7 +8,6 @@ import attrs
 import pytest
 import trio
 
-from quorate.broker.main import Running
 from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -17,6 +16,7 @@ from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import acls, cluster, configs, log_dirs
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.config.settings import RawSettings
+from quorate.metadata.server.startup import Running
 from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
@@ -111,7 +111,7 @@ async def test_a_topic_that_is_made_at_one_broker_is_seen_at_the_other_at_once(t
         assert f"orders-{broker_id}" in names
 
 
-async def test_each_broker_describes_its_own_file_whoever_answers(two: Brokers) -> None:
+async def test_each_broker_describes_its_own_file_whichever_node_answers(two: Brokers) -> None:
     for broker_id in (1, 2):
         resource = configs.DescribeConfigsResource(
             resource_type=ResourceType.BROKER, resource_name=str(broker_id)

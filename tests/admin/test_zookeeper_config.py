@@ -85,6 +85,6 @@ def test_set_acl_is_heard_by_both_parts_and_by_controllers_of_a_migration(tmp_pa
     assert node.broker.zookeeper.acl == controller.zookeeper.acl == KafkaAcls(set_acl=True)
 
 
-def test_hosts_and_chroot_are_told_apart() -> None:
+def test_hosts_and_chroot_are_distinguished() -> None:
     assert split_connect("a:2181,b:2181/kafka/one/") == ("a:2181,b:2181", "/kafka/one")
     assert split_connect("a:2181") == ("a:2181", "")

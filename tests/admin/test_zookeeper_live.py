@@ -144,7 +144,7 @@ def test_ephemerals_and_versions_can_be_left_out(tmp_path: pathlib.Path) -> None
         assert asked(ready["address"], "get", "/controller_epoch")["stat"]["version"] == 0
 
 
-def test_what_goes_wrong_is_told(tmp_path: pathlib.Path) -> None:
+def test_what_goes_wrong_is_reported(tmp_path: pathlib.Path) -> None:
     broken = tmp_path / "broken.jsonl"
     broken.write_text('{"path": "/a"}\n')
     settings = tmp_path / "client.properties"

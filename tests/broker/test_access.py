@@ -10,7 +10,8 @@ from structlog.testing import capture_logs
 from quorate.broker.server import BrokerServer
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
@@ -79,7 +80,7 @@ def test_every_api_that_is_answered_here_thing_by_thing_is_tried() -> None:
 
 @pytest.mark.parametrize("principal", [ANONYMOUS, ALICE])
 @pytest.mark.parametrize("case", ALL_READS, ids=str)
-def test_without_a_right_nothing_is_told(case: Case, principal: str) -> None:
+def test_without_a_right_nothing_is_disclosed(case: Case, principal: str) -> None:
     broker = OneBroker(on_topic(Operation.READ, "another"), on_cluster(Operation.CLUSTER_ACTION))
     with capture_logs() as lines:
         sent = broker.ask(case.request(SECRET_ID), principal)
@@ -169,8 +170,8 @@ def test_before_the_first_image_only_super_users_are_heard() -> None:
     assert broker.ask(request, "User:node").answer.error_code is ErrorCode.none
 
 
-def test_a_large_answer_of_one_is_never_told_to_another() -> None:
-    """What `SlowReads` keeps is told again to the same question; who asks is part of it, and so are the ACLs."""
+def test_a_large_answer_for_one_client_never_reaches_another() -> None:
+    """What `SlowReads` keeps is returned again to the same question; who asks is part of it, and so are the ACLs."""
     many = tuple(Partition(replicas=(1,), isr=(1,), leader=1) for _ in range(SLOW_PARTITIONS + 1))
     image = Cluster(brokers=CLUSTER.brokers, topics={SECRET: many}).image()
     asked: list[Any] = []

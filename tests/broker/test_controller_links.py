@@ -164,7 +164,7 @@ async def test_who_asks_again_from_within_the_failure_waits_for_the_next_connect
         assert await out.settle() == [(2, "answer 2")]
 
 
-async def test_a_connection_that_breaks_is_made_anew(autojump_clock: Clock) -> None:
+async def test_a_broken_connection_is_reopened(autojump_clock: Clock) -> None:
     async with playing() as (out, controllers):
         out.send(-1)
         await out.settle()

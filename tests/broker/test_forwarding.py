@@ -21,8 +21,8 @@ from quorate.broker.forwarding import (
     Deliver,
     Effect,
     Failed,
-    Failure,
     Forwarder,
+    ForwardFailure,
     ImagePublished,
     Refuse,
     Send,
@@ -216,12 +216,12 @@ def test_a_refused_connection_sends_again() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    assert not forwarder.step(Failed(send.attempt, Failure.NOT_WRITTEN), 1)
+    assert not forwarder.step(Failed(send.attempt, ForwardFailure.NOT_WRITTEN), 1)
     assert _send(forwarder.step(TimePassed(), 1 + RETRY_MS)).attempt != send.attempt
 
 
-@pytest.mark.parametrize("failure", [Failure.LOST, Failure.TIMED_OUT])
-def test_a_write_that_may_have_arrived_is_never_sent_again(failure: Failure) -> None:
+@pytest.mark.parametrize("failure", [ForwardFailure.LOST, ForwardFailure.TIMED_OUT])
+def test_a_write_that_may_have_arrived_is_never_sent_again(failure: ForwardFailure) -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
@@ -237,7 +237,7 @@ def test_a_read_that_may_have_arrived_is_sent_again() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, is_read=True), 0))
 
-    assert not forwarder.step(Failed(send.attempt, Failure.LOST), 1)
+    assert not forwarder.step(Failed(send.attempt, ForwardFailure.LOST), 1)
 
     assert _send(forwarder.step(ControllerChanged(TWO), 2)).controller == TWO
 
@@ -282,7 +282,7 @@ def test_a_controller_without_envelopes() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    assert _refusal(forwarder.step(Failed(send.attempt, Failure.UNSUPPORTED), 1)).code is (
+    assert _refusal(forwarder.step(Failed(send.attempt, ForwardFailure.UNSUPPORTED), 1)).code is (
         ErrorCode.unsupported_version
     )
 
@@ -317,7 +317,7 @@ def test_nobody_to_ask_until_the_deadline() -> None:
     assert "no active controller" in refusal.message
 
 
-def test_who_waits_in_vain_for_a_controller_is_told_before_it_gives_up() -> None:
+def test_a_client_that_waits_for_a_controller_is_answered_before_its_timeout() -> None:
     forwarder = _forwarder(None)
     assert not forwarder.step(_submit(1, unsent_deadline_ms=300), 0)
     assert not forwarder.step(TimePassed(), 299)
@@ -418,10 +418,12 @@ class _World:
         key = send.envelope.request_data
         match self.rng.randrange(6):
             case 0:
-                self.step(Failed(send.attempt, Failure.NOT_WRITTEN))
+                self.step(Failed(send.attempt, ForwardFailure.NOT_WRITTEN))
             case 1:
                 self.applied[key] = self.applied.get(key, 0) + self.rng.randrange(2)
-                self.step(Failed(send.attempt, self.rng.choice([Failure.LOST, Failure.TIMED_OUT])))
+                self.step(
+                    Failed(send.attempt, self.rng.choice([ForwardFailure.LOST, ForwardFailure.TIMED_OUT]))
+                )
             case 2 | 3:
                 self.step(Answered(send.attempt, _error(ErrorCode.not_controller)))
             case 4:
@@ -434,7 +436,7 @@ class _World:
 
 
 @given(st.integers(0, 2**32), st.integers(1, 120))
-def test_no_write_is_carried_out_twice_and_nobody_is_told_a_lie(seed: int, steps: int) -> None:
+def test_no_write_is_carried_out_twice_and_no_answer_is_false(seed: int, steps: int) -> None:
     rng = random.Random(seed)
     world = _World(rng)
     submitted: list[Submitted] = []

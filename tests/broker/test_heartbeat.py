@@ -8,12 +8,13 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.broker.heartbeat import BrokerIdentity, BrokerLife
+from quorate.broker.heartbeat import BrokerLife
 from quorate.broker.lifecycle import BrokerState, LifecycleSettings
 from quorate.broker.loader import Cause, Publication
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.connection import FailureKind
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
@@ -30,7 +31,7 @@ from tests.broker.wire import Wire, failure, leader
 Clock = trio.testing.MockClock
 OURS = uuid.UUID(int=900)
 BROKER = NodeId(5)
-IDENTITY = BrokerIdentity(
+IDENTITY = BrokerRegistrationRequest(
     broker_id=BROKER,
     cluster_id="a-cluster",
     incarnation_id=OURS,
@@ -203,7 +204,7 @@ async def test_it_leaves_when_the_controller_lets_it(
     assert life.ending.clean
 
 
-async def test_it_leaves_at_once_if_told_so(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
+async def test_it_leaves_at_once_on_request(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
     running(life, wire)
     life.shut_down(at_once=True)
     assert life.ending is not None

@@ -1,7 +1,7 @@
 """A broker's life as scripts: what happens, and below it everything that the life cycle did about it.
 
 A transcript is a list of blocks, separated by empty lines: commands, a line `----`, the complete output.
-`python -m tests.broker.test_lifecycle_transcripts --rewrite` writes the outputs anew; review the diff.
+`python -m tests.broker.test_lifecycle_transcripts --rewrite` writes the outputs again; review the diff.
 
     <ms> started | registered EPOCH | beat [caught-up] [unfenced] [shut-down] | failed [CODE] | recovered
     <ms> published OFFSET nothing | ours EPOCH fenced|unfenced | theirs EPOCH fenced|unfenced

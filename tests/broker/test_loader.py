@@ -10,7 +10,9 @@ from hypothesis import strategies as st
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Offset
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance, difference
+from quorate.metadata.image.changes import difference
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyDataRecord,

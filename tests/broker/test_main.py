@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from quorate.broker.config import BrokerConfig
-from quorate.broker.main import CannotJoin, Running, run_broker
+from quorate.broker.main import CannotJoin, run_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.metadata.errors import ErrorCode
@@ -33,7 +33,7 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicState,
 )
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.server.startup import CannotListen
+from quorate.metadata.server.startup import CannotListen, Running
 
 BROKER, CONTROLLER = NodeId(1), NodeId(3001)
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
@@ -236,7 +236,7 @@ async def test_it_joins_neither_of_two_quorums(place: Place, tmp_path: pathlib.P
 
 
 async def test_it_follows_no_quorum_that_its_log_does_not_know(place: Place, tmp_path: pathlib.Path) -> None:
-    """The controllers were formatted anew, say: its log may be the only copy that is left of what they had."""
+    """The controllers were formatted again, say: its log may be the only copy that is left of what they had."""
     other = formatted(tmp_path / "other")
     moved = place.broker(
         controller_quorum_bootstrap_servers=f"127.0.0.1:{other.port}",

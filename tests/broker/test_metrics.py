@@ -3,6 +3,7 @@
 import random
 import uuid
 
+from quorate.broker import metrics
 from quorate.broker.lifecycle import (
     BrokerLifecycle,
     BrokerState,
@@ -18,7 +19,6 @@ from quorate.broker.metrics import (
     ACCEPTED,
     EPOCH,
     FAILURES,
-    FAMILIES,
     HEARTBEATS,
     REGISTRATIONS,
     SILENCE,
@@ -26,6 +26,7 @@ from quorate.broker.metrics import (
     broker_samples,
 )
 from quorate.metadata.server.metrics.declared import Family
+from tests.metadata.server.metrics.page import declared_in
 
 
 class Life:
@@ -71,7 +72,7 @@ def test_registered_at_the_second_try_and_heard_once() -> None:
     life.take(accepted(3), later_ms=500)  # an answer to what was answered counts for nothing
     told = life.told()
     assert (told[ACCEPTED], told[SILENCE], told[FAILURES]) == (1, 0.5, 1)
-    assert set(told) == set(FAMILIES)
+    assert set(told) == set(declared_in(metrics))
 
 
 def test_a_heartbeat_without_an_answer_is_a_failure() -> None:

@@ -19,7 +19,7 @@ from quorate.broker.server import BrokerServer
 from quorate.metadata.configs.codes import AlterOperation
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, ReplicaKey
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.connection import FailureKind
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.protocol.cluster import (
@@ -58,8 +58,8 @@ from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsRequest,
 )
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
-from quorate.metadata.server.queries import QuorumStatus, ReplicaStatus
 from quorate.metadata.server.queries.large_queries import SLOW_PARTITIONS, SlowReads
+from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus
 from tests.broker.wire import Sent, Wire, failure, leader
 from tests.metadata.network.streams import Client, MemorySource
 from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
@@ -539,7 +539,7 @@ async def test_however_many_ask_it_is_made_once() -> None:
         assert logs == []
 
 
-async def test_a_topic_that_cannot_be_made_is_told_to_the_log() -> None:
+async def test_a_failed_topic_creation_is_logged() -> None:
     async with serving() as world:
         await world.ask(wanted("new"), 12)
         sent = await world.forwarded()

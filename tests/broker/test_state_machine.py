@@ -8,7 +8,7 @@ from quorate.broker.loader import Cause, Publication
 from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import BeginTransactionRecord, TopicRecord
 from quorate.metadata.records.features import format_records

@@ -5,7 +5,7 @@ import trio
 import trio.testing
 
 from quorate.broker.step_driver import Driver
-from quorate.metadata.raft.node import now_ms
+from quorate.metadata.clock import now_ms
 
 Clock = trio.testing.MockClock
 

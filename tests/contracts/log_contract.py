@@ -327,7 +327,7 @@ class LogContract(abc.ABC):
         )
         self.expect(log, tmp_path, expected).close()
 
-    def test_position_0_starts_the_fetched_snapshot_anew(self, log: Log) -> None:
+    def test_position_0_starts_the_fetched_snapshot_again(self, log: Log) -> None:
         fetch_snapshot(log, point(50, 2), snapshot_bytes(point(50, 2))[:150])
         self.install(log, point(100, 4))
 

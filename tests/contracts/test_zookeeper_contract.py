@@ -107,7 +107,7 @@ class Heard(list[tuple[EventType, str]]):
 
 
 class States:
-    """What a session told of itself since this was made; each is waited for after the one before."""
+    """What a session reported of itself since this was made; each is waited for after the one before."""
 
     def __init__(self, zk: ZooKeeper) -> None:
         self._send, self._receive = trio.open_memory_channel[SessionState](100)
@@ -436,7 +436,7 @@ class TestSessions:
         assert (after.pzxid > before.pzxid, after.num_children) == (True, before.num_children - 2)
         assert after.cversion == before.cversion + 2
 
-    async def test_a_lost_session_is_told_and_followed_by_a_new_one(self, bench: Bench) -> None:
+    async def test_a_lost_session_is_reported_and_followed_by_a_new_one(self, bench: Bench) -> None:
         zk = bench.zk
         heard, states = Heard(), States(zk)
         await zk.create("/e", ephemeral=True)

@@ -21,7 +21,7 @@ from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from quorate.metadata.zookeeper.server import running_server
-from tests.e2e.java.artifacts import class_path
+from tests.e2e.java.artifacts import QUICK_START, class_path
 
 TICK_MS: Final = 200
 """So that sessions can be awaited: they end within 2 to 20 of them."""
@@ -86,7 +86,8 @@ def real_zookeeper(directory: pathlib.Path, *, users: Mapping[str, str] | None =
         f"tickTime={TICK_MS}\ndataDir={directory}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
         "maxClientCnxns=0\nadmin.enableServer=false\n4lw.commands.whitelist=*\n"
     )
-    command = ["java", "-Xmx256m", "-cp", class_path("3.9.2"), "-Dzookeeper.extendedTypesEnabled=false"]
+    command = ["java", *QUICK_START, "-Xmx256m", "-cp", class_path("3.9.2")]
+    command += ["-Dzookeeper.extendedTypesEnabled=false"]
     if users is not None:
         jaas = directory / "jaas.conf"
         names = " ".join(f'user_{name}="{password}"' for name, password in users.items())

@@ -114,7 +114,7 @@ def test_every_api_that_asks_thing_by_thing_is_tried() -> None:
 
 @pytest.mark.parametrize("principal", [ANONYMOUS, ALICE])
 @pytest.mark.parametrize("case", ALL, ids=str)
-def test_without_a_right_nothing_is_told_and_nothing_changes(case: Case, principal: str) -> None:
+def test_without_a_right_nothing_is_disclosed_and_nothing_changes(case: Case, principal: str) -> None:
     controller = Controller(on_topic(Operation.READ, "another"), on_cluster(Operation.CLUSTER_ACTION))
     with capture_logs() as lines:
         response, frame, result = controller.ask(case, principal)
@@ -267,7 +267,7 @@ def test_a_brokers_rights_are_not_its_clients(case: Case) -> None:
     assert holds_error(result.response, case.code)
 
 
-def test_an_envelope_needs_cluster_action_whoever_is_inside() -> None:
+def test_an_envelope_needs_cluster_action_for_any_inner_principal() -> None:
     inner = Sent(WRITES[0].request(SOME_ID), principal=NODE)
     outer = Sent(envelope_of(inner.call), principal=ALICE)
     behind = Controller(on_cluster(Operation.ALTER)).handle(outer)

@@ -99,7 +99,7 @@ async def test_two_processes_worth_of_a_node_do_not_share_a_directory(formatted:
             stop.set()
 
 
-async def test_told_to_stop_before_it_has_begun_it_starts_and_stops(formatted: ControllerConfig) -> None:
+async def test_a_stop_requested_before_the_start_takes_effect_after_it(formatted: ControllerConfig) -> None:
     stop = trio.Event()
     stop.set()
     with trio.fail_after(LONGEST_S):

@@ -2,19 +2,21 @@
 
 import attrs
 
+from quorate.controller import metrics
 from quorate.controller.engine.counters import Counters
-from quorate.controller.metrics import ACTIVE, COUNTERS, FAMILIES, PARKED, QUEUE, controller_samples
+from quorate.controller.metrics import ACTIVE, COUNTERS, PARKED, QUEUE, controller_samples
 from quorate.metadata.server.metrics.declared import Family
 from tests.controller.desk import Desk, create, registration, running_desk
+from tests.metadata.server.metrics.page import declared_in
 
 
 def values(desk: Desk) -> dict[Family, object]:
     return {sample.family: sample.value for sample in controller_samples(desk.controller)}
 
 
-def test_every_counter_is_told() -> None:
+def test_every_counter_is_reported() -> None:
     assert COUNTERS.keys() == {field.name for field in attrs.fields(Counters)}
-    assert set(values(Desk())) == set(FAMILIES)
+    assert set(values(Desk())) == set(declared_in(metrics))
 
 
 def test_active_or_not() -> None:
@@ -68,7 +70,7 @@ def test_each_session_that_ended_is_counted_once() -> None:
     assert values(desk)[COUNTERS["sessions_expired"]] == 2
 
 
-def test_milliseconds_are_told_as_seconds() -> None:
+def test_milliseconds_are_reported_as_seconds() -> None:
     desk = running_desk()
     desk.controller.counters.silence_forgiven_ms = 1_500
 

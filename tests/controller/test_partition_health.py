@@ -51,7 +51,7 @@ def test_a_healthy_cluster(world: World) -> None:
     assert (found.offline, found.not_preferred, found.by_topic) == (0, 0, {})
 
 
-def test_partitions_in_trouble(world: World) -> None:
+def test_unhealthy_partitions(world: World) -> None:
     world.add_topic("t", [1, 2], [2, 3], [3, 1])
     world.add_topic("u", [1, 2])
     lead(world, "t", 0, 2)
@@ -63,7 +63,7 @@ def test_partitions_in_trouble(world: World) -> None:
     assert (found.offline, found.not_preferred) == (2, 3)
 
 
-def test_counting_on_is_counting_anew(world: World) -> None:
+def test_incremental_counts_equal_a_recount(world: World) -> None:
     rng = random.Random(5)
     for number in range(8):
         world.add_topic(f"t{number}", *[[1, 2, 3]] * (1 + number * 20))
@@ -93,7 +93,7 @@ def test_a_topic_that_did_not_change_is_not_looked_at(world: World) -> None:
     assert sum(1 for _ in recount(Tally(), Tally(world.image.topics))) == 3 + 10
 
 
-async def test_the_newest_image_is_counted_and_how_old_the_count_is_told(
+async def test_the_newest_image_is_counted_and_the_age_of_the_count_is_reported(
     world: World, autojump_clock: Clock, nursery: trio.Nursery
 ) -> None:
     world.add_topic("t", [1, 2])

@@ -74,7 +74,7 @@ def test_a_topic_that_is_forbidden_does_not_keep_the_others_from_being_created()
     assert world.image.topics.names() == ["a", "c"]
 
 
-def test_what_a_policy_is_told_of_a_topic() -> None:
+def test_a_policy_receives_the_details_of_a_topic() -> None:
     policy = Asked()
     world = guarded(policy)
     retention = CreatableTopicConfig(name="retention.ms", value="5")
@@ -164,7 +164,7 @@ def test_a_change_that_is_forbidden_does_not_keep_the_others_from_being_made() -
     assert dict(world.image.configs.of(TOPIC, "a")) == {"retention.ms": "2"}
 
 
-def test_what_a_policy_is_told_of_a_change() -> None:
+def test_a_policy_receives_the_details_of_a_change() -> None:
     policy = Asked()
     world = guarded(None, policy)
     world.add_topic("t", (1,))
@@ -242,7 +242,7 @@ class NeedsArguments:
 HERE = __name__
 
 
-def test_a_class_is_found_by_its_path_and_told_the_configuration() -> None:
+def test_a_class_is_found_by_its_path_and_receives_the_configuration() -> None:
     found = load_policies(
         config(alter_config_policy=f"{HERE}.Configured", static={"default.replication.factor": "3"})
     )

@@ -27,11 +27,13 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
+from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.controller.world import config
 from tests.metadata.protocol.messages import values
 from tests.paper.rig import KEYS, Bench
+from tests.sizes import size
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 ENVELOPE = EnvelopeRequest.api_key
@@ -64,6 +66,8 @@ class Behind:
         self.received: list[tuple[messages.Request, str | None, Callable[[Any], None]]] = []
         self.submitted: list[PendingRequest] = []
         self.reads: list[Callable[[bool], None]] = []
+
+    active_controller = vars(RaftNode)["active_controller"]
 
     @property
     def voters(self) -> VoterHistory:
@@ -140,7 +144,7 @@ def serving(behind: Behind) -> ControllerServer:
 
 
 def handled(behind: Behind, call: Call) -> None:
-    """For Hypothesis, which wants everything anew for each example."""
+    """For Hypothesis, which wants everything again for each example."""
     serving(behind).handle(call)
 
 
@@ -187,7 +191,7 @@ def test_the_quorums_requests_go_to_the_node(server: ControllerServer, behind: B
     assert response_from_wire(sent.answer, "CONTROLLER") == messages.VoteResponse(leader=LEADER, granted=True)
 
 
-def test_the_quorum_of_another_cluster_is_told_so(server: ControllerServer, behind: Behind) -> None:
+def test_the_quorum_of_another_cluster_is_rejected(server: ControllerServer, behind: Behind) -> None:
     sent = Sent(fetch())
     server.handle(sent.call)
     behind.received[0][2](None)
@@ -306,6 +310,7 @@ def test_who_learns_in_this_very_turn_that_it_is_replaced_names_itself_no_more(
     sent = Sent(METADATA)
     server.handle(sent.call)
     bench.receive(bench.vote_request(2, epoch=bench.epoch + 1))
+    behind.leader = bench.core.leader_and_epoch
     (tell,) = behind.reads
     tell(False)
 
@@ -331,7 +336,7 @@ FORWARDABLE = [api for api in APIS.values() if api.forwardable]
 
 
 @pytest.mark.parametrize("api", SERVED, ids=lambda api: api.name)
-@settings(max_examples=20)
+@settings(max_examples=size(8, full=20))
 @given(data=st.data())
 def test_whatever_a_request_says_it_goes_one_way_and_never_ends_the_node(
     data: st.DataObject, api: Any
@@ -435,7 +440,7 @@ def test_followers_that_are_level_get_the_same_bytes_under_their_own_numbers(
 
 
 @pytest.mark.parametrize("versions", [(18, 13), (13, 18)])
-def test_an_answer_in_another_version_is_made_anew(
+def test_an_answer_in_another_version_is_encoded_again(
     server: ControllerServer, behind: Behind, versions: tuple[int, int]
 ) -> None:
     sent = [Sent(attrs.evolve(fetch(), topics=_without_new_fields(fetch())), version) for version in versions]
@@ -464,7 +469,7 @@ def _without_new_fields(request: raft.FetchRequest) -> tuple[raft.FetchTopic, ..
     ],
     ids=["more", "high watermark", "leader", "error"],
 )
-def test_an_answer_that_differs_is_made_anew(
+def test_an_answer_that_differs_is_encoded_again(
     server: ControllerServer, behind: Behind, second: messages.FetchResponse
 ) -> None:
     sent = [Sent(fetch(2)), Sent(fetch(3))]

@@ -18,6 +18,7 @@ from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import Wanted, lay_out
 from tests.secured import Secured, secured
+from tests.sizes import FULL
 
 WITHIN_S = 60.0
 """Nothing here takes so long on any machine that can be worked on; beyond it something hangs."""
@@ -40,7 +41,7 @@ def skip(reason: str) -> NoReturn:
 
 def full() -> bool:
     """Whether the whole matrix runs (`python -m tests.full`)."""
-    return bool(os.environ.get("TESTS_FULL"))
+    return FULL
 
 
 @pytest.fixture(scope="session")
@@ -86,7 +87,7 @@ def started(directory: pathlib.Path, wanted: Wanted) -> Iterator[dict[str, Any]]
                 process.kill()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def dev(tmp_path_factory: pytest.TempPathFactory, security: Secured) -> Iterator[dict[str, Any]]:
     """`quorate dev` with 3 controllers and 2 brokers: what it says of itself when it is ready."""
     with started(tmp_path_factory.mktemp("dev"), security.wanted()) as found:

@@ -1,4 +1,4 @@
-"""A quorum whose log leads to nobody: the files are put right, the nodes started, and it serves again."""
+"""A quorum whose log has only wrong addresses: the files are put right, the nodes started, and it serves again."""
 
 import pathlib
 import random

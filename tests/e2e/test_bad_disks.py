@@ -22,6 +22,7 @@ from tests.e2e.commands import quorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster, skip
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks, fill
 from tests.e2e.texts import check_golden, last_text
+from tests.fork_server import forking
 from tests.secured import Secured
 
 pytestmark = pytest.mark.e2e
@@ -126,7 +127,9 @@ async def _refusal(files: ClusterFiles) -> str:
 
 
 @pytest.fixture
-def fail_fsync(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[NodeProcess], None]:
+def fail_fsync(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[[NodeProcess], None]]:
     """Makes every further fsync and fdatasync of a node's process fail. Nodes must be started after this fixture."""
     try:
         faulty = FaultyFsync.build(tmp_path)
@@ -139,7 +142,8 @@ def fail_fsync(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Calla
         assert node.pid is not None
         faulty.fail(node.pid)
 
-    return fail
+    with forking():  # a server that has loaded the library
+        yield fail
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])

@@ -180,7 +180,7 @@ def test_a_flipped_bit_in_the_log_is_refused_with_file_byte_and_offset(left: Lef
     assert f"{hit.path}, byte {hit.position}, offset {hit.batch.base_offset}\n" in said
 
 
-async def test_a_torn_tail_is_cut_and_told_and_nothing_acknowledged_is_lost(left: Left) -> None:
+async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(left: Left) -> None:
     last = left.pieces()[-1]
     end = last.position + PREFIX_BYTES + len(last.batch.data)
     with left.segment.open("r+b") as file:
@@ -277,7 +277,7 @@ async def test_a_second_process_on_a_directory_is_refused_and_the_first_goes_on(
     assert "Traceback" not in left.node.log.read_text()
 
 
-async def test_a_broker_of_another_cluster_is_told_so(left: Left, tmp_path: pathlib.Path) -> None:
+async def test_a_broker_of_another_cluster_is_rejected(left: Left, tmp_path: pathlib.Path) -> None:
     """Its directory was formatted with another cluster id than the quorum's."""
     broker = attrs.evolve(
         left.node, role="broker", id=NodeId(102), config=tmp_path / "broker.toml", data=tmp_path / "broker"
@@ -320,7 +320,7 @@ async def test_a_broker_of_another_cluster_is_told_so(left: Left, tmp_path: path
         await controller.stop()
 
 
-async def test_a_node_that_has_ended_is_told_of_even_where_the_others_serve(
+async def test_a_node_that_has_ended_is_reported_even_where_the_others_serve(
     make_cluster: MakeCluster,
 ) -> None:
     nonsense = {"quorate.controlled.shutdown.grace.ms": "never"}
@@ -330,7 +330,7 @@ async def test_a_node_that_has_ended_is_told_of_even_where_the_others_serve(
 
 
 async def _started(left: Left) -> str:
-    """What the controller says when it is started, has told of every acknowledged topic, and is stopped again."""
+    """What the controller says when it is started, has listed every acknowledged topic, and is stopped again."""
     node = NodeProcess(left.node)
     await node.start()
     try:

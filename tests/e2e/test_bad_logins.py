@@ -1,4 +1,4 @@
-"""Who should not be let in, at a real controller and a real broker: nobody is, and both go on serving who should.
+"""A real controller and broker reject invalid logins and keep serving valid ones.
 
 What each answer says is tested in tests/metadata/network/security; docs/security.md has a table of the answers.
 """
@@ -136,7 +136,7 @@ def test_a_node_is_not_believed_under_another_name_or_by_another_authority(
 def test_our_command_says_what_was_wrong(
     cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path
 ) -> None:
-    """A wrong password is told from a cluster that is not there."""
+    """A wrong password is distinguished from a cluster that is not there."""
     config = tmp_path / "client.properties"
     settings = {**guard.client_settings}
     settings["sasl.jaas.config"] = settings["sasl.jaas.config"].replace(PASSWORD, "guessed")

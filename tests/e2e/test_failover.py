@@ -69,7 +69,7 @@ async def test_a_leader_that_was_paused_follows_when_it_goes_on(make_cluster: Ma
         await _check_nothing_is_lost(cluster, writer)
 
 
-async def test_a_leader_that_is_told_to_go_hands_over(make_cluster: MakeCluster) -> None:
+async def test_a_leader_hands_over_at_sigterm(make_cluster: MakeCluster) -> None:
     async with make_cluster() as cluster:
         await create_topics(cluster.files)
         async with Writer.writing(cluster.files) as writer:
@@ -126,7 +126,6 @@ async def _check_nothing_is_lost(cluster: Cluster[NodeProcess], writer: Writer) 
     missing = {one.value for one in writer.acknowledged} - await values_in_log(cluster.files)
     assert not missing
     offset = Offset(await caught_up(cluster) - 1)
-    for node in cluster.nodes.values():
-        await node.stop()
+    await cluster.stop()
     digests = {node.name: digest(LogFiles.at(node.data).image(offset)) for node in cluster.files.nodes}
     assert len(set(digests.values())) == 1, digests

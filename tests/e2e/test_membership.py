@@ -12,6 +12,9 @@ from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import with_spare_controller
 from quorate.admin.clusters.demo_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.metadata.network.addresses import parse_servers
+from quorate.metadata.network.cluster_client import CONTROLLERS, open_client
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from tests.e2e import commands
 from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster
@@ -34,7 +37,21 @@ async def spare(cluster: Cluster[NodeProcess], ports: HeldPorts) -> int:
     node = cluster.nodes[files.id] = NodeProcess(files)
     await node.start()
     await replicated_to(cluster.files, [files.id], within_s=WITHIN_S)
+    await registered(cluster, files.id)
     return files.id
+
+
+async def registered(cluster: Cluster[NodeProcess], node_id: int) -> None:
+    """A controller can have the whole log before it has registered; `add-controller` needs both."""
+    servers = parse_servers(cluster.files.bootstrap_controllers.split(","))
+    request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
+    with trio.fail_after(WITHIN_S):
+        async with open_client(servers, security=cluster.files.login()) as client:
+            while True:
+                found = await client.call_controller(request, int(WITHIN_S * 1000))
+                if any(one.broker_id == node_id for one in found.brokers):
+                    return
+                await trio.sleep(0.02)
 
 
 async def forget(cluster: Cluster[NodeProcess], node_id: int) -> None:

@@ -56,7 +56,7 @@ def test_a_client_with_a_certificate_administers_the_cluster(
 
 
 def test_a_stranger_sees_nothing(cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path) -> None:
-    """He has a certificate with an administrator's name; only nobody who is believed vouches for it."""
+    """The certificate has an administrator's name but an untrusted issuer."""
     needs("kcat")
     strangers = Certificates(tmp_path).issue("stranger.pem", "admin@example.org", common_name="admin")
     own = attrs.evolve(guard, admin_pem=strangers)

@@ -24,7 +24,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
-from tests.e2e.test_membership import quorum, voters
+from tests.e2e.test_membership import quorum, registered, voters
 
 pytestmark = pytest.mark.e2e
 
@@ -69,6 +69,7 @@ async def add_back(cluster: Cluster[NodeProcess], node_id: int) -> list[int]:
     format_spare(node.files, cluster.files.cluster_id, random.Random())
     await node.start()
     await replicated_to(cluster.files, [node.files.id], within_s=WITHIN_S)
+    await registered(cluster, node_id)
     return voters(await quorum(cluster, "add-controller", str(node_id)))
 
 

@@ -14,7 +14,8 @@ from quorate.admin.clusters.readiness import look
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.network.addresses import Address, parse_servers
-from quorate.metadata.network.cluster_client import ClientSecurity, open_client
+from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.raft.log.layout import segment_base

@@ -1,6 +1,6 @@
 """Golden files of what a node says, with everything replaced that differs from run to run.
 
-A text that changed is reviewed like code: write the files anew with
+A text that changed is reviewed like code: write the files again with
 
     REWRITE_GOLDEN=1 python -m pytest -m e2e tests/e2e
 

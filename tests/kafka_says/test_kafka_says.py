@@ -45,7 +45,7 @@ def test_what_kafka_has_changed_since_is_known_only_where_we_have_followed() -> 
     assert [one.fact for one in sorted_out.new] == ["config b"]
 
 
-def test_an_entry_that_nothing_needs_is_told() -> None:
+def test_an_entry_that_nothing_needs_is_reported() -> None:
     entry = Known(facts="error 1", ours=ABSENT, why="no more")
 
     assert sort_out([], [entry], newest={}).wrong() == [

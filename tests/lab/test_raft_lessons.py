@@ -1,6 +1,5 @@
 """What the lessons on the real Raft core claim, checked on their runs; and a planted bug in each shows."""
 
-import os
 from unittest.mock import patch
 
 import pytest
@@ -14,9 +13,10 @@ from quorate.metadata.raft.core import read_index
 from quorate.metadata.raft.core.effects import ReadAnswer
 from quorate.metadata.raft.core.voters import VoterSet
 from tests.sim import planted_bugs
+from tests.sizes import size
 
 
-@pytest.fixture(params=range(1, 1000, 20) if os.environ.get("TESTS_FULL") else (1, 21))
+@pytest.fixture(params=size((1, 21), full=range(1, 1000, 20)))
 def seed(request):
     return request.param
 

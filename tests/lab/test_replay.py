@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import os
 import random
 import zlib
 
@@ -15,6 +14,7 @@ from quorate.lab.replay import replay
 from quorate.lab.run import MAX_RUN_MS, Run
 from quorate.lab.state import State, from_document, from_text
 from quorate.metadata.errors import InvariantViolated
+from tests.sizes import size
 
 MENU = lessons()
 STATE = State("cluster", 1, 7, {"voters": 3}, (Click(900, "write", ("n1",), "<ü> ✓"),), 1000)
@@ -34,7 +34,7 @@ def test_a_replay_is_the_run_of_the_script(lesson):
 
 @each_lesson
 def test_any_offered_click_can_be_applied(lesson):
-    for number, step in enumerate(lesson.steps * (20 if os.environ.get("TESTS_FULL") else 1)):
+    for number, step in enumerate(lesson.steps * size(1, full=20)):
         rng, run = random.Random(number), Run(step.model(step.seed, step.defaults))
         names = [node.name for node in run.model.scene().nodes]
         # Some steps of other lessons break a law on purpose.

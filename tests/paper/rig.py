@@ -10,8 +10,8 @@ from quorate.metadata.raft.core.effects import Effects, SendRequest, SendRespons
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
-    Failure,
     LogFlushed,
+    PeerFailure,
     Proposed,
     RequestFailed,
     RequestReceived,
@@ -182,9 +182,9 @@ class Bench:
         self.step(ResponseReceived(asked.correlation, answer))
 
     def lose(self, where: Endpoint) -> None:
-        """Nobody is at the address at which it was asked who is there."""
+        """No replica responds at the probed address."""
         asked = next(one for one, _ in self.sent(VersionsRequest) if one.peer.endpoint == where)
-        self.step(RequestFailed(asked.correlation, Failure.REFUSED))
+        self.step(RequestFailed(asked.correlation, PeerFailure.REFUSED))
 
     def become_candidate(self) -> None:
         while self.role != "prospective":

@@ -9,7 +9,13 @@ import pytest
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived, Started, TimePassed
+from quorate.metadata.raft.core.events import (
+    PeerFailure,
+    RequestFailed,
+    ResponseReceived,
+    Started,
+    TimePassed,
+)
 from quorate.metadata.raft.core.log_interface import EpochStart
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
@@ -331,7 +337,7 @@ def test_who_refuses_a_vote_of_a_higher_term_keeps_what_is_left_of_its_time() ->
 # ---- Rules for Servers: candidates
 
 
-def test_a_candidate_draws_its_timeout_anew() -> None:
+def test_a_candidate_draws_a_new_timeout() -> None:
     """Figure 2, candidates: "Reset election timer"; 5.2: "restarts its randomized election timeout"."""
     drawn = set()
     bench = Bench()
@@ -384,7 +390,7 @@ def test_a_vote_request_that_got_lost_is_sent_again() -> None:
     bench = Bench()
     bench.become_candidate()
     one, request = bench.sent(VoteRequest)[1]
-    bench.step(RequestFailed(one.correlation, Failure.RESET))
+    bench.step(RequestFailed(one.correlation, PeerFailure.RESET))
     bench.step(TimePassed(), 50)
     assert [(sent.peer.id, again) for sent, again in bench.sent(VoteRequest)] == [(one.peer.id, request)]
 
@@ -394,7 +400,7 @@ def test_a_fetch_that_got_lost_is_sent_again() -> None:
     bench = following()
     for _ in range(5):
         one, request = bench.sent(FetchRequest)[0]
-        bench.step(RequestFailed(one.correlation, Failure.TIMED_OUT))
+        bench.step(RequestFailed(one.correlation, PeerFailure.TIMED_OUT))
         bench.step(TimePassed(), bench.core.config.retry_backoff_ms)
         assert [again for _, again in bench.sent(FetchRequest)] == [request]
 
@@ -448,7 +454,7 @@ def test_the_leader_tells_its_commit_index() -> None:
     assert bench.answered(FetchResponse).high_watermark == bench.core.log.end.offset
 
 
-def test_who_was_told_to_cut_asks_again() -> None:
+def test_a_replica_fetches_again_after_a_truncation() -> None:
     """Figure 2, leaders: "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry"."""
     bench = following()
     answer_fetch(bench, diverging=OffsetAndEpoch(Offset(6), Epoch(3)))

@@ -6,7 +6,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core.events import (
-    Failure,
+    PeerFailure,
     RequestFailed,
     RequestReceived,
     ResponseReceived,
@@ -185,7 +185,7 @@ def test_a_parked_fetch_of_an_observer_is_answered_when_the_high_watermark_moves
 
 
 def test_a_new_leader_says_that_it_does_not_know_the_high_watermark() -> None:
-    """A smaller one than an earlier leader told would end Kafka's brokers."""
+    """A smaller one than an earlier leader reported would end Kafka's brokers."""
     bench = following()
     answer_fetch(bench, high_watermark=Offset(8))
     bench.become_leader()
@@ -286,7 +286,7 @@ def test_a_pre_vote_of_a_shorter_log_is_refused() -> None:
     assert not bench.answered(VoteResponse).granted
 
 
-def test_whoever_lost_goes_back_to_the_leader_it_had() -> None:
+def test_the_loser_of_an_election_returns_to_its_previous_leader() -> None:
     bench = following()
     bench.step(TimePassed(), 2_000)
     assert bench.role == "prospective"
@@ -299,7 +299,7 @@ def test_a_peer_without_pre_votes_is_a_refusal_and_no_reason_to_stand() -> None:
     bench = following()
     bench.step(TimePassed(), 2_000)
     for one, _ in bench.sent(VoteRequest):
-        bench.step(RequestFailed(one.correlation, Failure.UNSUPPORTED))
+        bench.step(RequestFailed(one.correlation, PeerFailure.UNSUPPORTED))
     assert bench.epoch == 4
     assert bench.role == "follower"
 
@@ -310,7 +310,7 @@ def test_a_peer_without_pre_votes_is_a_refusal_and_no_reason_to_stand() -> None:
 def test_one_broken_connection_is_no_suspicion() -> None:
     bench = following()
     one, _ = bench.sent(FetchRequest)[0]
-    bench.step(RequestFailed(one.correlation, Failure.RESET))
+    bench.step(RequestFailed(one.correlation, PeerFailure.RESET))
     assert bench.sent(FetchRequest)
     assert bench.core.role.suspect_at_ms is None  # type: ignore[union-attr]
 
@@ -318,7 +318,7 @@ def test_one_broken_connection_is_no_suspicion() -> None:
 def test_a_refused_connection_is() -> None:
     bench = following()
     one, _ = bench.sent(FetchRequest)[0]
-    bench.step(RequestFailed(one.correlation, Failure.REFUSED))
+    bench.step(RequestFailed(one.correlation, PeerFailure.REFUSED))
     deadline = bench.core.role.suspect_at_ms  # type: ignore[union-attr]
     assert 10 <= deadline - bench.now_ms <= 150
 
@@ -326,16 +326,16 @@ def test_a_refused_connection_is() -> None:
 def test_on_suspicion_nobody_stands_before_the_suspect_was_found_silent() -> None:
     bench = following()
     one, _ = bench.sent(FetchRequest)[0]
-    bench.step(RequestFailed(one.correlation, Failure.REFUSED))
+    bench.step(RequestFailed(one.correlation, PeerFailure.REFUSED))
     bench.step(TimePassed(), 150)
     asked = {one.peer.id: one for one, _ in bench.sent(VoteRequest)}
     bench.step(
         ResponseReceived(asked[3].correlation, VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True))
     )
     assert bench.role == "prospective"
-    bench.step(RequestFailed(asked[2].correlation, Failure.RESET))
+    bench.step(RequestFailed(asked[2].correlation, PeerFailure.RESET))
     assert bench.role == "prospective"
     bench.step(TimePassed(), 50)
     again = next(one for one, _ in bench.sent(VoteRequest) if one.peer.id == 2)
-    bench.step(RequestFailed(again.correlation, Failure.REFUSED))
+    bench.step(RequestFailed(again.correlation, PeerFailure.REFUSED))
     assert bench.role == "candidate"

@@ -6,7 +6,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.core.effects import SendResponse
-from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived, TimePassed
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
@@ -167,7 +167,7 @@ def test_a_new_voter_counts_from_the_append_of_its_record() -> None:
     assert outcome(bench) is ErrorCode.none
 
 
-def test_a_new_voter_is_told_at_once_who_leads() -> None:
+def test_a_new_voter_learns_the_leader_at_once() -> None:
     bench = leading()
     ask(bench, ADD_4)
     say_versions(bench)
@@ -187,7 +187,7 @@ def test_a_replica_that_cannot_be_reached_is_not_added() -> None:
     bench = leading()
     ask(bench, ADD_4)
     ((asked, _),) = bench.sent(VersionsRequest)
-    bench.step(RequestFailed(asked.correlation, Failure.REFUSED))
+    bench.step(RequestFailed(asked.correlation, PeerFailure.REFUSED))
     assert outcome(bench) is ErrorCode.request_timed_out
     assert ask(bench, ADD_4) is None, "nothing stays pending"
 
@@ -250,7 +250,7 @@ def test_what_was_asked_for_an_earlier_change_decides_nothing_in_the_next() -> N
         assert outcome(bench) is ErrorCode.request_timed_out
         at_4 = endpoint(4)  # a node that took over the address, or the id
         assert ask(bench, AddVoterRequest(voter=KEYS[5], endpoints=(at_4,), timeout_ms=5_000)) is None
-        said = Failure.TIMED_OUT if late is RequestFailed else VersionsResponse(kraft_versions=(0, 0))
+        said = PeerFailure.TIMED_OUT if late is RequestFailed else VersionsResponse(kraft_versions=(0, 0))
         own = bench.last
         bench.step(late(asked.correlation, said))  # type: ignore[arg-type]
         assert not any(isinstance(one, SendResponse) for one in bench.last.send)
@@ -368,7 +368,7 @@ def test_a_removed_replica_never_stands_again() -> None:
     assert bench.role == "follower"
 
 
-def test_whoever_waits_is_told_when_the_leader_changes() -> None:
+def test_waiters_are_notified_when_the_leader_changes() -> None:
     bench = leading()
     ask(bench, RemoveVoterRequest(voter=KEYS[3]))
     bench.receive(bench.vote_request(2, epoch=bench.epoch + 1))

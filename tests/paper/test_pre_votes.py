@@ -5,7 +5,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived, TimePassed
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, TimePassed
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     FetchRequest,
@@ -222,7 +222,7 @@ def test_old_peers_are_no_majority_against_each_other() -> None:
     bench = asking(FIVE)
     asked = {one.peer.id: one for one, _ in bench.sent(VoteRequest)}
     for node in (4, 5):
-        bench.step(RequestFailed(asked[NodeId(node)].correlation, Failure.UNSUPPORTED))
+        bench.step(RequestFailed(asked[NodeId(node)].correlation, PeerFailure.UNSUPPORTED))
     assert bench.role == "prospective"
     for node in (2, 3):
         answer = VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True)

@@ -222,7 +222,7 @@ def test_a_follower_tells_of_its_log_only_when_it_is_flushed() -> None:
     assert bench.sent(FetchRequest)[0][1].offset == 11
 
 
-def test_a_follower_that_does_not_match_is_told_where_logs_part() -> None:
+def test_a_diverging_follower_learns_where_the_logs_diverge() -> None:
     """5.3: "If a follower's log is inconsistent with the leader's, the AppendEntries consistency check will fail"."""
     bench = Bench()
     bench.become_leader()

@@ -6,7 +6,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
 from quorate.metadata.raft.core.effects import ReadAnswer, SendRequest
 from quorate.metadata.raft.core.events import (
-    Failure,
+    PeerFailure,
     ReadId,
     ReadRequested,
     RequestFailed,
@@ -156,7 +156,7 @@ def test_who_votes_no_more_has_no_say() -> None:
     agree(bench, asked[NodeId(3)])
     assert answers(bench) == [], "two of four"
     bench.receive(RemoveVoterRequest(voter=KEYS[3]))
-    bench.step(RequestFailed(asked[NodeId(2)].correlation, Failure.RESET))
+    bench.step(RequestFailed(asked[NodeId(2)].correlation, PeerFailure.RESET))
     assert answers(bench) == [], "one of three"
     agree(bench, asked[NodeId(4)])
     assert [number for number, _ in answers(bench)] == [1]
@@ -165,7 +165,7 @@ def test_who_votes_no_more_has_no_say() -> None:
 def test_silence_is_asked_again() -> None:
     bench = leading()
     for sent in read(bench):
-        bench.step(RequestFailed(sent.correlation, Failure.RESET))
+        bench.step(RequestFailed(sent.correlation, PeerFailure.RESET))
     assert answers(bench) == []
     bench.step(TimePassed(), later_ms=bench.core.config.retry_backoff_ms)
     first, *_ = [sent for sent, _ in bench.sent(BeginQuorumEpochRequest)]
@@ -176,7 +176,7 @@ def test_silence_is_asked_again() -> None:
 def test_the_next_deadline_is_that_of_the_next_question() -> None:
     bench = leading()
     for sent in read(bench):
-        bench.step(RequestFailed(sent.correlation, Failure.RESET))
+        bench.step(RequestFailed(sent.correlation, PeerFailure.RESET))
     again_ms = bench.now_ms + bench.core.config.retry_backoff_ms
     bench.step(TimePassed(), later_ms=15)  # by then a Fetch that was parked has had its news
     assert bench.core.next_deadline() == again_ms

@@ -8,7 +8,7 @@ from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoc
 from quorate.metadata.raft.core.effects import SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
-    Failure,
+    PeerFailure,
     RequestFailed,
     ResponseReceived,
     ShutdownRequested,
@@ -192,7 +192,7 @@ def test_nobody_and_oneself_are_no_leaders(leader: int) -> None:
     assert (bench.role, bench.epoch) == ("unattached", 3)
 
 
-def test_who_is_told_of_a_leader_fetches_from_it() -> None:
+def test_a_node_that_learns_of_a_leader_fetches_from_it() -> None:
     """KIP-595, BeginQuorumEpoch: the voter turns follower and fetches."""
     bench = Bench()
     bench.receive(BEGIN)
@@ -291,7 +291,7 @@ def test_a_resigned_leader_says_so_until_it_is_heard() -> None:
     (first, _), (second, request) = bench.sent(EndQuorumEpochRequest)
     answer = EndQuorumEpochResponse(leader=LeaderAndEpoch(bench.epoch))
     bench.step(ResponseReceived(first.correlation, answer))
-    bench.step(RequestFailed(second.correlation, Failure.RESET))
+    bench.step(RequestFailed(second.correlation, PeerFailure.RESET))
     bench.step(TimePassed(), 50)
     assert [(one.peer.id, again) for one, again in bench.sent(EndQuorumEpochRequest)] == [
         (second.peer.id, request)
@@ -373,7 +373,7 @@ def test_a_fetch_with_nothing_to_get_waits_as_long_as_it_said() -> None:
     assert (answer.error, answer.read) == (ErrorCode.none, None)
 
 
-def test_a_replica_that_fetches_anew_gave_up_its_last_fetch() -> None:
+def test_a_replica_that_fetches_again_gave_up_its_last_fetch() -> None:
     bench = leading()
     bench.fetch(2)
     bench.fetch(2)
@@ -381,7 +381,7 @@ def test_a_replica_that_fetches_anew_gave_up_its_last_fetch() -> None:
     assert [one.token for one in answers] == [1]
 
 
-def test_who_waits_is_told_when_leadership_ends() -> None:
+def test_waiting_requests_are_answered_when_leadership_ends() -> None:
     """KIP-595: parked Fetches end with NOT_LEADER_OR_FOLLOWER, and with the epoch that has begun."""
     bench = leading()
     bench.fetch(2)
@@ -442,7 +442,7 @@ def test_a_leader_tells_where_its_log_begins() -> None:
     assert bench.answered(FetchResponse).log_start == 6
 
 
-def test_an_observer_that_is_told_of_the_leader_fetches_there() -> None:
+def test_an_observer_that_learns_the_leader_fetches_from_it() -> None:
     """KIP-595: observers find the leader by asking, since nobody announces it to them."""
     bench = Bench(voters=(2, 3, 4))
     bench.step(TimePassed())
@@ -460,7 +460,7 @@ def test_an_observer_that_is_told_of_the_leader_fetches_there() -> None:
 
 
 def test_two_followers_and_the_leader_are_a_majority_of_five() -> None:
-    """KIP-595 as amended: the timer begins anew with each majority, the leader counted."""
+    """KIP-595 as amended: the timer begins again with each majority, the leader counted."""
     bench = leading(FIVE)
     bench.step(TimePassed(), 2_000)
     bench.fetch(2)

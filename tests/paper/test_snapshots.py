@@ -359,7 +359,7 @@ def test_a_flush_of_the_former_log_proves_nothing_of_the_new_one() -> None:
 
 
 def test_a_snapshot_that_turned_out_damaged_is_fetched_again() -> None:
-    """KIP-630: validated before it is used: the log stays what it was, and Fetch asks anew."""
+    """KIP-630: validated before it is used: the log stays what it was, and Fetch asks again."""
     bench = fetching()
     answer_part(bench, b"abc", size=3)
     before = LogSummary(Offset(0), LOG, (EpochStart(Epoch(3), Offset(0)),), (), ())

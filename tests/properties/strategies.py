@@ -10,6 +10,7 @@ changed, deleted and created again.
 
 import uuid
 from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Any
 
 import attrs
@@ -104,6 +105,7 @@ ALL_VERSIONS = [
 ]
 
 
+@cache
 def records_of(made: type[Any], version: int) -> st.SearchStrategy[Any]:
     """Any record of one class at one version."""
     return st.builds(made, version=st.just(version), **_fields(made.fields(), version))

@@ -36,6 +36,7 @@ from quorate.metadata.protocol.topics import (
     ReassignableTopic,
 )
 from tests.controller.world import World
+from tests.sizes import size
 
 TOPIC = 2
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -101,7 +102,7 @@ def config_is_good(key: str, value: str | None) -> bool:
         case "max.message.bytes", _:
             return value == "1000"
         case "cleanup.policy", _:
-            return value in ("compact", "delete", "compact,delete", "")
+            return value in ("compact", "delete", "compact,delete", "delete,compact", "")
     return False
 
 
@@ -448,5 +449,7 @@ class Administrators(RuleBasedStateMachine):
         assert digest(delta.apply(Provenance(offset=0, epoch=1, append_time_ms=0))) == digest(image)
 
 
-Administrators.TestCase.settings = settings(max_examples=100, stateful_step_count=25, deadline=None)
+Administrators.TestCase.settings = settings(
+    max_examples=size(50, full=100), stateful_step_count=25, deadline=None
+)
 TestAdministrators = Administrators.TestCase

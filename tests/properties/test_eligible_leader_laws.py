@@ -15,6 +15,7 @@ from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.controller.handlers.test_eligible_leaders import fence, in_sync, restart, unfence, world_with
 from tests.controller.world import World
 from tests.metadata.records.building import image_of
+from tests.sizes import size
 
 BROKERS = (1, 2, 3)
 STEPS = st.lists(
@@ -52,7 +53,7 @@ class Data:
 
 
 @given(min_isr=st.integers(1, 3), steps=STEPS)
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=size(100, full=300), deadline=None)
 def test_no_clean_election_loses_what_was_committed(min_isr: int, steps: list[tuple[str, int]]) -> None:
     world, data = world_with(min_isr), Data(min_isr)
     for life, (what, broker_id) in enumerate(steps, 1):

@@ -8,17 +8,13 @@ import attrs
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.metadata.image import (
-    Changes,
-    MetadataDelta,
-    MetadataImage,
-    PartitionRegistration,
-    Provenance,
-    TransactionGate,
-    difference,
-    digest,
-    image_records,
-)
+from quorate.metadata.ids import Epoch
+from quorate.metadata.image.changes import Changes, difference
+from quorate.metadata.image.committed import CommittedImage
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyDataRecord,
@@ -26,10 +22,12 @@ from quorate.metadata.records import (
     BeginTransactionRecord,
     EndTransactionRecord,
 )
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_payload, encode_payload
 from tests.properties.strategies import BROKER_IDS, histories, pieces
+from tests.sizes import size
 
-LAW = settings(max_examples=60)
+LAW = settings(max_examples=size(20, full=60))
 
 HERE = Provenance(offset=99, epoch=7, append_time_ms=1_700_000_000_000)
 
@@ -177,7 +175,7 @@ def _check_same_topics(told: Changes, seen: Changes, image: MetadataImage) -> No
 
 @LAW
 @given(histories(), st.data())
-def test_the_gate_shows_a_transaction_whole_or_not_at_all(
+def test_the_committed_image_shows_a_transaction_whole_or_not_at_all(
     history: list[AnyDataRecord], data: st.DataObject
 ) -> None:
     begin = data.draw(st.integers(0, len(history)))
@@ -191,16 +189,18 @@ def test_the_gate_shows_a_transaction_whole_or_not_at_all(
         closing,
     ]
     before, whole = replayed([history[:begin]]), replayed([history[: begin if aborted else end]])
-    gate, image, offset = TransactionGate(), MetadataImage.EMPTY, 0
-    for batch in data.draw(pieces(log)):
-        release = gate.offer(offset, batch)
-        offset += len(batch)
-        if release is not None:
-            image = replayed([[record for _, record in release.records]], image)
-            assert release.last_offset == (offset - 1 if not gate.is_open else begin - 1)
-        assert gate.is_open == (begin < offset <= len(log) - 1)
-        if offset > begin:
-            assert image.same_metadata(before if gate.is_open else whole)
+    committed = CommittedImage()
+    for records in filter(None, data.draw(pieces(log))):
+        list(
+            committed.take(
+                [RecordBatch.seal(records, base_offset=committed.end, epoch=Epoch(1), append_time_ms=0)]
+            )
+        )
+        is_open = begin < committed.end < len(log)
+        assert committed.transaction_open == is_open
+        assert committed.image.offset == (begin if is_open else committed.end) - 1
+        if committed.end > begin:
+            assert committed.image.same_metadata(before if is_open else whole)
 
 
 @LAW

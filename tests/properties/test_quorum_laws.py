@@ -16,6 +16,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.records.batch import RecordBatch
 from tests.scenarios.driver import Replica, World
+from tests.sizes import size
 
 NODES = st.sampled_from([None, NodeId(1), NodeId(2), NodeId(3)])
 """None: whoever leads."""
@@ -171,4 +172,4 @@ def _log_matching(mine: dict[Offset, RecordBatch], other: dict[Offset, RecordBat
 
 
 TestAnyOrderOfEvents = QuorumMachine.TestCase
-TestAnyOrderOfEvents.settings = settings(max_examples=20, stateful_step_count=20, deadline=None)
+TestAnyOrderOfEvents.settings = settings(max_examples=size(8, full=20), stateful_step_count=20, deadline=None)

@@ -29,8 +29,8 @@ from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
-    Failure,
     LogFlushed,
+    PeerFailure,
     Proposed,
     ReadId,
     ReadRequested,
@@ -148,11 +148,11 @@ class Replica:
             try:
                 following = carry_out(effects, self)
             except Superseded as superseded:
-                self._begin_anew(superseded.recovery_id)
+                self._reset_election(superseded.recovery_id)
                 return
         self._set_timer()
 
-    def _begin_anew(self, recovery_id: uuid.UUID) -> None:
+    def _reset_election(self, recovery_id: uuid.UUID) -> None:
         """As `startup.restart_after_recovery`: its copy is gone, a controller's election is not."""
         self.config = attrs.evolve(self.config, recovery_id=recovery_id)
         self.log = SimLog()
@@ -228,7 +228,7 @@ class Replica:
 
     def take(self, token: Token, asker: "Replica", request: SendRequest) -> None:
         if isinstance(request.request, VoteRequest) and request.request.pre_vote and not self.knows_pre_votes:
-            failed = RequestFailed(request.correlation, Failure.UNSUPPORTED)
+            failed = RequestFailed(request.correlation, PeerFailure.UNSUPPORTED)
             self.world.after(MESSAGE_MS, lambda: asker.deliver(failed))
             return
         self._tokens[token] = (asker, asker.life, request)
@@ -392,7 +392,7 @@ class World:
                 continue
             for correlation, pending in list(peer.core.outstanding.items()):
                 if pending.peer.id == node.id or pending.peer.endpoint == _endpoint(node.id):
-                    peer.deliver(RequestFailed(correlation, Failure.RESET))
+                    peer.deliver(RequestFailed(correlation, PeerFailure.RESET))
 
     def snapshot(self, node: Replica) -> None:
         """A snapshot of all that is committed there; of the older ones the newest is kept too."""
@@ -490,10 +490,10 @@ class World:
                 return
             if (kind, sender.id, target.id) in self._lost:
                 return
-            failure = None if target.up else Failure.REFUSED
+            failure = None if target.up else PeerFailure.REFUSED
             same_log = sender.config.recovery_id == target.config.recovery_id
             if target.up and same_log and not request.peer.is_meant(target.config.replica):
-                failure = Failure.WRONG_REPLICA
+                failure = PeerFailure.WRONG_REPLICA
             if failure is not None:
                 refused = RequestFailed(request.correlation, failure)
                 self.after(MESSAGE_MS, lambda: sender.deliver(refused) if sender.life == life else None)
@@ -510,7 +510,7 @@ class World:
         def arrive() -> None:
             if (responder.id, asker.id) not in self._cut and asker.life == life:
                 asker.deliver(
-                    RequestFailed(request.correlation, Failure.TIMED_OUT)
+                    RequestFailed(request.correlation, PeerFailure.TIMED_OUT)
                     if response is None
                     else ResponseReceived(request.correlation, response)
                 )

@@ -1,6 +1,6 @@
 """`python -m tests.sim --seed N [--steps M] [--nodes K] [--trace] [--html FILE]`: replays one world, or runs many.
 
-A world that fails is made smaller, and told with the command that replays it.
+A world that fails is made smaller, and reported with the command that replays it.
 """
 
 import argparse
@@ -21,10 +21,10 @@ from quorate.lab.sim.world import Outcome, World
 from tests.sim.figures import Figures
 
 FEW = 20
-"""So many worlds are told of one by one."""
+"""So many worlds are reported one by one."""
 REPORT_EVERY_S = 60
 SHRINK_AT_MOST = 3
-"""Failing worlds; the others are only told."""
+"""Failing worlds; the others are only reported."""
 
 
 def report(outcome: Outcome) -> str:
@@ -45,9 +45,9 @@ def parse(words: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--steps", type=int, default=None, help="events of the safety phase")
     parser.add_argument(
         "--without",
-        type=_troubles,
+        type=_faults,
         default=(),
-        metavar="TROUBLE,...",
+        metavar="FAULT,...",
         help=f"leave these out, where the world has them: {', '.join(WITHOUT)}",
     )
     parser.add_argument(
@@ -77,11 +77,11 @@ def parse(words: Sequence[str] | None = None) -> argparse.Namespace:
     return arguments
 
 
-def _troubles(text: str) -> tuple[str, ...]:
+def _faults(text: str) -> tuple[str, ...]:
     names = tuple(text.split(","))
     for name in names:
         if name not in WITHOUT:
-            raise argparse.ArgumentTypeError(f"no trouble is called {name!r}; there are {', '.join(WITHOUT)}")
+            raise argparse.ArgumentTypeError(f"no fault is called {name!r}; there are {', '.join(WITHOUT)}")
     return names
 
 

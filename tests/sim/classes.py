@@ -70,7 +70,7 @@ CLASSES: Final = (
         5,
         "the high watermark goes back",
         "PySyncObj#166, #168",
-        ("high_watermark_told_too_early", "watermark_forgotten_with_its_leader"),
+        ("high_watermark_sent_too_early", "watermark_forgotten_with_its_leader"),
     ),
     BugClass(
         6,
@@ -101,14 +101,14 @@ CLASSES: Final = (
     BugClass(9, "the epoch goes back", "WRaft PR#118", ("older_epoch_believed",)),
     BugClass(
         10,
-        "pre-votes counted across epochs; pre-votes that nobody ever wins",
+        "pre-votes counted across epochs; pre-vote livelock",
         "cockroach#123297; kafka#17807",
         ("pre_votes_counted_as_votes", "equals_refuse_each_other"),
         ("peer_without_pre_votes",),
     ),
     BugClass(
         11,
-        "a deposed, paused or cut-off leader answers reads with old news",
+        "a deposed, paused or cut-off leader serves stale reads",
         "etcd#20418; Xraft; RATIS-1273; KAFKA-15489; Jepsen etcd 0.4.1",
         ("reads_not_confirmed", "delayed_fetch_confirms_a_read", "answer_not_held_until_it_shows"),
         ("read_at_a_former_leader", "read_without_a_majority", "leader_paused", "check_quorum"),
@@ -162,7 +162,7 @@ CLASSES: Final = (
     ),
     BugClass(
         16,
-        "the applied offset and the state part: a batch is skipped, or state outlives its log",
+        "the applied offset and the state diverge: a batch is skipped, or state outlives its log",
         "etcd#13766, #14685, #20426",
         ("batch_after_snapshot_skipped", "last_batch_of_a_snapshot_not_read", "speculative_image_kept"),
     ),
@@ -184,7 +184,7 @@ CLASSES: Final = (
         "etcd#15220, #15271, #17529, #18089, #19179, #20221",
         (
             "broker_goes_back",
-            "snapshot_changes_not_told",
+            "snapshot_delta_not_published",
             "publication_follows_an_older_one",
             "observer_served_uncommitted",
         ),
@@ -192,7 +192,7 @@ CLASSES: Final = (
     ),
     BugClass(
         20,
-        "an unknown outcome is tried again and happens twice, or is told wrongly",
+        "an unknown outcome is retried and applied twice, or misreported",
         "FoundationDB's commit_unknown_result; Redpanda#3039",
         ("lost_write_sent_again", "refused_though_appended", "success_for_replaced_records"),
     ),
@@ -239,7 +239,7 @@ CLASSES: Final = (
         "KAFKA-20661, 19489",
         (
             "log_addresses_alone",
-            "whoever_answers_is_believed",
+            "peer_identity_not_checked",
             "observers_believe_anybody",
             "clones_take_part",
         ),
@@ -274,7 +274,7 @@ def page(seeds: Mapping[str, int]) -> str:
     ]
     for one in CLASSES:
         lines += _rows(one, seeds)
-    lines += ["", "## Laws", "", _LAWS, "| law | said when it is broken | bug | caught at seed | within |"]
+    lines += ["", "## Laws", "", _LAWS, "| law | message | bug | caught at seed | within |"]
     lines += ["|---|---|---|---|---|"]
     lines += [
         f"| `{one.where}` | {one.text} | `{bug.name}` | {seeds[bug.name]} | {bug.within} |"
@@ -285,7 +285,7 @@ def page(seeds: Mapping[str, int]) -> str:
     return "\n".join(lines) + "\n"
 
 
-_LAWS: Final = """For each of these laws a bug that is found with it and, in the same worlds, by nobody without it.
+_LAWS: Final = """Each invariant catches a bug that no other one finds in the same runs.
 """
 
 
@@ -302,6 +302,11 @@ def seeds_on(text: str) -> dict[str, int]:
     """The measured seeds of a page."""
     rows = re.findall(r"\| `(\w+)` \| (\d+) \| \d+ \|$", text, re.MULTILINE)
     return {name: int(seed) for name, seed in rows}
+
+
+def known_seed(bug: PlantedBug) -> int:
+    """The seed that caught the bug when the page was written."""
+    return seeds_on(PAGE.read_text()).get(bug.name, 1)
 
 
 def main() -> int:

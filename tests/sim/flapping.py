@@ -8,8 +8,9 @@ import random
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
+from tests.sizes import size
 
-TROUBLES = 1000
+FAULTS = size(250, full=1000)
 
 
 def flap(
@@ -22,7 +23,7 @@ def flap(
     pauses: float = 0.0,
     show: bool = False,
 ) -> World:
-    """The world after a thousand troubles; the leader that it had at first is still its leader if all is well."""
+    """The world after `FAULTS` faults; the leader that it had at first is still its leader if all is well."""
     options = WorldOptions(
         voters=voters, delay_ms=(1, 3), flush_ms=(0, 3), shuffle_ties=True, propose_every_ms=propose_every_ms
     )
@@ -31,14 +32,14 @@ def flap(
     world.run_until(5000)
     leader = world.leader()
     assert leader is not None
-    for _ in range(TROUBLES):
+    for _ in range(FAULTS):
         world.run_until(world.schedule.now_ms + rng.randint(1, 2 * mean_ms))
-        _trouble(world, leader, rng, restarts, pauses)
+        _fault(world, leader, rng, restarts, pauses)
     world.run_until(world.schedule.now_ms + 5000)
     return world
 
 
-def _trouble(world: World, leader: SimNode, rng: random.Random, restarts: float, pauses: float) -> None:
+def _fault(world: World, leader: SimNode, rng: random.Random, restarts: float, pauses: float) -> None:
     node = rng.choice([one for one in world.nodes if one is not leader])
     if not node.up:
         node.start()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.raft.core.events import Failure, ShutdownRequested
+from quorate.metadata.raft.core.events import PeerFailure, ShutdownRequested
 
 QUIET_NETWORK = WorldOptions(delay_ms=(1, 1), flush_ms=(1, 1), shuffle_ties=True, propose_every_ms=None)
 WRITE_EVERY_MS = 10
@@ -30,12 +30,12 @@ def stopped(leader: SimNode) -> None:
 
 def reset_for_ever(leader: SimNode) -> None:
     """Every connection to it breaks, but is never refused: a dead process behind a proxy."""
-    leader.network.break_off(leader.id, Failure.RESET)
+    leader.network.reject_connections(leader.id, PeerFailure.RESET)
 
 
 def refused(leader: SimNode) -> None:
     """It lives, but a firewall refuses every connection, its own as well."""
-    leader.network.break_off(leader.id, Failure.REFUSED)
+    leader.network.reject_connections(leader.id, PeerFailure.REFUSED)
 
 
 def gap_ms(seed: int, end_leader: Callable[[SimNode], None], options: WorldOptions = QUIET_NETWORK) -> int:

@@ -8,7 +8,7 @@ from tests.sim.planted_bugs import PlantedBug
 def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False) -> str | None:
     """What is wrong in the seed's world, or in its trial. The bug must be planted, or not be, by the caller.
 
-    `by_consequences_only`: nobody compares a core's beliefs with its disk, or an answer with the log at once.
+    `by_consequences_only`: no check compares a core's beliefs with its disk, or an answer with the log at once.
     """
     if bug.trial is not None:
         try:
@@ -24,12 +24,17 @@ def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False)
     return world.run().violation
 
 
+def seeds_from(start: int, last: int) -> list[int]:
+    """All seeds up to `last`, beginning at `start` and wrapping around: an outdated `start` only costs time."""
+    return sorted(range(1, last + 1), key=lambda seed: seed < start)
+
+
 def first_caught(
-    bug: PlantedBug, seeds: int | None = None, *, by_consequences_only: bool = False
+    bug: PlantedBug, seeds: int | None = None, *, start: int = 1, by_consequences_only: bool = False
 ) -> tuple[int, str] | None:
     """Plants the bug; the first seed, up to its own limit or to `seeds`, that gives it away, and how."""
     with bug.plant():
-        for seed in range(1, (bug.within if seeds is None else seeds) + 1):
+        for seed in seeds_from(start, bug.within if seeds is None else seeds):
             found = violation(bug, seed, by_consequences_only=by_consequences_only)
             if found is not None:
                 return seed, found

@@ -66,9 +66,9 @@ class PlantedBug:
     worlds: Worlds = attrs.field(repr=False)
     """Where it is looked for: the ordinary mixture, or worlds made for its kind."""
     trial: Trial | None = attrs.field(default=None, repr=False)
-    """Instead of worlds: a story of a few real parts, told by a seed."""
+    """Instead of worlds: a story of a few real parts, driven by a seed."""
     only: str | None = None
-    """The beginning of the law without which nobody finds it (`law_book`)."""
+    """The beginning of the law without which it goes unnoticed (`law_book`)."""
 
     @property
     def where(self) -> str:
@@ -189,7 +189,7 @@ def planted(
 
 
 @planted(
-    "A vote is forgotten at a crash and given again to another: two leaders (PySyncObj#84).",
+    "A crash loses a vote, so the replica votes twice (PySyncObj#84).",
     within=60,
     worlds=options.election_storm,
 )
@@ -205,7 +205,7 @@ def vote_not_persisted() -> Iterator[None]:
 
 
 @planted(
-    "The answer leaves, the power fails, and the vote in it was never written.",
+    "A vote is sent before it is durable.",
     within=20,
     worlds=contested_elections,
     only="… votes for … in epoch",
@@ -239,7 +239,7 @@ def epoch_written_after_its_first_record() -> Iterator[None]:
 
 
 @planted(
-    "A follower asks for what comes next before it has flushed what came (NATS 2.12.1).",
+    "A follower fetches again before flushing (NATS 2.12.1).",
     within=10,
     only="… calls … committed; they are on",
 )
@@ -283,7 +283,7 @@ def _flushed(core: RaftCore) -> Iterator[None]:
 def probing_for_divergence() -> Iterator[None]:
     """No bug, but the ground for one: a deposed leader asks at once whether it must cut, while its flush still runs.
 
-    It asks as nobody (-1), so that nothing is counted. The core itself waits for the flush, so that a cut never meets
+    It asks as replica -1, so that nothing is counted. The core itself waits for the flush, so that a cut never meets
     one: its second guard, the generation, shows what it is for only here.
     """
     real_may_fetch, real_fetch = replication.may_fetch, replication._fetch
@@ -311,7 +311,7 @@ def probing_for_divergence() -> Iterator[None]:
 
 
 @planted(
-    "A flush that began before the log was cut vouches for what was appended since (etcd#22442).",
+    "A flush from before a truncation counts for later appends (etcd#22442).",
     within=60,
     worlds=slow_disks,
 )
@@ -330,7 +330,7 @@ def flush_from_before_a_truncation_believed() -> Iterator[None]:
 
 
 @planted(
-    "A replica votes for everybody who asks (DaosRaft PR#70).",
+    "A replica grants every vote (DaosRaft PR#70).",
     within=60,
 )
 def two_votes_in_one_epoch() -> Iterator[None]:
@@ -346,7 +346,7 @@ def two_votes_in_one_epoch() -> Iterator[None]:
 
 
 @planted(
-    "A vote is given without a look at the candidate's log: it may lack committed records (paper, 5.4.1).",
+    "A voter does not check the candidate's log (paper, 5.4.1).",
     within=60,
 )
 def vote_without_comparing_logs() -> Iterator[None]:
@@ -379,7 +379,7 @@ def half_is_enough() -> Iterator[None]:
 
 
 @planted(
-    "A restarted leader goes on in its epoch: the offsets it lost are given to other records (KRaft: Resigned).",
+    "A restarted leader keeps its epoch and reuses lost offsets (KRaft: Resigned).",
     within=5,
     only="epoch … is led twice",
 )
@@ -396,7 +396,7 @@ def restarted_leader_leads_the_same_epoch() -> Iterator[None]:
 
 
 @planted(
-    "Pre-votes, given in the epoch before and to several, are counted as votes (cockroach#123297).",
+    "Pre-votes count as votes (cockroach#123297).",
     within=10,
     worlds=rivals,
 )
@@ -415,7 +415,7 @@ def pre_votes_counted_as_votes() -> Iterator[None]:
 
 
 @planted(
-    "Two equals refuse each other the pre-vote, over and over: nobody ever leads (kafka#17807).",
+    "Replicas with equal logs always reject each other's pre-votes (kafka#17807).",
     within=5,
     worlds=rivals,
 )
@@ -430,7 +430,7 @@ def equals_refuse_each_other() -> Iterator[None]:
 
 
 @planted(
-    "News of an older epoch are followed: the epoch goes back (WRaft PR#118).",
+    "A replica adopts an older epoch (WRaft PR#118).",
     within=10,
     worlds=rivals,
     only="the epoch went back",
@@ -453,7 +453,7 @@ def older_epoch_believed() -> Iterator[None]:
 
 
 @planted(
-    "The Fetch that arrived last counts, also if it was sent earlier: what a replica has shrinks (PySyncObj#167).",
+    "A reordered Fetch lowers a replica's match offset (PySyncObj#167).",
     within=5,
     worlds=overtaken,
 )
@@ -474,7 +474,7 @@ def match_regresses_on_reordered_fetches() -> Iterator[None]:
 
 
 @planted(
-    "After a crash the log ends before its newest snapshot and is gone on with (etcd#18055: log behind snapshot).",
+    "Recovery keeps a log that ends before its snapshot (etcd#18055: log behind snapshot).",
     within=5,
     worlds=snapshots_and_crashes,
 )
@@ -493,7 +493,7 @@ def _nothing_if_behind(real: Callable[[MemoryLog, Offset], None]) -> Callable[[M
 
 
 @planted(
-    "A snapshot says nothing of who votes: who starts from it has lost that history (kafka#21025).",
+    "A snapshot omits the voters (kafka#21025).",
     within=5,
     worlds=snapshots_and_crashes,
 )
@@ -548,7 +548,7 @@ def truncation_below_the_high_watermark() -> Iterator[None]:
 
 
 @planted(
-    "Answers to Fetches that were given up, or answered before, are taken as if just asked for (SandTable, RaftOS).",
+    "Late or duplicate Fetch responses are accepted (SandTable, RaftOS).",
     within=40,
 )
 def stale_fetch_response_accepted() -> Iterator[None]:
@@ -589,7 +589,7 @@ def divergence_not_looked_for() -> Iterator[None]:
 
 
 @planted(
-    "Who parted from the log below its start is told so, over and over, and never cuts (our own, found by a seed).",
+    "A replica that diverged below the log start never gets a snapshot (our own, found by a seed).",
     within=60,
     worlds=compacted_while_away,
 )
@@ -611,7 +611,7 @@ def no_snapshot_for_an_older_history() -> Iterator[None]:
 
 
 @planted(
-    "An observer is served what is not committed, applies it, and has to take it back.",
+    "An observer receives uncommitted records.",
     within=20,
     worlds=observed,
     only="observer … cut its log",
@@ -622,10 +622,10 @@ def observer_served_uncommitted() -> Iterator[None]:
 
 
 @planted(
-    "A new leader tells its high watermark before a record of its epoch is committed: it goes back (PySyncObj#166).",
+    "A new leader reports its high watermark before committing in its epoch (PySyncObj#166).",
     within=40,
 )
-def high_watermark_told_too_early() -> Iterator[None]:
+def high_watermark_sent_too_early() -> Iterator[None]:
     with patch.object(
         replication, "_reported_high_watermark", lambda core, role: core.high_watermark or Offset(0)
     ):
@@ -633,7 +633,7 @@ def high_watermark_told_too_early() -> Iterator[None]:
 
 
 @planted(
-    "A wiped disk votes and acknowledges as its old self: the directory id is not looked at (KAFKA-14205).",
+    "A wiped disk votes under its old identity (KAFKA-14205).",
     within=80,
 )
 def directory_id_ignored() -> Iterator[None]:

@@ -102,7 +102,7 @@ def _on_record(
 
 
 @planted(
-    "Who is elected does not put on record that it leads: after a restart it would not know.",
+    "A leader does not record its election.",
     within=2,
     worlds=one_leader,
     only="a leader is not on record",
@@ -113,7 +113,7 @@ def leader_not_on_record() -> Iterator[None]:
 
 
 @planted(
-    "A candidate counts its own vote and does not put it on record: after a restart it would vote again.",
+    "A candidate does not record its own vote.",
     within=2,
     worlds=one_leader,
     only="a candidate has not voted",
@@ -124,7 +124,7 @@ def own_vote_not_on_record() -> Iterator[None]:
 
 
 @planted(
-    "A follower does not put on record whom it follows.",
+    "A follower does not record its leader.",
     within=2,
     worlds=one_leader,
     only="a replica follows somebody else",
@@ -135,7 +135,7 @@ def followed_leader_not_on_record() -> Iterator[None]:
 
 
 @planted(
-    "Who finds a leader forgets whom it has voted for in that epoch.",
+    "A replica forgets its vote on finding the leader.",
     within=2,
     worlds=one_leader,
     only="a vote was taken back",
@@ -146,7 +146,7 @@ def vote_forgotten_when_the_leader_is_found() -> Iterator[None]:
 
 
 @planted(
-    "Who asks for pre-votes forgets the leader of its epoch.",
+    "A prospective forgets its epoch's leader.",
     within=5,
     worlds=cut_off_now_and_then,
     only="the leader of an epoch was forgotten",
@@ -179,7 +179,7 @@ def everybody_starts_as_resigned() -> Iterator[None]:
 
 
 @planted(
-    "A leader that gave up its epoch leads it again when nobody else stood.",
+    "A resigned leader resumes its epoch.",
     within=3,
     worlds=alone,
     only="an epoch is led a second time after resignation",
@@ -198,7 +198,7 @@ def resigned_leader_leads_on() -> Iterator[None]:
 
 
 @planted(
-    "An observer that misses the leader sets itself a time for its election.",
+    "An observer sets an election timer.",
     within=2,
     worlds=one_leader,
     only="a replica without a vote stands",
@@ -219,7 +219,7 @@ def observer_waits_for_its_election() -> Iterator[None]:
 
 
 @planted(
-    "An epoch begins without a record of its own: nothing is committed before somebody writes (figure 8).",
+    "A leader begins its epoch without a record (figure 8).",
     within=2,
     worlds=one_leader,
     only="a leader has no record of its own epoch",
@@ -230,7 +230,7 @@ def epoch_without_a_record() -> Iterator[None]:
 
 
 @planted(
-    "A follower takes over the leader's high watermark though its log does not reach that far yet.",
+    "A follower adopts a high watermark beyond its log.",
     within=2,
     worlds=one_leader,
     only="the high watermark lies beyond the log",
@@ -251,7 +251,7 @@ def watermark_ahead_of_the_log() -> Iterator[None]:
 
 
 @planted(
-    "Who finds a new leader forgets its high watermark, as Kafka's replicas do.",
+    "A leader change resets the high watermark, as in Kafka.",
     within=5,
     worlds=cut_off_now_and_then,
     only="the high watermark went back",
@@ -268,7 +268,7 @@ def watermark_forgotten_with_its_leader() -> Iterator[None]:
 
 
 @planted(
-    "A replica drops the log below its snapshots and forgets that it has them: whoever is behind gets nothing.",
+    "A replica trims its log and forgets its snapshots.",
     within=2,
     worlds=one_leader_with_snapshots,
     only="the log has lost its beginning",
@@ -286,7 +286,7 @@ def own_snapshots_forgotten() -> Iterator[None]:
 
 
 @planted(
-    "A replica believes that its log still has its beginning, which it dropped.",
+    "Retention does not advance the core's log start.",
     within=2,
     worlds=one_leader_with_snapshots,
     only="… has lost the beginning",
@@ -303,7 +303,7 @@ def dropped_beginning_believed_in() -> Iterator[None]:
 
 
 @planted(
-    "When the log's beginning goes, the epochs that ended in it stay known, as if all began at its start.",
+    "Retention keeps the epochs of deleted records.",
     within=10,
     worlds=options.deposed_leaders,
     only="epochs do not rise",
@@ -319,7 +319,7 @@ def epochs_of_the_dropped_beginning_kept() -> Iterator[None]:
 
 
 @planted(
-    "A leader takes its log for cut whenever it appends: each flush that runs then is made again.",
+    "A leader treats every append as a truncation.",
     within=2,
     worlds=one_leader,
     only="a leader cut its own log",
@@ -336,7 +336,7 @@ def leader_takes_its_log_for_cut() -> Iterator[None]:
 
 
 @planted(
-    "A cut leaves the log's generation as it was: a flush from before it would be believed.",
+    "A truncation does not raise the log's generation.",
     within=10,
     worlds=options.deposed_leaders,
     only="the log was cut and old flushes",
@@ -401,7 +401,7 @@ def _not_known_before_the_flush(what: str, older: Callable[[Any, Any], Any]) -> 
 
 
 @planted(
-    "Who hears the end of its leader while the last part of a snapshot comes, installs it all the same.",
+    "A replica installs a snapshot after its leader has resigned.",
     within=10,
     worlds=busy_failovers,
     only="… loads a snapshot as",
@@ -422,7 +422,7 @@ def snapshot_installed_without_a_leader() -> Iterator[None]:
     "A controller names its snapshot by the epoch before that of its last record.",
     within=1,
     worlds=bare_snapshots,
-    only="… is no end of a committed batch",
+    only="… is not the end of a committed batch",
 )
 def snapshot_named_by_the_wrong_epoch() -> Iterator[None]:
     real = Machine.snapshot
@@ -478,12 +478,12 @@ def elected_by_half_of_the_voters() -> Iterator[None]:
 
 
 @planted(
-    "An observer writes the batches that it fetched anew, with its own time: they are no longer the leader's.",
+    "An observer re-encodes fetched batches with its own timestamp.",
     within=2,
     worlds=one_leader,
-    only="… committed something else than",
+    only="… committed something other than",
 )
-def batches_sealed_anew() -> Iterator[None]:
+def batches_reencoded() -> Iterator[None]:
     real = replication.append
 
     def append(core: RaftCore, batches: Iterable[RecordBatch]) -> None:
@@ -504,7 +504,7 @@ def _sealed_anew(batch: RecordBatch) -> RecordBatch:
 
 
 @planted(
-    "A follower calls committed what ends in the midst of a batch, as long as more is to come.",
+    "A follower commits part of a batch.",
     within=5,
     worlds=one_leader,
     only="… applied all below",
@@ -523,7 +523,7 @@ def commit_in_the_midst_of_a_batch() -> Iterator[None]:
 
 
 @planted(
-    "Who its leader is, a follower keeps in memory only: the file is written for votes.",
+    "A follower keeps its leader's id only in memory.",
     within=2,
     worlds=one_leader,
     only="…: … is not on its disk",
@@ -540,7 +540,7 @@ def followed_leader_not_written() -> Iterator[None]:
 
 
 @planted(
-    "The disk of a controller that does not vote says that all is flushed, and has flushed nothing.",
+    "An observer's flush succeeds without writing.",
     within=2,
     worlds=one_leader,
     only="… believes all below",
@@ -557,10 +557,10 @@ def flush_that_does_nothing() -> Iterator[None]:
 
 
 @planted(
-    "A controller that does not vote takes itself for a voter, stands, and is elected.",
+    "An observer is elected.",
     within=5,
     worlds=leaders_that_die_at_rest,
-    only="… leads and is no voter",
+    only="… leads and is not a voter",
 )
 def observer_elected() -> Iterator[None]:
     real_stand, real_lead = elections._maybe_stand, elections._maybe_lead
@@ -646,7 +646,7 @@ def image_of_another_epoch() -> Iterator[None]:
 
 
 @planted(
-    "Who was eligible stays eligible, also once it leads or is in sync again.",
+    "An eligible replica stays eligible after rejoining the ISR.",
     within=6,
     worlds=options.draw_eligible,
     only="… is led by",

@@ -38,11 +38,11 @@ def log_addresses_alone() -> Iterator[None]:
 
 
 @planted(
-    "Whoever answers at an address is taken for the voter that was there: also one of another quorum.",
+    "Any process at a voter's address is accepted as that voter.",
     within=5,
     worlds=two_quorums,
 )
-def whoever_answers_is_believed() -> Iterator[None]:
+def peer_identity_not_checked() -> Iterator[None]:
     with patch.object(Peer, "is_meant", lambda peer, found: True):
         yield
 
@@ -52,7 +52,7 @@ def observers_beside_two_quorums(seed: int) -> WorldOptions:
 
 
 @planted(
-    "An observer takes whoever is at a bootstrap server for one of its quorum, though its log names the voters.",
+    "An observer accepts a bootstrap server of another quorum.",
     within=10,
     worlds=observers_beside_two_quorums,
 )

@@ -39,7 +39,7 @@ def files_and_crashes(seed: int) -> str | None:
 
 
 @planted(
-    "What was cut off the log stays in its file, and comes back with the next start (etcd#22442).",
+    "Truncated records return after a restart (etcd#22442).",
     within=5,
     trial=files_and_crashes,
 )

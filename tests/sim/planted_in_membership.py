@@ -65,7 +65,7 @@ def two_changes_at_once() -> Iterator[None]:
 
 
 @planted(
-    "A removal that would have to wait goes into the record of the next change: majorities that need not meet.",
+    "One record changes two voters, so majorities need not overlap.",
     within=2,
     worlds=impatient_operators,
     only="… changes the voters from",
@@ -115,10 +115,10 @@ def voters_not_rolled_back() -> Iterator[None]:
 
 
 @planted(
-    "A removed voter that still fetches is taken in again, and nobody asked for it (KAFKA-19850).",
+    "A removed voter is added again without a request (KAFKA-19850).",
     within=1,
     worlds=draw_changing,
-    only="… … …, and nobody",
+    only="… … …, without a request",
 )
 def removed_voter_returns() -> Iterator[None]:
     real = elections.poll
@@ -140,7 +140,7 @@ def removed_voter_returns() -> Iterator[None]:
 
 
 @planted(
-    "Whose removal is not committed takes itself for an observer, and nobody is elected (our own; Kafka's).",
+    "A voter whose removal is uncommitted cannot be elected (our own; Kafka's).",
     within=10,
     worlds=two_voters,
 )

@@ -198,8 +198,7 @@ def _difference(made: Migration) -> str | None:
 
 
 @planted(
-    "The copy is no transaction: a leader that dies on the way leaves half of it, and the next one begins anew on top "
-    "(KAFKA-14538).",
+    "The copy is not a transaction, so a failover leaves half of it (KAFKA-14538).",
     within=40,
     trial=migrations,
 )
@@ -237,8 +236,7 @@ def failed_dual_write_forgotten() -> Iterator[None]:
 
 
 @planted(
-    "Writes to ZooKeeper are not fenced: a leader that stood still wakes up and writes over its successor's "
-    "(KAFKA-16667).",
+    "A paused leader overwrites its successor's znodes (KAFKA-16667).",
     within=20,
     trial=migrations,
 )
@@ -251,8 +249,7 @@ def writes_without_a_fence() -> Iterator[None]:
 
 
 @planted(
-    "Who gives the cluster back leaves ZooKeeper's controller epoch as it was: states of partitions look newer than "
-    "any controller, which touches none of them (KAFKA-20488).",
+    "A rollback leaves the controller epoch below that of partition states (KAFKA-20488).",
     within=20,
     trial=migrations,
 )
@@ -268,7 +265,7 @@ def given_back_with_an_old_epoch() -> Iterator[None]:
 
 
 @planted(
-    "A claim counts as one's own if it is of the same cluster: a second quorum takes the seat, and gives it away.",
+    "A quorum treats another quorum's claim as its own.",
     within=20,
     trial=beside_another_quorum,
 )
@@ -282,7 +279,7 @@ def claims_known_by_the_cluster_alone() -> Iterator[None]:
 
 
 @planted(
-    "The next leader goes on where the last one stopped, without making ZooKeeper equal first (KAFKA-15003).",
+    "A new leader does not resynchronize ZooKeeper (KAFKA-15003).",
     within=20,
     trial=migrations,
 )

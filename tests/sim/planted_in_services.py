@@ -12,7 +12,7 @@ from unittest.mock import patch
 import attrs
 
 from quorate.broker import forwarding
-from quorate.broker.forwarding import Failure, Forwarder
+from quorate.broker.forwarding import Forwarder, ForwardFailure
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.faults import Situation
@@ -132,7 +132,7 @@ def answered_before_commit() -> Iterator[None]:
 
 
 @planted(
-    "An answer whose records were replaced by the next leader's is given all the same.",
+    "A write is acknowledged although its records were overwritten.",
     within=20,
     worlds=busy_failovers,
 )
@@ -151,7 +151,7 @@ def success_for_replaced_records() -> Iterator[None]:
 
 
 @planted(
-    "Who loses the leadership says NOT_CONTROLLER to all who wait, as if nothing of theirs could survive.",
+    "A deposed leader rejects writes that may still commit.",
     within=20,
     worlds=busy_failovers,
 )
@@ -177,8 +177,8 @@ def lost_write_sent_again() -> Iterator[None]:
     real = Forwarder._on_failed
 
     def on_failed(forwarder: Forwarder, event: forwarding.Failed, now_ms: int) -> None:
-        if event.failure is Failure.LOST:
-            event = forwarding.Failed(event.attempt, Failure.NOT_WRITTEN)
+        if event.failure is ForwardFailure.LOST:
+            event = forwarding.Failed(event.attempt, ForwardFailure.NOT_WRITTEN)
         real(forwarder, event, now_ms)
 
     with patch.object(Forwarder, "_on_failed", on_failed):
@@ -186,7 +186,7 @@ def lost_write_sent_again() -> Iterator[None]:
 
 
 @planted(
-    "A leader answers reads and refusals without asking whether it still leads: old news (etcd#20418, Jepsen etcd).",
+    "A leader serves reads without confirming its leadership (etcd#20418, Jepsen etcd).",
     within=20,
     worlds=busy_failovers,
 )
@@ -238,7 +238,7 @@ def slow_to_the_leader(seed: int) -> str | None:
 
 
 @planted(
-    "A Fetch that arrives after a read confirms it, though its sender has voted for somebody else since.",
+    "A delayed Fetch confirms a later read.",
     within=20,
     trial=slow_to_the_leader,
 )
@@ -269,7 +269,7 @@ def clocks_that_differ(seed: int) -> str | None:
 
 
 @planted(
-    "A leader reads by a lease: a majority has fetched lately, by a clock that was slow or stood still (etcd#20418).",
+    "A leader with a slow clock serves reads under a lease (etcd#20418).",
     within=20,
     trial=clocks_that_differ,
 )
@@ -296,7 +296,7 @@ def read_by_a_lease() -> Iterator[None]:
 
 
 @planted(
-    "A broker passes an answer on at once: who was told of a change does not find it there yet.",
+    "A broker acknowledges a write before its image shows it.",
     within=2,
     worlds=options.draw_whole,
     only="… tells a client that",
@@ -313,7 +313,7 @@ def answer_not_held_until_it_shows() -> Iterator[None]:
 
 
 @planted(
-    "What was decided and not committed outlives the leadership: the next one begins with it.",
+    "Uncommitted state survives a loss of leadership.",
     within=20,
     worlds=busy_failovers,
 )
@@ -353,7 +353,7 @@ def batch_after_snapshot_skipped() -> Iterator[None]:
         return real_load(loader, image, end)
 
     def replay(committed: CommittedImage, batch: RecordBatch) -> Iterator[object]:
-        if committed in loaded:
+        if committed in loaded and not batch.is_control:
             loaded.discard(committed)
             committed._reached = batch, batch.end_offset - 1
             return iter(())
@@ -364,12 +364,12 @@ def batch_after_snapshot_skipped() -> Iterator[None]:
 
 
 @planted(
-    "What a snapshot changed is not told to those who listen to changes (etcd#15271: events lost at compaction).",
+    "Loading a snapshot publishes no delta (etcd#15271: events lost at compaction).",
     within=5,
     worlds=many_snapshots,
     only="…: a watcher knows",
 )
-def snapshot_changes_not_told() -> Iterator[None]:
+def snapshot_delta_not_published() -> Iterator[None]:
     real = MetadataLoader._publish
 
     def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
@@ -388,7 +388,7 @@ def snapshot_changes_not_told() -> Iterator[None]:
 
 
 @planted(
-    "The sessions of brokers are not begun anew at a failover: one that died is never fenced (KAFKA-15019).",
+    "A failover drops broker sessions, so dead brokers stay unfenced (KAFKA-15019).",
     within=20,
     worlds=busy_failovers,
 )
@@ -411,7 +411,7 @@ def sessions_never_expire() -> Iterator[None]:
 
 
 @planted(
-    "A new controller counts the silence of before its time: it fences brokers that are well (KAFKA-14392).",
+    "A new controller shortens sessions and fences healthy brokers (KAFKA-14392).",
     within=10,
     worlds=long_silences,
 )
@@ -426,7 +426,7 @@ def sessions_not_begun_in_full() -> Iterator[None]:
 
 
 @planted(
-    "A controller that stood still fences everybody whose heartbeats it did not read meanwhile.",
+    "A paused controller fences healthy brokers.",
     within=4,
     worlds=standing_still,
     only="broker … is fenced at",
@@ -450,7 +450,7 @@ def heartbeat_not_counted_on_arrival() -> Iterator[None]:
 
 
 @planted(
-    "A failed fsync is tried again, and the second one says that all is well (Rebello, ATC'20).",
+    "A failed fsync is retried and falsely succeeds (Rebello, ATC'20).",
     within=20,
     worlds=bad_disks,
 )
@@ -464,7 +464,7 @@ def fsync_failure_retried() -> Iterator[None]:
 
 
 @planted(
-    "An append that found no room is taken for done.",
+    "An append to a full disk counts as written.",
     within=20,
     worlds=bad_disks,
 )
@@ -478,7 +478,7 @@ def full_disk_ignored() -> Iterator[None]:
 
 
 @planted(
-    "A flipped bit, or a batch in another one's place, is not looked for at the start (NATS 2.12.1).",
+    "Recovery ignores corrupt and misplaced batches (NATS 2.12.1).",
     within=20,
     worlds=bad_disks,
 )
@@ -488,7 +488,7 @@ def damaged_log_not_noticed() -> Iterator[None]:
 
 
 @planted(
-    "Nobody checks a fetched snapshot: a bit that flipped on the way becomes part of the image.",
+    "A fetched snapshot is not verified.",
     within=20,
     worlds=damaged_snapshots,
 )

@@ -1,6 +1,6 @@
 """Bugs put in on purpose in changes of who votes: see `planted_bugs`.
 
-Each has a story of its own, told with real cores (`tests.scenarios.driver`): such bugs need a leader that is cut off at
+Each has a story of its own, run with real cores (`tests.scenarios.driver`): such bugs need a leader that is cut off at
 one certain moment. The seed says how long the pauses between its steps are; all of them must end well without the bug.
 """
 
@@ -23,7 +23,7 @@ from tests.sim.planted_bugs import planted
 
 
 def voters_in(log: LogSummary, below: int) -> set[ReplicaKey]:
-    """The last set in the log, counted anew."""
+    """The last set in the log, counted independently."""
     sets = [record for offset, record in log.control if isinstance(record, VotersRecord) and offset < below]
     if not sets:
         return set()
@@ -194,7 +194,7 @@ def grown_and_restarted(seed: int) -> str | None:
 
 
 @planted(
-    "Who starts again goes by the voters that it was formatted with (PySyncObj#133).",
+    "A restarted replica uses its initial voters (PySyncObj#133).",
     within=3,
     trial=grown_and_restarted,
 )
@@ -226,7 +226,7 @@ def removed_and_cut_off(seed: int) -> str | None:
 
 
 @planted(
-    "A voter that was removed goes on as one: it stands for election whenever it hears of nobody (KAFKA-19850).",
+    "A removed voter starts elections (KAFKA-19850).",
     within=3,
     trial=removed_and_cut_off,
 )

@@ -27,14 +27,14 @@ class StrictBroker:
     epoch: int = 0
     leader: int | None = None
     high_watermark: int | None = None
-    life: int = -1
+    incarnation: int = -1
     marks: Counter[str] = attrs.field(factory=Counter)
 
-    def hear(self, life: int, asked: Any, told: FetchResponse, batches: KafkaBatches) -> None:
+    def hear(self, incarnation: int, asked: Any, told: FetchResponse, batches: KafkaBatches) -> None:
         """An answer to a Fetch has come."""
         check(isinstance(asked, FetchRequest), "what is answered like a Fetch was none")
-        if life != self.life:
-            self.life, self.high_watermark = life, None
+        if incarnation != self.incarnation:
+            self.incarnation, self.high_watermark = incarnation, None
         answer = fetched_to_kafka(told, asked, batches)
         (topic,) = answer.responses
         check(topic.topic_id == METADATA_TOPIC_ID, "a broker is told of a topic that it did not ask for")
@@ -115,13 +115,13 @@ def watch(world: World) -> list[StrictBroker]:
     first, options = len(world.first_voters), world.options
     observers = world.nodes[first : first + options.observers + options.brokers]
     brokers = {node.id: StrictBroker(id=node.id) for node in observers if not node.config.durable}
-    come_back = world.network._come_back
+    deliver = world.network._deliver_response
 
     def told(call: Call, response: Any) -> None:
         broker = brokers.get(call.source.id)
         if broker is not None and isinstance(response, FetchResponse) and _is_awaited(call):
-            broker.hear(call.source_life, call.request, response, batches)
-        come_back(call, response)
+            broker.hear(call.source_incarnation, call.request, response, batches)
+        deliver(call, response)
 
-    world.network._come_back = told  # type: ignore[method-assign]
+    world.network._deliver_response = told  # type: ignore[method-assign]
     return list(brokers.values())

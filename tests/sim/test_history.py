@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from quorate.lab.sim.history import Ending, History, Kind, Operation, Sight
+from quorate.lab.sim.history import Ending, History, Kind, Observed, Operation
 
 
 class Story:
-    """A history told step by step; every step takes one moment."""
+    """A history built step by step; every step takes one moment."""
 
     def __init__(self) -> None:
         self.history = History()
@@ -137,16 +137,16 @@ def test_the_size_of_a_topic_is_looked_at_too() -> None:
 
 
 def test_a_read_that_shows_half_of_a_topic_is_held_to_that_half() -> None:
-    for sight, seen, fine in (
-        (Sight.PARTITIONS, (2, "9"), True),
-        (Sight.PARTITIONS, (3, "9"), False),
-        (Sight.VALUE, (9, "100001"), True),
-        (Sight.VALUE, (9, "100002"), False),
+    for observed, seen, fine in (
+        (Observed.PARTITIONS, (2, "9"), True),
+        (Observed.PARTITIONS, (3, "9"), False),
+        (Observed.VALUE, (9, "100001"), True),
+        (Observed.VALUE, (9, "100002"), False),
     ):
         story = Story()
         create = story.do(Kind.CREATE, count=2)
         story.read(*seen, stale=False)
-        story.history.operations[-1].sight = sight
+        story.history.operations[-1].observed = observed
 
         assert story.is_fine(*created(create)) is fine
 
@@ -161,7 +161,7 @@ def test_a_probe_says_whether_the_topic_is_there_and_changes_nothing() -> None:
         assert story.is_fine(*created(create)) is fine
 
 
-def test_what_is_told_of_a_contradiction_is_what_lies_around_it() -> None:
+def test_a_contradiction_is_reported_with_its_context() -> None:
     story = Story()
     create = story.do(Kind.CREATE)
     changes = [story.do(Kind.SET) for _ in range(200)]

@@ -22,8 +22,8 @@ from quorate.lab.sim.history import (
     Ending,
     History,
     Kind,
+    Observed,
     Operation,
-    Sight,
     TopicState,
     after,
     allows,
@@ -99,15 +99,15 @@ def small_history(rng: random.Random) -> tuple[History, list[Effect]]:
     return history, effects
 
 
-def _seen(state: TopicState, sight: Sight) -> TopicState:
+def _seen(state: TopicState, observed: Observed) -> TopicState:
     """The half that is not shown is anything."""
-    if state is None or sight is Sight.ALL:
+    if state is None or observed is Observed.ALL:
         return state
-    return (state[0], "") if sight is Sight.PARTITIONS else (-1, state[1])
+    return (state[0], "") if observed is Observed.PARTITIONS else (-1, state[1])
 
 
 def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]:
-    """Each at one moment of its span; what came of it is mostly told, sometimes not."""
+    """Each at one moment of its span; what came of it is mostly reported, sometimes not."""
     state: TopicState = None
     states: list[TopicState] = [None]
     effects: list[Effect] = []
@@ -115,8 +115,8 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
         one.ending = Ending.DONE
         if one.kind is Kind.READ:
             one.stale = rng.random() < 0.4
-            one.sight = rng.choice([Sight.ALL, Sight.ALL, Sight.PARTITIONS, Sight.VALUE])
-            one.seen = _seen(rng.choice(states) if one.stale else state, one.sight)
+            one.observed = rng.choice([Observed.ALL, Observed.ALL, Observed.PARTITIONS, Observed.VALUE])
+            one.seen = _seen(rng.choice(states) if one.stale else state, one.observed)
         elif rng.random() < 0.1:
             one.ending = Ending.NOTHING_DONE
         elif rng.random() < 0.1:
@@ -253,7 +253,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
         "_next",
         lambda self, *arguments: _next(self, *arguments)[:1],
     ),
-    "no answer may be old": (_SEARCH, "_stale_looks", lambda self, state: 0),
+    "no answer may be old": (_SEARCH, "_stale_observations", lambda self, state: 0),
 }
 
 

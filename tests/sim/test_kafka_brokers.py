@@ -14,8 +14,10 @@ from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.roles import Leader
 from tests.sim.strict_broker import watch
+from tests.sizes import FULL
 
 SEEDS = range(40)
+ENOUGH = Counter({"new epoch": 101, "batch": 1_001, "snapshot": 1})
 
 
 def run(seed: int, steps: int = 4_000) -> tuple[str | None, Counter[str]]:
@@ -38,9 +40,9 @@ def test_no_broker_is_ended_whatever_happens() -> None:
         violation, marks = run(seed)
         assert violation is None, f"seed {seed}: {violation}"
         met += marks
-    assert met["new epoch"] > 100, met
-    assert met["batch"] > 1_000, met
-    assert met["snapshot"] > 0, met
+        if not FULL and met >= ENOUGH:
+            break
+    assert met >= ENOUGH
 
 
 def is_noticed(words: str, limit: int = 80) -> bool:
@@ -65,7 +67,7 @@ def test_records_that_are_not_committed(monkeypatch: pytest.MonkeyPatch) -> None
     assert is_noticed("is committed")
 
 
-def test_a_leader_whose_address_is_not_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_leader_without_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.metadata.raft.messages_codec._nodes", lambda leader: ())
     assert is_noticed("without an address")
 

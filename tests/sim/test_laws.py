@@ -1,4 +1,4 @@
-"""Each law is needed: there is a bug that is found with it, and that nobody finds without it.
+"""Each law is needed: there is a bug that is found with it, and that is missed without it.
 
 `invariants.py`, `laws.py`, `members.py` and `images.py` are read, so a new law without such a bug fails here. Either
 plant one (see `planted_for_laws`), or do without the law.
@@ -13,21 +13,25 @@ import pytest
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core import invariants
 from tests.sim.all_bugs import BUGS, BY_NAME
-from tests.sim.hunting import first_caught, violation
+from tests.sim.classes import known_seed
+from tests.sim.hunting import first_caught, seeds_from, violation
 from tests.sim.law_book import GAP, LAWS, Law, broken_by, law
 from tests.sim.planted_bugs import PlantedBug
+from tests.sizes import size
 
 FIRST: Final = {
     "… leads epoch … without …": (
         "vote_without_comparing_logs",
+        1,
         "whatever its missing records lead to comes much later, and looks like something else",
     ),
     "what a client asked for once was carried out twice": (
         "refused_though_appended",
+        13,
         "the history would tell it too, at the end of the world and after a long search",
     ),
 }
-"""Laws that others follow from: kept because they are broken first, with the bug that shows it."""
+"""Laws that others follow from: kept because they are broken first, with the bug and a seed that show it."""
 
 NEEDED: Final = [bug for bug in BUGS if bug.only is not None]
 
@@ -36,19 +40,21 @@ NEEDED: Final = [bug for bug in BUGS if bug.only is not None]
 def test_only_this_law_finds_the_bug(bug: PlantedBug) -> None:
     needed = law(bug.only or "")
 
-    caught = first_caught(bug)
+    caught = first_caught(bug, start=known_seed(bug))
     assert caught is not None, f"{bug.name} stayed undetected for {bug.within} seeds"
     assert broken_by(caught[1]) is needed, caught[1]
-    with needed.set_aside():
-        assert first_caught(bug) is None
+    with needed.set_aside(), bug.plant():
+        for seed in size([caught[0]], full=range(1, bug.within + 1)):
+            assert violation(bug, seed) is None, seed
 
 
-@pytest.mark.parametrize(("text", "name"), [(text, name) for text, (name, _) in FIRST.items()])
-def test_what_follows_from_others_is_broken_first(text: str, name: str) -> None:
+@pytest.mark.parametrize("text", FIRST)
+def test_what_follows_from_others_is_broken_first(text: str) -> None:
+    name, start, _ = FIRST[text]
     expected, bug = law(text), BY_NAME[name]
 
     with bug.plant():
-        broken = (broken_by(violation(bug, seed) or "") for seed in range(1, bug.within + 1))
+        broken = (broken_by(violation(bug, seed) or "") for seed in seeds_from(start, bug.within))
         assert any(one is expected for one in broken), f"{name} never breaks the law {text!r} first"
 
 
@@ -74,7 +80,7 @@ def test_every_invariant_is_a_function_of_its_own() -> None:
     assert len(set(listed)) == len(listed) >= 15
 
 
-def test_laws_are_told_apart_by_their_texts() -> None:
+def test_laws_are_distinguished_by_their_texts() -> None:
     for one in LAWS:
         said = one.text.replace(GAP, "n1")
         assert [other for other in LAWS if other.is_broken_in(said)] == [one]

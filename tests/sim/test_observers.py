@@ -7,9 +7,10 @@ import pytest
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from tests.sim.gaps import keep_writing
+from tests.sizes import size
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(size(2, full=4)))
 def test_observers_leave_a_leader_that_is_cut_off_from_the_other_voters(seed: int) -> None:
     """They still reach it, and it still answers: only that it leads no more (KAFKA-15489)."""
     world = World(seed, WorldOptions(observers=2, propose_every_ms=None))

@@ -122,3 +122,13 @@ def test_trace_and_page_are_the_same_bytes_in_every_process(tmp_path: pathlib.Pa
         told.add((trace, file.read_bytes()))
 
     assert len(told) == 1
+
+
+def test_a_recording_omits_the_states_of_a_rival_quorum() -> None:
+    world = World(1, WorldOptions(rivals=3))
+    recording = Recording(world)
+    before = list(recording.states)
+
+    world.rivals.nodes[0].start()
+
+    assert recording.states == before

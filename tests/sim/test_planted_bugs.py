@@ -15,13 +15,15 @@ from quorate.lab.sim.world import World
 from quorate.metadata.raft.log.memory import MemoryLog
 from tests.sim import planted_bugs, planted_in_membership, planted_in_services
 from tests.sim.all_bugs import BUGS
+from tests.sim.classes import known_seed
 from tests.sim.hunting import first_caught, violation
 from tests.sim.planted_bugs import PlantedBug
+from tests.sizes import size
 
 
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.only is None], ids=lambda bug: bug.name)
 def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
-    caught = first_caught(bug, by_consequences_only=True)
+    caught = first_caught(bug, start=known_seed(bug), by_consequences_only=True)
 
     assert caught, f"{bug.name} stayed undetected for {bug.within} seeds: {bug.story}"
 
@@ -29,15 +31,17 @@ def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
 @pytest.mark.parametrize("bug", {bug.where: bug for bug in BUGS}.values(), ids=lambda bug: bug.where)
 def test_the_same_worlds_without_the_bug_are_lawful(bug: PlantedBug) -> None:
     """Else the tests above would pass for another reason."""
-    assert [violation(bug, seed) for seed in range(1, 6)] == [None] * 5
+    for seed in size([known_seed(bug)], full=sorted({*range(1, 6), known_seed(bug)})):
+        assert violation(bug, seed) is None, seed
 
 
 def test_asking_before_the_flush_has_ended_is_safe_as_long_as_old_flushes_are_not_believed() -> None:
     """The ground that one of the bugs stands on is no bug itself: the generation is what makes it safe."""
+    seeds = range(1, size(8, full=30) + 1)
     with planted_bugs.probing_for_divergence():
-        found = [World(seed, planted_bugs.slow_disks(seed)).run().violation for seed in range(1, 31)]
+        found = [World(seed, planted_bugs.slow_disks(seed)).run().violation for seed in seeds]
 
-    assert found == [None] * 30
+    assert found == [None] * len(seeds)
 
 
 def test_a_disk_that_forgets_what_it_flushed_is_caught() -> None:

@@ -30,7 +30,7 @@ def replayed(command: str) -> Outcome:
     return world.run(arguments.steps)
 
 
-def test_a_failing_world_is_shrunk_to_one_with_less_trouble_that_its_command_replays() -> None:
+def test_a_failing_world_is_shrunk_to_one_with_fewer_faults_that_its_command_replays() -> None:
     with planted_bugs.truncation_below_the_high_watermark():
         outcome, options = failing(draw_plain)
 
@@ -40,13 +40,14 @@ def test_a_failing_world_is_shrunk_to_one_with_less_trouble_that_its_command_rep
         assert shrunk.tries > 5
         assert law_of(shrunk.outcome.violation or "") == law_of(outcome.violation or "")
         assert shrunk.outcome.steps < outcome.steps
-        troubles = [name for name in WITHOUT if without(options, name) != options]
+        faults = [name for name in WITHOUT if without(options, name) != options]
         left = [name for name in WITHOUT if without(shrunk.options, name) != shrunk.options]
-        assert len(left) < len(troubles)
+        assert len(left) < len(faults)
         assert again.violation == shrunk.outcome.violation
         assert again.events == shrunk.outcome.events
 
 
+@pytest.mark.full
 def test_a_world_that_fails_after_healing_needs_fewer_steps_before() -> None:
     with planted_in_membership.removed_too_early():
         options = planted_in_membership.undone_changes
@@ -90,7 +91,7 @@ def test_any_world_can_be_said_on_the_command_line(seed: int) -> None:
     assert options_of(seed, arguments) == wanted
 
 
-def test_each_trouble_by_name_is_an_option_at_rest() -> None:
+def test_each_named_fault_is_off_by_default() -> None:
     plain = WorldOptions()
 
     assert [name for name in WITHOUT if without(plain, name) != plain] == []
@@ -99,7 +100,7 @@ def test_each_trouble_by_name_is_an_option_at_rest() -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--without", "pauses"], "no trouble is called 'pauses'"),
+        (["--without", "pauses"], "no fault is called 'pauses'"),
         (["--set", "voter=3"], "no option 'voter'"),
         (["--set", "voters='three'"], "voters is like 3, not 'three'"),
         (["--set", "voters"], "sets nothing"),
@@ -124,6 +125,6 @@ def test_a_value_is_set_by_name() -> None:
     assert with_value(WorldOptions(), "crash_every_ms", 10).crash_every_ms == 10
 
 
-def test_a_law_is_told_from_another_whoever_broke_it() -> None:
-    assert law_of("n1 leads epoch 3 and is no voter") == law_of("n20 leads epoch 4 and is no voter")
-    assert law_of("n1 leads epoch 3 and is no voter") != law_of("n1 leads epoch 3 without records")
+def test_a_law_is_identified_regardless_of_the_node_that_broke_it() -> None:
+    assert law_of("n1 leads epoch 3 and is not a voter") == law_of("n20 leads epoch 4 and is not a voter")
+    assert law_of("n1 leads epoch 3 and is not a voter") != law_of("n1 leads epoch 3 without records")

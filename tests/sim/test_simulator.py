@@ -18,6 +18,7 @@ from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName
 from tests.sim.flapping import flap
 from tests.sim.gaps import gap_ms, killed, paused, refused, reset_for_ever, stopped
+from tests.sizes import FULL, size
 
 EXPECTED_MARKS = (
     *(f"becomes {role.value}" for role in RoleName),
@@ -62,7 +63,7 @@ KEPT = [
     for line in (pathlib.Path(__file__).parent / "seeds.txt").read_text().splitlines()
     if not line.startswith("#")
 ]
-SEEDS = range(60)
+SEEDS = range(size(12, full=60))
 """Fixed, so that a change shows here first; `.ci/run` draws fresh ones."""
 
 
@@ -89,12 +90,23 @@ def test_a_cluster_that_keeps_eligible_leaders_is_as_safe() -> None:
         replay = f"python -m tests.sim --seed {seed} --kind eligible --steps {outcome.steps} --trace"
         assert outcome.violation is None, f"{replay}: {outcome.violation}"
         marks.update(outcome.marks)
+        if not FULL and seed >= 3 and marks["an ISR is empty"]:
+            break
 
     assert marks["an ISR is empty"]
 
 
 def test_the_same_seed_is_the_same_world_in_every_process() -> None:
-    command = [sys.executable, "-m", "tests.sim", "--seed", "13", "--count", "4", "--hash"]
+    command = [
+        sys.executable,
+        "-m",
+        "tests.sim",
+        "--seed",
+        size("14", full="13"),
+        "--count",
+        size("2", full="4"),
+        "--hash",
+    ]
     hashes = {
         subprocess.run(
             command, env={**os.environ, "PYTHONHASHSEED": seed}, capture_output=True, text=True, check=True
@@ -110,7 +122,7 @@ def test_the_same_seed_is_the_same_world_in_every_process() -> None:
     ("seed", "voters", "restarts", "pauses"),
     [(1, 3, 0.3, 0.0), (2, 5, 0.3, 0.0), (3, 3, 0.0, 0.0), (4, 3, 1.0, 0.0), (5, 5, 0.1, 0.1)],
 )
-def test_a_thousand_resets_and_restarts_of_followers_never_unseat_a_healthy_leader(
+def test_many_resets_and_restarts_of_followers_never_unseat_a_healthy_leader(
     seed: int, voters: int, restarts: float, pauses: float
 ) -> None:
     world = flap(seed, voters=voters, mean_ms=40, propose_every_ms=50, restarts=restarts, pauses=pauses)
@@ -139,7 +151,7 @@ def test_the_gap_without_a_leader_is_short(
     way: Callable[[SimNode], None], median_ms: int, at_most_ms: int
 ) -> None:
     """Simulated milliseconds: the same on every machine."""
-    gaps = sorted(gap_ms(seed, way) for seed in range(15))
+    gaps = sorted(gap_ms(seed, way) for seed in range(size(5, full=15)))
 
     assert statistics.median(gaps) <= median_ms
     assert gaps[-1] <= at_most_ms
@@ -147,7 +159,7 @@ def test_the_gap_without_a_leader_is_short(
 
 def test_whole_clusters_show_what_can_happen_to_clients_brokers_and_disks() -> None:
     marks: Counter[str] = Counter()
-    for seed in (*range(100, 130), 145, 229):  # the last ones show what is seldom seen
+    for seed in (145, 229, *range(100, 130)):  # the first ones show what is seldom seen
         options = KINDS["whole"](seed)
         worse = attrs.evolve(
             options,
@@ -160,14 +172,18 @@ def test_whole_clusters_show_what_can_happen_to_clients_brokers_and_disks() -> N
         outcome = World(seed, worse).run(800)
         assert outcome.violation is None, seed
         marks.update(outcome.marks)
+        if not FULL and set(EXPECTED_OF_WHOLE_CLUSTERS) <= set(marks):
+            break
 
     assert set(EXPECTED_OF_WHOLE_CLUSTERS) <= set(marks)
 
 
-def test_the_worlds_show_all_kinds_of_trouble() -> None:
+def test_the_worlds_show_all_kinds_of_faults() -> None:
     """A simulator that never cuts a log proves nothing about cutting logs."""
     marks: Counter[str] = Counter()
-    for seed in SEEDS:
+    for seed in range(60):
         marks.update(World(seed, KINDS["plain"](seed)).run(400).marks)
+        if set(EXPECTED_MARKS) <= set(marks):
+            break
 
     assert set(EXPECTED_MARKS) <= set(marks)

@@ -5,6 +5,7 @@ import pytest
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core import takeover
+from tests.sizes import size
 
 SEEDS = range(12)
 REPLAY_MS = 8_000
@@ -43,7 +44,7 @@ def test_without_both_the_cluster_waits_for_the_replay(monkeypatch: pytest.Monke
     assert any(takeover_ms(seed) > REPLAY_MS - 1000 for seed in SEEDS)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(size(2, full=4)))
 def test_the_laws_hold_if_all_replay_slowly(seed: int) -> None:
     world = World(
         seed, WorldOptions(brokers=1, clients=2, propose_every_ms=None, crash_every_ms=1500, crash_all=0.3)

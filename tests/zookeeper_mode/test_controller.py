@@ -186,7 +186,7 @@ async def test_a_topic_lies_in_zookeeper_as_kafka_would_have_put_it(autojump_clo
         state, version = w.state("orders", 0)
         assert (state.leader, list(state.isr)) == (topic["partitions"]["0"][0], topic["partitions"]["0"])
         assert (state.leader_epoch, state.controller_epoch, version) == (0, 1, 0)
-        assert not w.reading().troubles
+        assert not w.reading().issues
 
 
 async def test_what_is_in_the_image_is_what_a_new_controller_would_read(autojump_clock: MockClock) -> None:

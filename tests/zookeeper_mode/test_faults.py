@@ -4,8 +4,6 @@ One scenario runs repeatedly, each time with one fault at another call of the co
 default every third call is tried, in the full matrix each of them.
 """
 
-import os
-
 import pytest
 import trio
 from trio.testing import MockClock
@@ -15,10 +13,11 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.zookeeper.embedded import Call, Fault
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from tests.sizes import size
 from tests.zookeeper_mode.test_controller import claim_by_hand
 from tests.zookeeper_mode.world import Moved, World, same_but_for_ids, until, world
 
-STEP = 1 if os.environ.get("TESTS_FULL") else 3
+STEP = size(3, full=1)
 _TRY_AGAIN = (ErrorCode.request_timed_out, ErrorCode.not_controller)
 REPLACED = "replaced"
 """Another controller is elected between the decision and the call, and is gone a moment later."""

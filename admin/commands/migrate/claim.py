@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.errors import option_value
 from quorate.metadata.ids import uuid_from_text
 
 ReplaceOption = Annotated[
@@ -24,9 +24,5 @@ def claim_named(text: str | None) -> uuid.UUID | None:
     Raises:
         WrongUsage
     """
-    try:
+    with option_value("--replace", remedy="`quorate migrate status` shows the name"):
         return None if text is None else uuid_from_text(text)
-    except ValueError as error:
-        raise WrongUsage(
-            "Invalid --replace.", why=str(error), remedy="`quorate migrate status` shows the name"
-        ) from error

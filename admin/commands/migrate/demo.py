@@ -22,7 +22,7 @@ from quorate.admin.clusters import migrate_demo_page as page
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.migrate_demo_parts import Client, Scene
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
-from quorate.admin.commands.demo import told_until_stopped
+from quorate.admin.commands.demo import run_until_stopped
 from quorate.controller.migration.plan import Plan, PlanOptions, planned
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol import migration
@@ -46,7 +46,7 @@ def demo(page: PageOption = _PAGE) -> None:
     Needs no setup, and takes a minute or two. All processes and data are removed at the end, also after Ctrl-C. The
     report stays.
     """
-    trio.run(told_until_stopped, _Demo(page).tell, _AT_MOST_S)
+    trio.run(run_until_stopped, _Demo(page).tell, _AT_MOST_S)
 
 
 @attrs.define
@@ -122,8 +122,8 @@ class _Demo:
         tree = await scene.tree()
         made = _planned(tree)
         self._say(f"{plural(made.znodes, 'znode')}; the copy will write {plural(made.total, 'record')}.")
-        for trouble in made.troubles:
-            self._say(f"  {trouble.severity.value}: {trouble.path}: {trouble.words}")
+        for issue in made.issues:
+            self._say(f"  {issue.severity.value}: {issue.path}: {issue.words}")
         if not made.can_run:
             raise Refused("The plan found blockers in a new cluster.")
 

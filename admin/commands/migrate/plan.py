@@ -82,7 +82,7 @@ def _for_people(made: Plan, estimate: Estimate, found: GivenTree) -> Iterator[st
     yield _epochs(made)
     yield _seconds(estimate)
     yield ""
-    yield from _troubles(made)
+    yield from _issues(made)
 
 
 def _sync(made: Plan) -> Iterator[str]:
@@ -114,14 +114,14 @@ def _seconds(estimate: Estimate) -> str:
     )
 
 
-def _troubles(made: Plan) -> Iterator[str | Table]:
-    if not made.troubles:
+def _issues(made: Plan) -> Iterator[str | Table]:
+    if not made.issues:
         yield "There are no blockers."
         return
     counts = ", ".join(plural(len(made.of(severity)), severity.value) for severity in Severity)
     yield f"{counts}:"
-    yield Table(("", "CODE", "PATH AND ISSUE"), [_row(trouble) for trouble in made.troubles])
-    remedies = dict.fromkeys((trouble.code, trouble.remedy) for trouble in made.troubles if trouble.remedy)
+    yield Table(("", "CODE", "PATH AND ISSUE"), [_row(issue) for issue in made.issues])
+    remedies = dict.fromkeys((issue.code, issue.remedy) for issue in made.issues if issue.remedy)
     if remedies:
         yield ""
         yield "Remedies:"
@@ -129,6 +129,6 @@ def _troubles(made: Plan) -> Iterator[str | Table]:
             yield f"  {code}: {remedy}"
 
 
-def _row(trouble: Issue) -> tuple[str, ...]:
+def _row(issue: Issue) -> tuple[str, ...]:
     """Path and issue share a column: one long path would widen all rows."""
-    return trouble.severity.value, trouble.code, f"{trouble.path}: {trouble.words}"
+    return issue.severity.value, issue.code, f"{issue.path}: {issue.words}"

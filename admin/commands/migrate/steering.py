@@ -15,12 +15,13 @@ import typer
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import confirm
+from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.results import check_whole
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
-from quorate.metadata.network.cluster_client import NoAnswer as NobodyAnswered
+from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
 from quorate.metadata.network.cluster_client import OutcomeUnknown
 from quorate.metadata.protocol.migration import (
     FINALIZE,
@@ -42,7 +43,6 @@ NoWaitOption = Annotated[
     bool, typer.Option("--no-wait", help="Do not wait for completion; see `migrate status`.")
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show what blocks this step; change nothing.")]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 @asks_cluster
@@ -183,13 +183,13 @@ async def _steer(
     while True:
         try:
             response = await session.write(request)
-        except NobodyAnswered as silence:
+        except NoNodeAnswered as silence:
             if not (patient or isinstance(silence, OutcomeUnknown)) or trio.current_time() > until:
                 raise
             continue
         except RequestRejected as error:
             raise (
-                _nobody_to_steer(session) if error.code is ErrorCode.unsupported_version else error
+                _migration_api_missing(session) if error.code is ErrorCode.unsupported_version else error
             ) from None
         if step == FINALIZE and response.error_code is ErrorCode.request_timed_out:
             if response.error_message and response.error_message != shown:
@@ -202,7 +202,7 @@ async def _steer(
         return document
 
 
-def _nobody_to_steer(session: Session) -> Refused:
+def _migration_api_missing(session: Session) -> Refused:
     """Brokers in ZooKeeper mode, and controllers without the flag, do not support this request."""
     return Refused(
         "These nodes take no part in a migration.",

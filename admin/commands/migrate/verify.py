@@ -72,7 +72,7 @@ def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable
                 again=None if common["dump"] or common["directory"] else lambda: trio.run(both),
             )
 
-        function(trio.run(both), **own)  # type: ignore[call-arg]  # as in asking
+        function(trio.run(both), **own)  # type: ignore[call-arg]  # as in asks_cluster
 
     common = (("directory", DirectoryOption, None), *TREE_OPTIONS, *CLUSTER_OPTIONS)
     return make_command(function, common, run)

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     check_cluster_id,
@@ -212,10 +212,8 @@ def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[t
             "--release-version and --feature metadata.version exclude each other.", remedy="give one of them"
         )
     wanted = release or levels.pop(METADATA_VERSION, str(DEFAULT_METADATA_VERSION))
-    try:
+    with option_value("metadata.version"):
         metadata_version = parse_metadata_version(wanted)
-    except ValueError as error:
-        raise WrongUsage("Invalid metadata.version.", why=str(error)) from error
     _check_offered(METADATA_VERSION, metadata_version)
     others = []
     for name, text in levels.items():

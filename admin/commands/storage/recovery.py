@@ -16,12 +16,12 @@ from quorate.admin.cli.first_voters import (
 )
 from quorate.admin.cli.make_command import confirm, looks_offline
 from quorate.admin.cli.node_files import load_controller
+from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import recover, restore
 from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines
 
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 EpochAboveOption = Annotated[
     int,
     typer.Option(
@@ -90,7 +90,7 @@ def recover_storage(
     if dry_run:
         printer.show(choice_document(choice, dry_run=True, done=None), *report)
         return
-    recover.check_nobody_runs(shown)
+    recover.check_all_stopped(shown)
     if not (ignore_live_voters or although_voters_answer):
         recover.check_no_voter_answers(shown, load_client_settings(command_config).login())
     if not yes:

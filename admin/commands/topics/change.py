@@ -8,6 +8,7 @@ import typer
 from quorate.admin.cli import completion, parsing
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.options import ValidateOnly
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.results import ItemError, check_items, error_document
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
@@ -25,10 +26,6 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsRequest,
     DeleteTopicState,
 )
-
-ValidateOnly = Annotated[
-    bool, typer.Option("--validate-only", help="Have the controller validate the request; change nothing.")
-]
 
 
 @asks_cluster

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli import parsing
 from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.errors import Refused, option_value
 from quorate.admin.cli.output import Table
 from quorate.admin.cli.results import ItemError, check_items, error_document
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expanded
@@ -136,10 +136,8 @@ async def _names_to_describe(
 
 
 def _id(text: str) -> uuid.UUID:
-    try:
+    with option_value("--topic-id"):
         return uuid_from_text(text)
-    except ValueError as error:
-        raise WrongUsage("Invalid --topic-id.", why=str(error)) from error
 
 
 async def _describe(session: Session, names: Sequence[str]) -> list[_Described]:

@@ -77,7 +77,7 @@ def asks_zookeeper(
 
         async def main() -> None:
             async with connected(settings) as zookeeper:
-                await function(Session(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in asking
+                await function(Session(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in asks_cluster
 
         trio.run(main)
 

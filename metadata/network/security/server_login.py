@@ -105,7 +105,7 @@ class ListenerSecurity:
         return AuthenticatedStream(
             stream,
             login.proven.identity.principal,
-            _Renewals(partial(self._login, settings), login.proven, self._wall_ms),
+            _Renewals(partial(self._login, settings), login.proven),
             by_token=login.proven.identity.by_token,
         )
 
@@ -145,12 +145,9 @@ class ListenerSecurity:
 class _Renewals:
     """Reauthentication on an open connection (KIP-368). The old session lasts until its own expiry."""
 
-    def __init__(
-        self, begin: Callable[[Proven], SaslLogin], proven: Proven, wall_ms: Callable[[], int]
-    ) -> None:
+    def __init__(self, begin: Callable[[Proven], SaslLogin], proven: Proven) -> None:
         self._begin = begin
         self._proven = proven
-        self._wall_ms = wall_ms
         self._login: SaslLogin | None = None
         self.keys = SASL_KEYS
         self.ends_ms = self._end_of(proven)

@@ -57,7 +57,7 @@ class TlsStream(trio.abc.Stream):
                 await self._flush()
                 await self._feed()
             except (ssl.SSLError, ssl.CertificateError) as error:
-                await self._flush_alert()
+                await self._drain()
                 raise trio.BrokenResourceError("TLS failed") from error
             else:
                 await self._flush()
@@ -110,13 +110,7 @@ class TlsStream(trio.abc.Stream):
                 await self._transport.send_all(encrypted)
 
     async def _drain(self) -> None:
-        with contextlib.suppress(
-            trio.BrokenResourceError, trio.ClosedResourceError
-        ):  # the stream's user gets it
-            await self._flush()
-
-    async def _flush_alert(self) -> None:
-        """Sends the TLS alert, if the other side still reads."""
+        """Sends what is pending, if the other side still reads. The stream's user gets the error otherwise."""
         with contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             await self._flush()
 

@@ -58,8 +58,8 @@ from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Correlation,
     Event,
-    Failure,
     LogFlushed,
+    PeerFailure,
     Proposed,
     ReadRequested,
     ReplayChanged,
@@ -103,9 +103,8 @@ from quorate.metadata.raft.core.roles import (
 )
 from quorate.metadata.raft.core.transitions import Why, next_role
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
+from quorate.metadata.values import value_class
 
-BOOTSTRAP_PEER_IDS: Final = -2
-"""Bootstrap servers are peers -2, -3, …, as in Kafka."""
 _TEXTS_KEPT: Final = 64
 
 
@@ -146,6 +145,8 @@ class QuorumConfig:
     replicas_max: int = 10_000
     """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
     suspicion_interval_ms: int = 250
+    suspects_in_order: bool = False
+    """Nodes set it (`suspicion`). The simulator draws from the whole range of delays, which includes theirs."""
     suspicion_delay_ms: tuple[int, int] = (10, 150)
 
 
@@ -181,7 +182,7 @@ class LogState:
         return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
 
 
-@attrs.frozen
+@value_class
 class Outstanding:
     """A request without a response yet."""
 
@@ -437,7 +438,7 @@ class RaftCore:
         """Timers run after the event: after a long pause, queued events are handled before a timer fires."""
         for correlation, pending in list(self.outstanding.items()):
             if pending.deadline_ms <= now_ms:
-                self._on_failure(correlation, Failure.TIMED_OUT, now_ms)
+                self._on_failure(correlation, PeerFailure.TIMED_OUT, now_ms)
         if self.twin.held or self.twin.is_passive:
             for event in twins.released(self, now_ms):
                 self._on_request(event, now_ms)
@@ -531,11 +532,14 @@ class RaftCore:
             case _:
                 assert_never(pending.request)
 
-    def _on_failure(self, correlation: Correlation, failure: Failure, now_ms: int) -> None:
+    def _on_failure(self, correlation: Correlation, failure: PeerFailure, now_ms: int) -> None:
         pending = self.outstanding.pop(correlation, None)
         if pending is None:
             return
-        if failure not in (Failure.RESET, Failure.UNSUPPORTED):  # in these cases the replica was reachable
+        if failure not in (
+            PeerFailure.RESET,
+            PeerFailure.UNSUPPORTED,
+        ):  # in these cases the replica was reachable
             addresses.on_failure(self, pending.peer)
         match pending.request:
             case VoteRequest() as request:

@@ -17,6 +17,7 @@ from quorate.metadata.raft.core.events import Correlation, ReadId, Token
 from quorate.metadata.raft.core.messages import Request, Response
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.values import value_class
 
 
 @attrs.frozen
@@ -42,14 +43,14 @@ class Peer:
         return not self.must_identify if found is None else found.matches(self.replica)
 
 
-@attrs.frozen
+@value_class
 class SendRequest:
     peer: Peer
     correlation: Correlation
     request: Request
 
 
-@attrs.frozen
+@value_class
 class SendResponse:
     token: Token
     response: Response
@@ -72,7 +73,7 @@ class SnapshotChunk:
     data: bytes = attrs.field(repr=lambda data: f"<{len(data)} bytes>")
 
 
-@attrs.frozen
+@value_class
 class Flush:
     """Make everything below `end_offset` durable; LogFlushed reports the same two values."""
 

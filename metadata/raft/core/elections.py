@@ -20,7 +20,7 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses, replication, takeover, twins
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Correlation, Failure, Token
+from quorate.metadata.raft.core.events import Correlation, PeerFailure, Token
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 _REFUSED_RETRY_MS: Final = 50
 """The retry backoff for an unreachable voter: if all start together, each is up within moments."""
 _BACKOFF_UNIT_MS: Final = 100
-_LEADER_GONE: Final = (Failure.REFUSED, Failure.WRONG_REPLICA)
+_LEADER_GONE: Final = (PeerFailure.REFUSED, PeerFailure.WRONG_REPLICA)
 
 
 # ---- starting ----------------------------------------------------------------------------------------
@@ -317,19 +317,21 @@ def _backoff(core: "RaftCore") -> int:
 
 
 def on_vote_failure(
-    core: "RaftCore", peer: Peer, request: VoteRequest, failure: Failure, now_ms: int
+    core: "RaftCore", peer: Peer, request: VoteRequest, failure: PeerFailure, now_ms: int
 ) -> None:
     role = core.role
     if not isinstance(role, Prospective | Candidate) or request.epoch != core.election.epoch:
         return
-    if failure is Failure.UNSUPPORTED:
+    if failure is PeerFailure.UNSUPPORTED:
         # No pre-vote support counts as a rejection: falling back to a real vote would disrupt a live leader.
         _count(role, peer.id, granted=False)
         if isinstance(role, Prospective) and _cannot_win(core, role):
             _pre_votes_lost(core, role, now_ms)
             return
     else:
-        role.resend_at_ms[peer.id] = now_ms + (1 if failure is Failure.WRONG_REPLICA else _REFUSED_RETRY_MS)
+        role.resend_at_ms[peer.id] = now_ms + (
+            1 if failure is PeerFailure.WRONG_REPLICA else _REFUSED_RETRY_MS
+        )
     if not isinstance(role, Prospective):
         return
     if failure in _LEADER_GONE and role.leader is not None and role.leader.leader_id == peer.id:
@@ -609,11 +611,11 @@ def on_end_quorum_response(core: "RaftCore", peer: Peer, response: Response, now
     observe(core, response.leader, now_ms)
 
 
-def on_end_quorum_failure(core: "RaftCore", peer: Peer, failure: Failure, now_ms: int) -> None:
+def on_end_quorum_failure(core: "RaftCore", peer: Peer, failure: PeerFailure, now_ms: int) -> None:
     role = core.role
     if not isinstance(role, Resigned) or peer.id not in role.unacknowledged:
         return
-    if failure is Failure.REFUSED and core.shutting_down:
+    if failure is PeerFailure.REFUSED and core.shutting_down:
         role.unacknowledged.discard(peer.id)  # the process is down
     else:
         role.resend_at_ms[peer.id] = now_ms + _REFUSED_RETRY_MS

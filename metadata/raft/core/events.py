@@ -9,6 +9,7 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import LogSummary
 from quorate.metadata.raft.core.messages import Request, Response
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.values import value_class
 
 Token = NewType("Token", int)
 """Identifies a received request for its response. Assigned by the shell."""
@@ -21,7 +22,7 @@ ReadId = NewType("ReadId", int)
 """Identifies a linearizable read. Assigned by the shell."""
 
 
-class Failure(enum.Enum):
+class PeerFailure(enum.Enum):
     """Why a request got no response."""
 
     REFUSED = "refused"
@@ -45,7 +46,7 @@ class TimePassed:
     """A deadline may be due. Always harmless."""
 
 
-@attrs.frozen
+@value_class
 class RequestReceived:
     """cluster_id None: the request has none (older versions), so it is not checked."""
 
@@ -54,7 +55,7 @@ class RequestReceived:
     cluster_id: str | None = None
 
 
-@attrs.frozen
+@value_class
 class ResponseReceived:
     correlation: Correlation
     response: Response
@@ -63,10 +64,10 @@ class ResponseReceived:
 @attrs.frozen
 class RequestFailed:
     correlation: Correlation
-    failure: Failure
+    failure: PeerFailure
 
 
-@attrs.frozen
+@value_class
 class Proposed:
     """The active controller's sealed batches; they must start at the log end offset and have the leader's epoch."""
 
@@ -81,7 +82,7 @@ class ReadRequested:
     read_id: ReadId
 
 
-@attrs.frozen
+@value_class
 class LogFlushed:
     """A flush succeeded. If its generation is older, it may cover bytes that were truncated since."""
 

@@ -88,6 +88,10 @@ class SnapshotWriter(Protocol):
         """Adds a batch; offsets are those of the snapshot and start at 0."""
         ...
 
+    def flush(self) -> None:
+        """Flushes the batches so far, so that little is left for `finish`. Worker thread."""
+        ...
+
     def finish(self) -> None:
         """Flushes, renames, flushes the directory; then the snapshot exists. Worker thread."""
         ...

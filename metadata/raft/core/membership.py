@@ -20,7 +20,7 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.core import addresses, elections, replication
 from quorate.metadata.raft.core.effects import Peer
-from quorate.metadata.raft.core.events import Correlation, Failure, Token
+from quorate.metadata.raft.core.events import Correlation, PeerFailure, Token
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
@@ -99,7 +99,7 @@ def on_versions(core: "RaftCore", asked: Correlation, response: Response, now_ms
 
 
 def on_versions_failure(
-    core: "RaftCore", asked: Correlation, peer: Peer, failure: Failure, now_ms: int
+    core: "RaftCore", asked: Correlation, peer: Peer, failure: PeerFailure, now_ms: int
 ) -> None:
     role = core.role
     if isinstance(role, Leader) and asked in role.trials:

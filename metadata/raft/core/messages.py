@@ -12,6 +12,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.values import value_class
 
 
 @attrs.frozen
@@ -86,7 +87,7 @@ class EndQuorumEpochResponse:
     error: ErrorCode = ErrorCode.none
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class FetchRequest:
     """A replica fetches from its log end offset. From a voter it acknowledges everything below `offset` as durable."""
 
@@ -100,7 +101,7 @@ class FetchRequest:
     """The high watermark that the replica knows; None: a version of Fetch (< 18) without this field."""
 
 
-@attrs.frozen
+@value_class
 class LogRead:
     """Whole batches from `start` below `end`, about `max_bytes` of them, at least one."""
 
@@ -109,7 +110,7 @@ class LogRead:
     max_bytes: int
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class FetchResponse:
     """At most one of diverging, snapshot_id, read/batches is set. `read` is sent, `batches` is received."""
 

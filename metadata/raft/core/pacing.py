@@ -9,12 +9,15 @@ from typing import Final
 
 import attrs
 
-STEP_MS: Final = 30
+STEP_MS: Final = 35
 """The longest delay of committed records on their way to an observer."""
 PROMPT_FOR_MS: Final = 1000
 """How long an observer fetches without that delay after `CommitAwaited`."""
 _COMMIT_MS: Final = 15
 """Commits are frequent if they follow each other faster than this on average."""
+_RESPONSES_PER_S: Final = 1600
+"""They are frequent too if they need more responses than this. Otherwise a hundred observers would slow a client down
+so much that its commits never count as frequent."""
 _BURST_MS: Final = 20 * _COMMIT_MS
 _FULL_MS: Final = _BURST_MS + 3 * STEP_MS
 
@@ -26,8 +29,9 @@ class Pace:
     empty_at_ms: int = 0
     due_ms: int | None = None
 
-    def on_commit(self, now_ms: int) -> None:
-        self.empty_at_ms = min(max(self.empty_at_ms, now_ms) + _COMMIT_MS, now_ms + _FULL_MS)
+    def on_commit(self, now_ms: int, observers: int) -> None:
+        cost_ms = min(max(_COMMIT_MS, observers * 1000 // _RESPONSES_PER_S), _BURST_MS // 2)
+        self.empty_at_ms = min(max(self.empty_at_ms, now_ms) + cost_ms, now_ms + _FULL_MS)
 
     def is_busy(self, now_ms: int) -> bool:
         return self.empty_at_ms - now_ms > _BURST_MS

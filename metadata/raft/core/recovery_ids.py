@@ -112,6 +112,20 @@ def first_epoch(known: Iterable[int]) -> Epoch:
     return Epoch(max(known, default=0) + EPOCHS_SKIPPED)
 
 
+def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, time_ms: int) -> RecordBatch:
+    """The batch that begins an epoch with voters that an operator chose. It names the lowest id as the leader."""
+    named = tuple(
+        LeaderChangeVoter(voter_id=one.voter_id, voter_directory_id=one.voter_directory_id)
+        for one in voters.voters
+    )
+    leader_id = min(one.voter_id for one in named)
+    change = LeaderChangeRecord(version=1, leader_id=leader_id, voters=named, granting_voters=())
+    records = (change, KRaftVersionRecord(k_raft_version=1), voters)
+    return RecordBatch.seal(
+        records, base_offset=end.offset, epoch=epoch, append_time_ms=time_ms, is_control=True
+    )
+
+
 def first_batches(
     end: OffsetAndEpoch,
     voter: Voter,
@@ -126,18 +140,7 @@ def first_batches(
     granted votes marks a voter set that an operator decided. An open transaction is aborted first: otherwise the audit
     record would be dropped with it.
     """
-    named = LeaderChangeVoter(voter_id=voter.voter_id, voter_directory_id=voter.voter_directory_id)
-    control = RecordBatch.seal(
-        [
-            LeaderChangeRecord(version=1, leader_id=voter.voter_id, voters=(named,), granting_voters=()),
-            KRaftVersionRecord(k_raft_version=1),
-            VotersRecord(voters=(voter,)),
-        ],
-        base_offset=end.offset,
-        epoch=Epoch(record.epoch),
-        append_time_ms=append_time_ms,
-        is_control=True,
-    )
+    control = unelected_epoch(end, Epoch(record.epoch), VotersRecord(voters=(voter,)), append_time_ms)
     abort = AbortTransactionRecord(reason="The quorum was recovered without the controller that began it.")
     audit = RecordBatch.seal(
         [abort, record] if transaction_open else [record],

@@ -23,7 +23,7 @@ from quorate.metadata.raft.core import (
     suspicion,
 )
 from quorate.metadata.raft.core.effects import Flush, Peer
-from quorate.metadata.raft.core.events import Failure, LogFlushed, Token
+from quorate.metadata.raft.core.events import LogFlushed, PeerFailure, Token
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LogRead, Response
 from quorate.metadata.raft.core.roles import Follower, Leader, Parked, Progress, SnapshotReading, Unattached
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet
@@ -255,7 +255,7 @@ def on_snapshot_chunk(core: "RaftCore", role: Follower, now_ms: int) -> None:
     _on_leader_response(core, role, now_ms)
 
 
-def on_fetch_failure(core: "RaftCore", peer: Peer, failure: Failure, now_ms: int) -> None:
+def on_fetch_failure(core: "RaftCore", peer: Peer, failure: PeerFailure, now_ms: int) -> None:
     core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
     role = core.role
     if isinstance(role, Follower) and peer.id == role.leader_id:
@@ -264,7 +264,7 @@ def on_fetch_failure(core: "RaftCore", peer: Peer, failure: Failure, now_ms: int
             role.reconnecting = True  # an observer tries another server next
     elif not isinstance(role, Follower):
         core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
-    if failure is Failure.TIMED_OUT and not core.is_voter:
+    if failure is PeerFailure.TIMED_OUT and not core.is_voter:
         addresses.look_for_voters(core, now_ms, silent=peer.endpoint)
 
 
@@ -361,20 +361,24 @@ def on_fetch(core: "RaftCore", token: Token, request: FetchRequest, now_ms: int)
     _park(core, role, progress, parked, now_ms)
 
 
+def is_paced(core: "RaftCore", request: FetchRequest) -> bool:
+    return request.max_wait_ms > pacing.STEP_MS and not core.voters.contains(request.replica)
+
+
 def _park(core: "RaftCore", role: Leader, progress: Progress, parked: Parked, now_ms: int) -> None:
     """Answers a valid Fetch, or lets it wait for records or for the next step of `pacing`."""
     request, progress.parked = parked.request, parked
-    is_paced = request.max_wait_ms > pacing.STEP_MS and not core.voters.contains(request.replica)
-    if is_paced:
+    paced = is_paced(core, request)
+    if paced:
         role.prompt.pop(progress.key, None)
     else:
         role.prompt[progress.key] = progress
     _valid_fetch(core, role, progress, request, now_ms)
-    if is_paced and role.pace.is_busy(now_ms) and request.offset == progress.high_watermark_sent:
+    if paced and role.pace.is_busy(now_ms) and request.offset == progress.high_watermark_sent:
         role.pace.wake_by(now_ms + pacing.STEP_MS)
         return
     _answer_if_ready(core, role, progress, now_ms)
-    if is_paced and progress.parked is not None:
+    if paced and progress.parked is not None:
         role.pace.wake_by(parked.deadline_ms)
 
 
@@ -604,8 +608,9 @@ def _advance_high_watermark(core: "RaftCore", now_ms: int) -> None:
         core.note(f"leads epoch {core.election.epoch}: its first record is committed")
     core.high_watermark = candidate
     core.effects.committed = candidate
-    role.pace.on_commit(now_ms)
-    if role.pace.is_busy(now_ms) and len(role.prompt) < len(role.progress):
+    observers = len(role.progress) - len(role.prompt)
+    role.pace.on_commit(now_ms, observers)
+    if observers and role.pace.is_busy(now_ms):
         role.pace.wake_by(now_ms + pacing.STEP_MS)
         _answer_prompt(core, now_ms)
     else:

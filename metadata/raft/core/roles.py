@@ -7,7 +7,7 @@ They are plain mutable values, changed by `elections`, `replication` and `snapsh
 import attrs
 
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core.events import Correlation, Failure, ReadId, Token
+from quorate.metadata.raft.core.events import Correlation, PeerFailure, ReadId, Token
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     FetchRequest,
@@ -120,7 +120,7 @@ class AddressTrial:
     """The VersionsRequest to the new address; the other one goes to the logged address."""
     open: set[Correlation] = attrs.Factory(set)
     found: dict[Correlation, VersionsResponse] = attrs.Factory(dict)
-    failure: Failure | None = None
+    failure: PeerFailure | None = None
     """Why the new address did not respond."""
 
 

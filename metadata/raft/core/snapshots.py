@@ -210,12 +210,14 @@ class SnapshotSchedule:
     bytes_since: int = 0
     last_ms: int = 0
     early_bytes: int = 0
+    early_ms: int = 0
     """The first snapshot is due this much earlier."""
 
     @classmethod
     def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
         """Shifted by node id, so that the voters do not all write at once."""
-        return cls(max_bytes, max_interval_ms, early_bytes=max_bytes * (node_id % 5) // 6)
+        early_bytes, early_ms = (limit * (node_id % 5) // 6 for limit in (max_bytes, max_interval_ms))
+        return cls(max_bytes, max_interval_ms, early_bytes=early_bytes, early_ms=early_ms)
 
     def applied(self, size: int) -> None:
         self.bytes_since += size
@@ -227,10 +229,10 @@ class SnapshotSchedule:
     def due(self, now_ms: int) -> bool:
         if self.bytes_since >= self.max_bytes - self.early_bytes:
             return True
-        old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms
+        old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
         return self.bytes_since > 0 and old
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
         """`bytes_after` were applied while it was written: they count for the next one."""
-        self.bytes_since, self.early_bytes = bytes_after, 0
+        self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
         self.last_ms = now_ms

@@ -282,7 +282,7 @@ def open_directory(
         log, report = SegmentedLog.open(files, directory, log_config, found)
         elections = QuorumStateFile(files, directory, log.reserve)
         try:
-            election = known or _begin_anew(elections, log)
+            election = known or _new_election_state(elections, log)
         except BaseException:
             log.close()
             raise
@@ -343,7 +343,7 @@ def _election(files: Files, log: Survey, directory: Path, *, is_controller: bool
     return election
 
 
-def _begin_anew(elections: QuorumStateFile, log: SegmentedLog) -> ElectionState:
+def _new_election_state(elections: QuorumStateFile, log: SegmentedLog) -> ElectionState:
     election = ElectionState(log.summary().end.epoch)
     elections.write(election)
     return election
@@ -420,19 +420,3 @@ def describe_directory(directory: Path, files: Files | None = None) -> Directory
         voters=history.last,
         process=process,
     )
-
-
-__all__ = [
-    "QUORUM_STATE",
-    "DirectoryInfo",
-    "FormatPlan",
-    "Formatted",
-    "InitialVoter",
-    "OpenDirectory",
-    "Quorum",
-    "describe_directory",
-    "discard_copy",
-    "first_snapshot",
-    "format_directory",
-    "open_directory",
-]

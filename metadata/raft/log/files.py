@@ -9,6 +9,9 @@ import contextlib
 import errno
 import fcntl
 import os
+import sys
+import threading
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, Literal, Protocol
@@ -28,6 +31,12 @@ _MAX_BUFFERS: Final = 1024  # Linux's IOV_MAX
 _NO_FALLOCATE: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _READ_AT_ONCE: Final = 4 * 1024 * 1024
+_LARGE_BYTES: Final = 32 * 1024 * 1024
+"""The kernel frees a removed file in the call that closes it last. A thread frees a larger file."""
+_FREE_BYTES: Final = 4 * 1024 * 1024
+_FREE_PAUSE_S: Final = 0.2
+MAX_UNFLUSHED_BYTES: Final = 1024 * 1024
+"""Of a snapshot or an image cache. A flush of the log may have to wait for the flush of another file."""
 
 
 class File(Protocol):
@@ -94,10 +103,11 @@ class Files(Protocol):
 class RealFile:
     """A file descriptor."""
 
-    __slots__ = ("_fd",)
+    __slots__ = ("_fd", "_path")
 
-    def __init__(self, fd: int) -> None:
+    def __init__(self, fd: int, path: Path) -> None:
         self._fd = fd
+        self._path = path
 
     def pread(self, size: int, position: int) -> bytes:
         return os.pread(self._fd, size, position)
@@ -138,25 +148,53 @@ class RealFile:
         return True
 
     def close(self) -> None:
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+        fd, self._fd = self._fd, -1
+        if fd < 0:
+            return
+        found = os.fstat(fd)
+        if found.st_nlink == 0 and found.st_size > _LARGE_BYTES:
+            threading.Thread(target=_free, args=(fd, self._path.parent), name="free", daemon=True).start()
+        else:
+            os.close(fd)
+
+
+def _free(fd: int, directory: Path) -> None:
+    """Shrinks a removed file in steps: freeing it at once delays all flushes of the file system."""
+    with contextlib.suppress(OSError):
+        if sys.platform == "linux":
+            RealFiles().sync_directory(directory)  # otherwise a crash could bring back the shortened file
+            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # fails if a reader still has the file open
+            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            for size in reversed(range(0, os.fstat(fd).st_size, _FREE_BYTES)):
+                os.ftruncate(fd, size)
+                time.sleep(_FREE_PAUSE_S)
+    os.close(fd)
+
+
+def _held_if_large(path: Path) -> contextlib.AbstractContextManager[object]:
+    """Keeps a large file open while it loses its name, so that `RealFile.close` frees it."""
+    with contextlib.suppress(OSError):
+        if os.lstat(path).st_size > _LARGE_BYTES:
+            return contextlib.closing(RealFile(os.open(path, os.O_RDWR), path))
+    return contextlib.nullcontext()
 
 
 class RealFiles:
     """The operating system's files."""
 
     def open(self, path: Path, mode: Mode) -> File:
-        return RealFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o640))
+        return RealFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o640), path)
 
     def names(self, directory: Path) -> list[str]:
         return sorted(os.listdir(directory))
 
     def rename(self, source: Path, target: Path) -> None:
-        os.replace(source, target)
+        with _held_if_large(target):
+            os.replace(source, target)
 
     def remove(self, path: Path) -> None:
-        os.unlink(path)
+        with _held_if_large(path):
+            os.unlink(path)
 
     def sync_directory(self, directory: Path) -> None:
         fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

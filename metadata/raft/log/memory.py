@@ -228,6 +228,9 @@ class _MemorySnapshotWriter:
             raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
         self._data += batch.data
 
+    def flush(self) -> None:
+        """A crash loses an unfinished snapshot anyway."""
+
     def finish(self) -> None:
         if self._data is None:
             raise InvariantViolated("a snapshot is finished once")

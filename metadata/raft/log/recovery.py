@@ -39,6 +39,8 @@ from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.raft.log.snapshot_files import held_snapshots
 from quorate.metadata.records.codec import MalformedRecord
 
+_DECODED_AT_START: Final = 5_000
+"""How many records after the snapshot a starting node decodes here. It finds a later unknown record when it replays."""
 _NEWER_RELEASE: Final = (
     "start the release that wrote it again;\n"
     "a node cannot go back behind a release whose records it has stored"
@@ -353,7 +355,8 @@ class _Surveyor:
                 offset=end,
                 why=f"a batch of epoch {batch.epoch} follows one of epoch {self._last_epoch}; no leader writes that",
             )
-        if batch.end_offset > self._replayed_from or batch.is_control:
+        is_checked = self._mode == "read" or batch.base_offset < self._replayed_from + _DECODED_AT_START
+        if (is_checked and batch.end_offset > self._replayed_from) or batch.is_control:
             self._check_records(segment, found)
 
     def _check_records(self, segment: Segment, found: Found) -> None:

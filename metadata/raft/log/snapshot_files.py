@@ -10,10 +10,17 @@ from pathlib import Path
 from typing import Final
 
 from quorate.metadata.errors import InvariantViolated, check
-from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import SnapshotNotFound
 from quorate.metadata.raft.log.errors import REPLACE, SnapshotRefused
-from quorate.metadata.raft.log.files import File, Files, failing_storage, read_fully, write_fully
+from quorate.metadata.raft.log.files import (
+    MAX_UNFLUSHED_BYTES,
+    File,
+    Files,
+    failing_storage,
+    read_fully,
+    write_fully,
+)
 from quorate.metadata.raft.log.history import HeldSnapshot
 from quorate.metadata.raft.log.layout import (
     FETCHED_PART_SUFFIX,
@@ -121,6 +128,11 @@ class FileSnapshotWriter:
         with self._failing("Writing a snapshot", self._part):
             self._position = write_fully(self._file, [batch.data], self._position)
 
+    def flush(self) -> None:
+        if self._file is not None:
+            with self._failing("Flushing a snapshot", self._part):
+                self._file.fdatasync()
+
     def finish(self) -> None:
         if self._file is None:
             raise InvariantViolated("a snapshot is finished once")
@@ -144,6 +156,42 @@ class FileSnapshotWriter:
                 self._files.remove(self._part)
 
 
+class _ChunkChecker:
+    """Validates a snapshot as its chunks arrive; `finish` reports the first error."""
+
+    def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
+        self._checker = SnapshotChecker(snapshot_id)
+        self._rest = bytearray()
+        self._position = 0
+        self._problem: str | None = None
+
+    def add(self, chunk: bytes) -> None:
+        rest = self._rest
+        if self._problem is None:
+            rest += chunk
+        while len(rest) >= (
+            size := min(_LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]), MAX_BATCH_BYTES)
+        ):
+            self._take(size)
+
+    def _take(self, size: int) -> None:
+        try:
+            self._checker.add(RecordBatch.decode(bytes(self._rest[:size])))
+        except (CorruptBatch, BadSnapshot) as error:
+            self._problem = f"byte {self._position}: {error}"
+            self._rest.clear()
+        del self._rest[:size]
+        self._position += size
+
+    def finish(self) -> HeldSnapshot:
+        """Raises: BadSnapshot."""
+        if self._rest:
+            self._take(len(self._rest))
+        if self._problem is not None:
+            raise BadSnapshot(self._problem)
+        return HeldSnapshot.of(self._checker.finish(), self._position)
+
+
 class FetchedPart:
     """The snapshot that is being fetched: at most one at a time."""
 
@@ -153,18 +201,22 @@ class FetchedPart:
         self._directory = directory
         self._id: OffsetAndEpoch | None = None
         self._file: File | None = None
+        self._checker = _ChunkChecker(LOG_START)
         self._size = 0
 
     def write(self, snapshot_id: OffsetAndEpoch, position: int, data: bytes) -> None:
         if position == 0:
             self.discard()
-            self._id = snapshot_id
+            self._id, self._checker = snapshot_id, _ChunkChecker(snapshot_id)
             with self._failing("Beginning to fetch a snapshot", self._path(snapshot_id)):
                 self._file = self._files.open(self._path(snapshot_id), "replace")
         file = self._current(snapshot_id)
         check(position == self._size, f"snapshot {snapshot_id} has {self._size} bytes so far, not {position}")
         with self._failing("Writing a fetched snapshot", self._path(snapshot_id)):
             self._size = write_fully(file, [data], position)
+            if self._size // MAX_UNFLUSHED_BYTES > position // MAX_UNFLUSHED_BYTES:
+                file.fdatasync()
+        self._checker.add(data)
 
     def install(self, snapshot_id: OffsetAndEpoch) -> HeldSnapshot:
         """Renames a complete snapshot to its final name.
@@ -175,8 +227,8 @@ class FetchedPart:
         file = self._current(snapshot_id)
         part = self._path(snapshot_id)
         try:
-            held = check_snapshot_file(file, snapshot_id)
-        except (CorruptBatch, BadSnapshot) as error:
+            held = self._checker.finish()
+        except BadSnapshot as error:
             self.discard()
             raise CorruptBatch(f"fetched snapshot {snapshot_id}: {error}") from error
         with self._failing("Making a fetched snapshot durable", part):

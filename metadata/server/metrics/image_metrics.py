@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.server.metrics.declared import Family, Sample, gauge
+from quorate.metadata.server.metrics.declared import Sample, gauge
 
 _BROKER_STATES: Final = ("active", "fenced", "controlled_shutdown")
 
@@ -36,16 +36,6 @@ BROKERS: Final = gauge(
     kafka="ActiveBrokerCount, FencedBrokerCount",
 )
 CONTROLLERS: Final = gauge("metadata_controllers", "Registered controllers.")
-
-FAMILIES: Final[tuple[Family, ...]] = (
-    IMAGE_OFFSET,
-    IMAGE_TIME,
-    VERSION,
-    TOPICS,
-    PARTITIONS,
-    BROKERS,
-    CONTROLLERS,
-)
 
 
 def image_samples(image: MetadataImage) -> Iterator[Sample]:

@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
 
-from quorate.metadata.raft.node import RaftNode, now_ms
-from quorate.metadata.server.metrics.declared import Family, Sample, counter, gauge, histogram
+from quorate.metadata.clock import now_ms
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.server.metrics.declared import Sample, counter, gauge, histogram
 from quorate.metadata.server.metrics.quorum_metrics import quorum_samples
 
 FLUSH_TIME: Final = histogram(
@@ -44,7 +45,7 @@ SNAPSHOT_BYTES: Final = gauge(
 )
 DISK_FREE: Final = gauge(
     "disk_free_bytes",
-    "Room on the disk of the metadata directory when it was looked at last, a second ago at most.",
+    "Free space on the metadata disk, sampled every second.",
     unit="bytes",
 )
 DISK_LOW: Final = gauge(
@@ -65,21 +66,6 @@ CUT: Final = counter(
     "listener_connections_cut",
     "Connections closed because of what their client sent, or did not send in time.",
     labels=("listener",),
-)
-
-FAMILIES: Final[tuple[Family, ...]] = (
-    FLUSH_TIME,
-    FLUSHES_SLOW,
-    DISK_SLOW,
-    APPLIED,
-    APPLY_LAG,
-    SNAPSHOT_AGE,
-    SNAPSHOT_BYTES,
-    DISK_FREE,
-    DISK_LOW,
-    CONNECTIONS,
-    REFUSED,
-    CUT,
 )
 
 

@@ -18,11 +18,11 @@ _LAG_SAMPLE_S: Final = 0.25
 _LAG_BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 
 BUILD: Final = gauge(
-    "build_info", "Always 1; the labels tell what runs.", labels=("version", "python"), kafka="app-info"
+    "build_info", "Always 1; the labels hold the versions.", labels=("version", "python"), kafka="app-info"
 )
 LOOP_LAG: Final = histogram(
     "event_loop_lag_seconds",
-    "How late a task woke that wanted to wake four times a second: the time for which everything else waits too.",
+    "Scheduling delay of the event loop, sampled four times a second.",
     unit="seconds",
 )
 
@@ -37,11 +37,9 @@ OF_THE_LIBRARY: Final[tuple[Family, ...]] = (
     _of_the_library("start_time_seconds", "When the process started, since the Unix epoch.", "seconds"),
     _of_the_library("cpu_seconds_total", "User and system time spent.", "seconds", Kind.COUNTER),
     _of_the_library("open_fds", "Open file descriptors.", ""),
-    _of_the_library("max_fds", "How many may be open.", ""),
+    _of_the_library("max_fds", "Limit on open file descriptors.", ""),
 )
 """On Linux; elsewhere they are missing."""
-
-FAMILIES: Final[tuple[Family, ...]] = (BUILD, LOOP_LAG)
 
 
 class LoopLag:

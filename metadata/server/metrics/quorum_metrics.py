@@ -10,11 +10,11 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
-from quorate.metadata.server.metrics.declared import Family, Sample, counter, gauge, state_set
+from quorate.metadata.server.metrics.declared import Sample, counter, gauge, state_set
 
 _REPLICA: Final = ("replica", "directory", "kind")
 _OBSERVER_IS_GONE_MS: Final = 300_000
-"""As in Kafka: an observer that was silent for so long is none any more, nor a series."""
+"""As in Kafka: an observer that was silent for so long is no longer counted or reported."""
 
 ROLE: Final = state_set(
     "quorum_role",
@@ -28,7 +28,7 @@ LEADER: Final = gauge(
     "quorum_leader_id", "The leader of that epoch; -1 if none is known.", kafka="current-leader"
 )
 VOTED: Final = gauge(
-    "quorum_voted_id", "For whom it voted in that epoch; -1 for nobody.", kafka="current-vote"
+    "quorum_voted_id", "The candidate it voted for in that epoch; -1 if none.", kafka="current-vote"
 )
 HIGH_WATERMARK: Final = gauge(
     "quorum_high_watermark",
@@ -36,16 +36,14 @@ HIGH_WATERMARK: Final = gauge(
     unit="offset",
     kafka="high-watermark",
 )
-VOTERS: Final = gauge(
-    "quorum_voters", "Voters in force, the newest set in this log.", kafka="number-of-voters"
-)
+VOTERS: Final = gauge("quorum_voters", "Size of the latest voter set in this log.", kafka="number-of-voters")
 OBSERVERS: Final = gauge(
     "quorum_observers",
-    "Replicas beyond the voters that fetch from this leader, or did five minutes ago; only at the leader.",
+    "Observers that fetched within the last five minutes; only at the leader.",
     kafka="number-of-observers",
 )
-PRE_VOTES: Final = counter("quorum_pre_votes_started", "Times it asked whether it would be elected.")
-ELECTIONS_STARTED: Final = counter("quorum_elections_started", "Times it stood for election.")
+PRE_VOTES: Final = counter("quorum_pre_votes_started", "Pre-vote rounds started.")
+ELECTIONS_STARTED: Final = counter("quorum_elections_started", "Elections started.")
 ELECTIONS_WON: Final = counter("quorum_elections_won", "Elections that made it leader.")
 ELECTIONS_LOST: Final = counter("quorum_elections_lost", "Elections in which it stood and did not win.")
 LEADERSHIPS_ENDED: Final = counter(
@@ -53,7 +51,7 @@ LEADERSHIPS_ENDED: Final = counter(
 )
 REPLICA_LAG: Final = gauge(
     "quorum_replica_lag_records",
-    "Records of the leader's log that a voter or observer lacks, as its last Fetch told; only at the leader.",
+    "Records of the leader's log that a voter or observer lacks, as of its last Fetch; only at the leader.",
     unit="records",
     labels=_REPLICA,
     kafka="DescribeQuorum: lag",
@@ -72,14 +70,14 @@ LOG_END: Final = gauge(
 LOG_END_EPOCH: Final = gauge("log_end_epoch", "The epoch of the last record.", kafka="log-end-epoch")
 FLUSHED_END: Final = gauge(
     "log_flushed_end_offset",
-    "Everything below is on the disk. A broker's log is a cache that is not waited for: there it is the end.",
+    "Everything below is on the disk. Brokers do not wait for flushes and report the log end offset.",
     unit="offset",
 )
 BATCHES: Final = counter(
     "log_appended_batches", "Batches appended to this replica's log, its own and fetched ones."
 )
 RECORDS: Final = counter(
-    "log_appended_records", "Records in them.", kafka="append-records-rate, fetch-records-rate"
+    "log_appended_records", "Records appended.", kafka="append-records-rate, fetch-records-rate"
 )
 SNAPSHOT_END: Final = gauge(
     "snapshot_end_offset",
@@ -87,32 +85,6 @@ SNAPSHOT_END: Final = gauge(
     unit="offset",
 )
 SNAPSHOT_EPOCH: Final = gauge("snapshot_epoch", "The epoch of that snapshot; -1 if there is none.")
-
-FAMILIES: Final[tuple[Family, ...]] = (
-    ROLE,
-    VOTER,
-    EPOCH,
-    LEADER,
-    VOTED,
-    HIGH_WATERMARK,
-    VOTERS,
-    OBSERVERS,
-    PRE_VOTES,
-    ELECTIONS_STARTED,
-    ELECTIONS_WON,
-    ELECTIONS_LOST,
-    LEADERSHIPS_ENDED,
-    REPLICA_LAG,
-    REPLICA_SILENCE,
-    LOG_START,
-    LOG_END,
-    LOG_END_EPOCH,
-    FLUSHED_END,
-    BATCHES,
-    RECORDS,
-    SNAPSHOT_END,
-    SNAPSHOT_EPOCH,
-)
 
 
 def quorum_samples(core: RaftCore, now_ms: int) -> Iterator[Sample]:

@@ -15,7 +15,6 @@ from quorate.metadata.acls.permissions import (
 )
 
 ALL_ON_TOPIC: Final = authorized_operations(permit_everything, Resource.TOPIC, "")
-ALL_ON_CLUSTER: Final = authorized_operations(permit_everything, Resource.CLUSTER, CLUSTER_NAME)
 
 
 def operations_on_topic(permits: Permits, name: str) -> int:

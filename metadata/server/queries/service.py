@@ -12,20 +12,34 @@ from quorate.metadata.acls.permissions import permit_everything
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call, answer_read, described_by
 from quorate.metadata.protocol import cluster, configs, tokens, topics
+from quorate.metadata.protocol.acls import DescribeAclsRequest
+from quorate.metadata.protocol.configs import ListConfigResourcesRequest
+from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
+from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
+from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries import (
-    SAME_EVERYWHERE,
-    DescribingNode,
-    Viewpoint,
-    answer_describe_cluster,
-    answer_describe_configs,
-    answer_describe_tokens,
-    answer_metadata,
-    answer_topic_partitions,
-    may_make,
-    unknown_names,
-)
+from quorate.metadata.server.queries.acls import answer_describe_acls
+from quorate.metadata.server.queries.cluster import answer_describe_cluster
+from quorate.metadata.server.queries.config_resources import answer_list_config_resources
+from quorate.metadata.server.queries.configs import DescribingNode, answer_describe_configs
+from quorate.metadata.server.queries.credentials import answer_user_scram_credentials
 from quorate.metadata.server.queries.large_queries import SlowReads, is_slow, sources_of
+from quorate.metadata.server.queries.metadata import answer_metadata, may_make, unknown_names
+from quorate.metadata.server.queries.quotas import answer_client_quotas
+from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
+from quorate.metadata.server.queries.tokens import answer_describe_tokens
+from quorate.metadata.server.queries.topic_partitions import answer_topic_partitions
+from quorate.metadata.server.queries.viewpoint import Viewpoint
+
+SAME_EVERYWHERE: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
+    DescribeAclsRequest: answer_describe_acls,
+    DescribeClientQuotasRequest: answer_client_quotas,
+    DescribeUserScramCredentialsRequest: answer_user_scram_credentials,
+    ListPartitionReassignmentsRequest: answer_partition_reassignments,
+    ListConfigResourcesRequest: answer_list_config_resources,
+}
+"""Responses that depend on the image only, not on the node or the client."""
+
 
 Read = Callable[[Call, MetadataImage], Any]
 """A response. May raise RequestRejected."""

@@ -7,9 +7,9 @@ from quorate.metadata.image.security import DelegationToken
 from quorate.metadata.network.security.credentials import token_hmac
 from quorate.metadata.protocol.tokens import (
     DescribedDelegationToken,
-    DescribedDelegationTokenRenewer,
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
+    TokenPrincipal,
 )
 from quorate.metadata.server.access.tokens import check_may_ask_for_tokens, may_see, split_principal
 
@@ -65,8 +65,5 @@ def _described(token_id: str, token: DelegationToken, secret: str) -> DescribedD
         max_timestamp=token.max_timestamp,
         token_id=token_id,
         hmac=token_hmac(token_id, secret),
-        renewers=tuple(
-            DescribedDelegationTokenRenewer(principal_type=kind, principal_name=name)
-            for kind, name in renewers
-        ),
+        renewers=tuple(TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in renewers),
     )

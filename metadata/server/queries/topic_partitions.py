@@ -4,9 +4,6 @@ A page ends at a limit of partitions, and its cursor says where the next one beg
 between: a cursor is a place in the order of names, not a promise that something is there.
 """
 
-from bisect import bisect_left
-from collections.abc import Sequence
-from itertools import islice
 from typing import Final
 
 from quorate.metadata.acls.permissions import Operation, Permits, Resource, permit_everything
@@ -47,13 +44,11 @@ def answer_topic_partitions(
             f"the cursor's partition index must not be negative, and is {cursor.partition_index}",
         )
     all_topics = not request.topics
-    names: Sequence[str] = (
-        image.topics.names() if all_topics else sorted({topic.name for topic in request.topics})
-    )
+    start = "" if cursor is None else cursor.topic_name
+    named = sorted({topic.name for topic in request.topics if topic.name >= start})
     limit = min(max(request.response_partition_limit, 1), MAX_PARTITIONS_PER_PAGE)
     page = _Page(image, viewpoint, limit, permits)
-    begin = 0 if cursor is None else bisect_left(names, cursor.topic_name)
-    for name in islice(names, begin, None):
+    for name in image.topics.names_from(start) if all_topics else named:
         if all_topics and not permits(Operation.DESCRIBE, Resource.TOPIC, name, log_if_denied=False):
             continue
         first = cursor.partition_index if cursor is not None and name == cursor.topic_name else 0

@@ -22,9 +22,7 @@ from quorate.metadata.zookeeper.kafka_znodes.forms import (
     decoded,
     encoded,
     submap,
-    text,
     version_of,
-    wrong,
 )
 from quorate.metadata.zookeeper.kafka_znodes.java_order import as_java_properties
 
@@ -71,21 +69,6 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
 def encode_config(settings: Mapping[str, str]) -> bytes:
     # Sorted first: an image gives its keys in another order in every process, and buckets keep the order given.
     return encoded({"version": 1, "config": as_java_properties(dict(sorted(settings.items())))})
-
-
-def decode_config_change(data: bytes | None) -> str:
-    """The path below `/config` that a notification names; versions 1 and 2.
-
-    Raises:
-        FormError
-    """
-    members = decoded(data)
-    if version_of(members, 1, 2) == 1:
-        kind = text(members, "entity_type")
-        if kind not in ("topics", "clients"):
-            wrong("entity_type", members, "topics or clients")
-        return f"{kind}/{text(members, 'entity_name')}"
-    return text(members, "entity_path")
 
 
 def encode_config_change(entity_path: str) -> bytes:

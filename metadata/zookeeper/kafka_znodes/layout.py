@@ -172,7 +172,7 @@ def acls_by_node(acls: Iterable[Acl]) -> dict[AclNode, list[Acl]]:
     }
 
 
-@attrs.frozen(kw_only=True)
+@attrs.frozen
 class Unwritable:
     """Part of the image that ZooKeeper cannot store: a rollback loses it."""
 
@@ -193,10 +193,6 @@ def unwritable(image: MetadataImage, *, with_secret: bool) -> tuple[Unwritable, 
     )
 
 
-def _no(category: Category, about: str, words: str) -> Unwritable:
-    return Unwritable(category=category, about=about, words=words)
-
-
 def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
     for topic in image.topics:
         placed = eligible = 0
@@ -206,22 +202,26 @@ def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
         about = f"topic {topic.name}"
         if placed:
             words = f"the log directories of {placed} partitions; brokers say them again"
-            yield _no(Category.PARTITIONS, about, words)
+            yield Unwritable(Category.PARTITIONS, about, words)
         if eligible:
-            yield _no(Category.PARTITIONS, about, f"the eligible leader replicas of {eligible} partitions")
+            yield Unwritable(
+                Category.PARTITIONS, about, f"the eligible leader replicas of {eligible} partitions"
+            )
 
 
 def _unwritable_configs(image: MetadataImage, *, with_secret: bool) -> Iterator[Unwritable]:
     for (kind, name), settings in image.configs.resources():
         if kind not in (TOPIC, BROKER):
             words = f"configs of resources of type {kind} (client metrics, groups)"
-            yield _no(Category.BROKER_CONFIGS, f"resource {name}", words)
+            yield Unwritable(Category.BROKER_CONFIGS, f"resource {name}", words)
         elif kind == TOPIC and image.topics.by_name(name) is None:
-            yield _no(Category.TOPIC_CONFIGS, f"topic {name}", "configs of a topic that does not exist")
+            yield Unwritable(
+                Category.TOPIC_CONFIGS, f"topic {name}", "configs of a topic that does not exist"
+            )
         elif kind == BROKER and not with_secret:
             for key in filter(is_password, sorted(settings)):
                 words = f"the password {key}: no password.encoder.secret was given"
-                yield _no(Category.BROKER_CONFIGS, f"broker {name or '(default)'}", words)
+                yield Unwritable(Category.BROKER_CONFIGS, f"broker {name or '(default)'}", words)
 
 
 def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
@@ -230,7 +230,7 @@ def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
         try:
             client_path(entity)
         except FormError as error:
-            yield _no(Category.QUOTAS, about, str(error))
+            yield Unwritable(Category.QUOTAS, about, str(error))
             continue
         quotas = image.quotas.of(entity)
         kind = "user" if "user" in dict(entity) else entity[0][0]
@@ -238,24 +238,24 @@ def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
             try:
                 quota_text(kind, key, quotas[key])
             except FormError as error:
-                yield _no(Category.QUOTAS, about, str(error))
+                yield Unwritable(Category.QUOTAS, about, str(error))
 
 
 def _unwritable_acls(image: MetadataImage) -> Iterator[Unwritable]:
     for node in sorted({acl_node(acl) for acl in image.acls.by_id.values()}):
         why = why_no_acl_node(node)
         if why is not None:
-            yield _no(Category.ACLS, f"resource {node.name}", f"ACLs of a resource with {why}")
+            yield Unwritable(Category.ACLS, f"resource {node.name}", f"ACLs of a resource with {why}")
 
 
 def _unwritable_tokens(image: MetadataImage) -> Iterator[Unwritable]:
     for token_id, _ in image.tokens.sorted():
         why = paths.why_no_node(token_id)
         if why is not None:
-            yield _no(Category.TOKENS, f"token {token_id}", f"a token with {why}")
+            yield Unwritable(Category.TOKENS, f"token {token_id}", f"a token with {why}")
 
 
 def _unwritable_features(image: MetadataImage) -> Iterator[Unwritable]:
     for name in sorted(image.features.levels):
         words = "the level of the feature; in ZooKeeper mode inter.broker.protocol.version plays its part"
-        yield _no(Category.CLUSTER, f"feature {name}", words)
+        yield Unwritable(Category.CLUSTER, f"feature {name}", words)

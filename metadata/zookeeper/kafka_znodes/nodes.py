@@ -196,38 +196,6 @@ def _range(name: str, value: Any) -> tuple[int, int]:
 
 
 @attrs.frozen(kw_only=True)
-class FeatureZnode:
-    """`/feature`. It never has metadata.version: inter.broker.protocol.version replaces it."""
-
-    enabled: bool
-    levels: Mapping[str, int]
-
-
-def decode_feature(data: bytes | None) -> FeatureZnode:
-    """Versions 1 and 2.
-
-    Raises:
-        FormError
-    """
-    members = decoded(data)
-    version_of(members, 1, 2)
-    status = integer(members, "status")
-    if status not in (0, 1):
-        raise FormError("wrong-value", f"its status is {status}; 0 and 1 are known")
-    features = submap(members, "features")
-    levels: dict[str, int] = {}
-    for name in features:
-        levels[name] = integer(submap(features, name), "max_version_level")
-    return FeatureZnode(enabled=status == 1, levels=levels)
-
-
-def encode_feature(feature: FeatureZnode) -> bytes:
-    """Version 2."""
-    levels = {name: {"max_version_level": level} for name, level in feature.levels.items()}
-    return encoded({"features": levels, "version": 2, "status": int(feature.enabled)})
-
-
-@attrs.frozen(kw_only=True)
 class MigrationZnode:
     """`/migration`: progress of the copy and the dual write. To Kafka, an offset above 0 means "copied"."""
 

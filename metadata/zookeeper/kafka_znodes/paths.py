@@ -46,8 +46,6 @@ CONFIG_CHANGE_PREFIX: Final = f"{CONFIG_CHANGES}/config_change_"
 LITERAL_ACL_CHANGE_PREFIX: Final = f"{LITERAL_ACL_CHANGES}/acl_changes_"
 PREFIXED_ACL_CHANGE_PREFIX: Final = f"{PREFIXED_ACL_CHANGES}/acl_changes_"
 TOKEN_CHANGE_PREFIX: Final = f"{TOKEN_CHANGES}/token_change_"
-ISR_CHANGE_PREFIX: Final = f"{ISR_CHANGES}/isr_change_"
-LOG_DIR_EVENT_PREFIX: Final = f"{LOG_DIR_EVENTS}/log_dir_event_"
 
 ALWAYS_THERE: Final = (
     CONSUMERS,

@@ -65,13 +65,12 @@ def read(tree: Tree, options: ReadOptions) -> Reading:
     cluster.look_at_placement(brokers, topics)
     cluster.look_at_requests()
     cluster.look_at_sizes()
-    controller_node, epoch_node = family.get(paths.CONTROLLER), family.get(paths.CONTROLLER_EPOCH)
+    controller_node = family.get(paths.CONTROLLER)
     return Reading(
         cluster_id=cluster_id,
         controller=cluster.controller(),
         controller_is_ephemeral=controller_node is not None and controller_node.stat.ephemeral_owner != 0,
         controller_epoch=epoch,
-        controller_epoch_version=-1 if epoch_node is None else epoch_node.stat.version,
         highest_controller_epoch=topics.highest_controller_epoch,
         brokers=brokers,
         assigned=dict(sorted(topics.assigned.items())),
@@ -80,7 +79,7 @@ def read(tree: Tree, options: ReadOptions) -> Reading:
         defaulted=tuple(topics.defaulted),
         batches=tuple(batches),
         kept=configs.kept,
-        troubles=issues.sorted(),
+        issues=issues.sorted(),
     )
 
 

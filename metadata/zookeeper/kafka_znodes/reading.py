@@ -52,8 +52,6 @@ class Reading:
     controller_is_ephemeral: bool
     """True: a broker is the controller. The `/controller` of a quorum is persistent."""
     controller_epoch: int | None
-    controller_epoch_version: int
-    """The version of its znode, which writes check; -1: no znode."""
     highest_controller_epoch: int
     """Of all partition states; a controller with a smaller epoch may not update that partition."""
     brokers: Mapping[int, BrokerNode]
@@ -67,14 +65,14 @@ class Reading:
     batches: tuple[Batch, ...]
     kept: Kept
     """Data that is in no record, and that writes to ZooKeeper preserve."""
-    troubles: tuple[Issue, ...]
+    issues: tuple[Issue, ...]
 
     def records(self) -> Iterator[AnyDataRecord]:
         return (record for batch in self.batches for record in batch.records)
 
     def left_there(self) -> tuple[Issue, ...]:
         """The issues of `kept`."""
-        return tuple(issue for issue in self.troubles if issue.code in _OF_KEPT)
+        return tuple(issue for issue in self.issues if issue.code in _OF_KEPT)
 
     def of(self, severity: Severity) -> tuple[Issue, ...]:
-        return tuple(issue for issue in self.troubles if issue.severity is severity)
+        return tuple(issue for issue in self.issues if issue.severity is severity)

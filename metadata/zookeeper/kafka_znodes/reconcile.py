@@ -26,6 +26,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import (
     client_entities,
     client_path,
     client_settings,
+    has_place,
     partition_state,
     topic_znode,
 )
@@ -107,10 +108,10 @@ class _Reconciler:
         markers = [
             Remove(f"{paths.DELETE_TOPICS}/{name}") for name in self._family.children(paths.DELETE_TOPICS)
         ]
-        yield from self._writer.write(Category.TOPICS, "requests to delete topics", markers)
+        yield from self._writer.write(Category.TOPICS, markers)
         for name in self._family.children(paths.TOPICS):
             if self._is_gone(name):
-                yield from self._writer.write(Category.TOPICS, f"topic {name}", self._removal(name))
+                yield from self._writer.write(Category.TOPICS, self._removal(name))
 
     def _is_gone(self, name: str) -> bool:
         """The topic was deleted, or recreated with another topic id."""
@@ -128,16 +129,16 @@ class _Reconciler:
         yield Remove(paths.topic_config(name))
 
     def _topic(self, topic: TopicImage) -> Iterator[Write]:
-        path, about = paths.topic(topic.name), f"topic {topic.name}"
+        path = paths.topic(topic.name)
         there = self._decoded(path, decode_topic)
         if not self._family.exists(path) or self._is_gone(topic.name):
             steps = topic_creation(self._image, topic, self._options)
-            yield from self._writer.write(Category.TOPICS, about, steps)
+            yield from self._writer.write(Category.TOPICS, steps)
             return
         wanted = topic_znode(topic)
         if there is None or not _same_assignment(there, wanted):
-            yield from self._writer.write(Category.TOPICS, about, [Put(path, encode_topic(wanted))])
-        yield from self._writer.write(Category.PARTITIONS, about, self._partitions(topic))
+            yield from self._writer.write(Category.TOPICS, [Put(path, encode_topic(wanted))])
+        yield from self._writer.write(Category.PARTITIONS, self._partitions(topic))
 
     def _partitions(self, topic: TopicImage) -> Iterator[Step]:
         below = paths.partitions(topic.name)
@@ -166,9 +167,7 @@ class _Reconciler:
             has_topic = self._image.topics.by_name(name) is not None or self._family.exists(paths.topic(name))
             # An empty config without a topic is left as it is.
             if not has_topic and self._has_config(path):
-                yield from self._write(
-                    Category.TOPIC_CONFIGS, f"topic {name}", Remove(path), announce_config(path)
-                )
+                yield from self._write(Category.TOPIC_CONFIGS, Remove(path), announce_config(path))
         for topic in self._image.topics:
             path = paths.topic_config(topic.name)
             is_new = not self._family.exists(paths.topic(topic.name)) or self._is_gone(topic.name)
@@ -177,16 +176,14 @@ class _Reconciler:
             missing = not self._family.exists(path)
             if is_new or (missing and not settings) or (there is not None and dict(there) == dict(settings)):
                 continue
-            yield from self._writer.write(
-                Category.TOPIC_CONFIGS, f"topic {topic.name}", config_steps(path, settings)
-            )
+            yield from self._writer.write(Category.TOPIC_CONFIGS, config_steps(path, settings))
 
     def _has_config(self, path: str) -> bool:
         """Whether a znode below `/config` exists and is not empty."""
         return self._family.exists(path) and self._decoded(path, decode_config) != {}
 
-    def _write(self, category: Category, about: str, *steps: Step) -> Iterator[Write]:
-        return self._writer.write(category, about, steps)
+    def _write(self, category: Category, *steps: Step) -> Iterator[Write]:
+        return self._writer.write(category, steps)
 
     def _broker_configs(self) -> Iterator[Write]:
         wanted = {name: dict(s) for (kind, name), s in self._image.configs.resources() if kind == BROKER}
@@ -195,12 +192,12 @@ class _Reconciler:
             for name in self._family.children(paths.BROKER_CONFIGS)
         }
         for name in sorted(there | wanted.keys()):
-            path, about = paths.broker_config(name), f"broker {name or '(default)'}"
+            path = paths.broker_config(name)
             settings = wanted.get(name, {})
             if self._has_broker_config(path, settings):
                 continue
             steps = config_steps(path, broker_settings(settings, self._options))
-            yield from self._writer.write(Category.BROKER_CONFIGS, about, steps)
+            yield from self._writer.write(Category.BROKER_CONFIGS, steps)
 
     def _has_broker_config(self, path: str, wanted: Mapping[str, str]) -> bool:
         """Compares with passwords decrypted, or without passwords if there is no secret."""
@@ -224,17 +221,14 @@ class _Reconciler:
 
     def _clients(self) -> Iterator[Write]:
         wanted: dict[str, None] = {}
-        for entity in client_entities(self._image):
-            try:
-                path = client_path(entity)
-            except FormError:
-                continue
+        for entity in filter(has_place, client_entities(self._image)):
+            path = client_path(entity)
             settings = client_settings(self._image, entity)
             if settings:
                 wanted[path] = None
                 if not self._has_client_config(path, settings):
                     steps = client_steps(self._image, entity, self._kept)
-                    yield from self._writer.write(Category.QUOTAS, _about(path), steps)
+                    yield from self._writer.write(Category.QUOTAS, steps)
         yield from self._obsolete_entities(wanted)
 
     def _has_client_config(self, path: str, wanted: Mapping[str, str]) -> bool:
@@ -268,7 +262,7 @@ class _Reconciler:
                 yield from self._removed(pair, [pair], wanted)
             if self._is_obsolete(user, wanted):
                 emptied = Put(user, encode_config(self._kept.beside(user, {})))
-                yield from self._write(Category.QUOTAS, _about(user), emptied, announce_config(user))
+                yield from self._write(Category.QUOTAS, emptied, announce_config(user))
         elif user in wanted:
             yield from self._removed(f"{user}/clients", pairs, wanted)
         else:
@@ -279,7 +273,7 @@ class _Reconciler:
         obsolete = [one for one in entities if self._is_obsolete(one, wanted)]
         if obsolete:
             announced = map(announce_config, obsolete)
-            yield from self._write(Category.QUOTAS, _about(path), removal(path, self._kept), *announced)
+            yield from self._write(Category.QUOTAS, removal(path, self._kept), *announced)
 
     def _is_obsolete(self, path: str, wanted: Mapping[str, None]) -> bool:
         """Whether it has settings that brokers apply, and is not in the image."""
@@ -300,7 +294,7 @@ class _Reconciler:
                 pass
         elif following == 0:
             return
-        yield from self._writer.write(Category.PRODUCER_IDS, "producer ids", [producer_ids_step(self._image)])
+        yield from self._writer.write(Category.PRODUCER_IDS, [producer_ids_step(self._image)])
 
     # ---- ACLs and tokens
 
@@ -316,7 +310,7 @@ class _Reconciler:
                 pass
             put: Step = Put(node.path, encode_acls(acls)) if acls else Remove(node.path)
             steps = [put, Announce(node.change_prefix, node.change)]
-            yield from self._writer.write(Category.ACLS, f"resource {node.name}", steps)
+            yield from self._writer.write(Category.ACLS, steps)
 
     def _acl_nodes(self) -> Iterator[AclNode]:
         for store, pattern in ((paths.LITERAL_ACLS, 3), (paths.PREFIXED_ACLS, 4)):
@@ -332,13 +326,7 @@ class _Reconciler:
             wanted = self._image.tokens.by_id.get(token_id)
             decoded = self._decoded(paths.token(token_id), decode_token)
             if wanted is None or decoded != (token_id, wanted):
-                yield from self._writer.write(
-                    Category.TOKENS, f"token {token_id}", token_steps(self._image, token_id)
-                )
-
-
-def _about(path: str) -> str:
-    return path.removeprefix(f"{paths.CONFIG}/")
+                yield from self._writer.write(Category.TOKENS, token_steps(self._image, token_id))
 
 
 def _same_assignment(there: TopicZnode, wanted: TopicZnode) -> bool:

@@ -140,25 +140,6 @@ def encode_acls(acls: Iterable[Acl]) -> bytes:
     return encoded({"acls": entries, "version": ACL_VERSION})
 
 
-def decode_acl_change(data: bytes | None, *, prefixed: bool) -> tuple[str, str]:
-    """(type of resource in upper case, name) of a notification.
-
-    Raises:
-        FormError
-    """
-    if prefixed:
-        members = decoded(data)
-        version_of(members, 1, 1)
-        return text(members, "resourceType"), text(members, "name")
-    try:
-        kind, colon, name = (data or b"").decode().partition(":")
-    except UnicodeDecodeError:
-        kind = colon = name = ""
-    if not colon:
-        raise FormError("wrong-value", "it is not TYPE:NAME")
-    return kind, name
-
-
 def decode_token(data: bytes | None) -> tuple[str, DelegationToken]:
     """(id, token); versions 1 to 3. The HMAC is not stored: each node computes it from the id and the shared secret.
 

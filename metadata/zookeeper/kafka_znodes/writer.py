@@ -7,6 +7,7 @@ too.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
 from typing import Final
 
 from quorate.metadata.image.changes import Changes, difference
@@ -24,8 +25,10 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import (
     WriteOptions,
     acls_by_node,
     broker_settings,
+    client_entities,
     client_path,
     client_settings,
+    has_place,
     partition_state,
     producer_id_block,
     topic_znode,
@@ -67,12 +70,12 @@ class ImageWriter:
     def writes(self, changes: Changes) -> Iterator[Write]:
         """In Kafka's order."""
         for topic in changes.deleted_topics.values():
-            yield from self._writer.write(Category.TOPICS, f"topic {topic.name}", topic_removal(topic))
+            yield from self._writer.write(Category.TOPICS, topic_removal(topic))
         for topic_id in changes.created_topics:
             created = self._after.topics.by_id(topic_id)
             if created is not None:
                 steps = topic_creation(self._after, created, self._options)
-                yield from self._writer.write(Category.TOPICS, f"topic {created.name}", steps)
+                yield from self._writer.write(Category.TOPICS, steps)
         for topic_id, partitions in changes.changed_topics.items():
             if topic_id not in changes.created_topics:
                 before, after = self._before.topics.by_id(topic_id), self._after.topics.by_id(topic_id)
@@ -82,24 +85,23 @@ class ImageWriter:
         yield from self._clients(changes)
         if changes.producer_ids_changed:
             step = producer_ids_step(self._after)
-            yield from self._writer.write(Category.PRODUCER_IDS, "producer ids", [step])
+            yield from self._writer.write(Category.PRODUCER_IDS, [step])
         yield from self._acls(changes)
         yield from self._tokens(changes)
 
     def _changed_topic(
         self, before: TopicImage, after: TopicImage, partitions: Iterable[int]
     ) -> Iterator[Write]:
-        about = f"topic {after.name}"
         pairs = [(i, before.partition(i), after.partition(i)) for i in partitions]
         if any(is_placed_differently(old, new) for _, old, new in pairs):
             step = Put(paths.topic(after.name), encode_topic(topic_znode(after)))
-            yield from self._writer.write(Category.TOPICS, about, [step])
+            yield from self._writer.write(Category.TOPICS, [step])
         steps = [
             state_step(after.name, index, new, self._options)
             for index, old, new in pairs
             if new is not None and has_another_state(old, new)
         ]
-        yield from self._writer.write(Category.PARTITIONS, about, steps)
+        yield from self._writer.write(Category.PARTITIONS, steps)
 
     def _configs(self, changes: Changes) -> Iterator[Write]:
         created = set(changes.created_topics.values())
@@ -107,10 +109,10 @@ class ImageWriter:
             settings = self._after.configs.of(kind, name)
             if kind == TOPIC and name not in created and self._after.topics.by_name(name) is not None:
                 steps = config_steps(paths.topic_config(name), settings)
-                yield from self._writer.write(Category.TOPIC_CONFIGS, f"topic {name}", steps)
+                yield from self._writer.write(Category.TOPIC_CONFIGS, steps)
             elif kind == BROKER:
                 steps = config_steps(paths.broker_config(name), broker_settings(settings, self._options))
-                yield from self._writer.write(Category.BROKER_CONFIGS, f"broker {name or '(default)'}", steps)
+                yield from self._writer.write(Category.BROKER_CONFIGS, steps)
 
     def _clients(self, changes: Changes) -> Iterator[Write]:
         entities: dict[QuotaKey, None] = dict.fromkeys(changes.changed_quotas)
@@ -118,7 +120,7 @@ class ImageWriter:
         for entity in entities:
             steps = client_steps(self._after, entity, self._options.kept)
             category = Category.QUOTAS if entity in changes.changed_quotas else Category.CREDENTIALS
-            yield from self._writer.write(category, _entity_words(entity), steps)
+            yield from self._writer.write(category, steps)
 
     def _acls(self, changes: Changes) -> Iterator[Write]:
         if not changes.changed_acls:
@@ -135,13 +137,13 @@ class ImageWriter:
                 acls = every.get(node, [])
                 put: Step = Put(node.path, encode_acls(acls)) if acls else Remove(node.path)
                 steps = [put, Announce(node.change_prefix, node.change)]
-                yield from self._writer.write(Category.ACLS, f"resource {node.name}", steps)
+                yield from self._writer.write(Category.ACLS, steps)
 
     def _tokens(self, changes: Changes) -> Iterator[Write]:
         for token_id in changes.changed_tokens:
             if paths.why_no_node(token_id) is None:
                 steps = token_steps(self._after, token_id)
-                yield from self._writer.write(Category.TOKENS, f"token {token_id}", steps)
+                yield from self._writer.write(Category.TOKENS, steps)
 
 
 def topic_removal(topic: TopicImage) -> Iterator[Step]:
@@ -235,10 +237,6 @@ def token_steps(image: MetadataImage, token_id: str) -> list[Step]:
     return [put, Announce(paths.TOKEN_CHANGE_PREFIX, token_id.encode())]
 
 
-def _entity_words(entity: QuotaKey) -> str:
-    return ", ".join(f"{kind} {'(default)' if name is None else name}" for kind, name in entity)
-
-
 class BelievedTree:
     """The znodes that ZooKeeper has if it equals an image; derived without reading it."""
 
@@ -249,8 +247,6 @@ class BelievedTree:
             while path not in self._always:
                 self._always.add(path)
                 path = paths.parent(path)
-        self._clients: set[str] | None = None
-        self._acl_nodes: set[str] | None = None
 
     def exists(self, path: str) -> bool:
         """Whether the image implies that znode, or every Kafka cluster has it."""
@@ -263,7 +259,7 @@ class BelievedTree:
             case "config":
                 return self._config_znode(path)
             case "kafka-acl" | "kafka-acl-extended":
-                return path in self._acl_paths()
+                return path in self._acl_paths
             case "delegation_token":
                 return paths.name(path) in self._image.tokens.by_id
             case _:
@@ -274,7 +270,7 @@ class BelievedTree:
         if path.startswith(f"{paths.TOPICS}/"):
             return self._below_topic(path)
         if path.startswith(f"{paths.USERS}/"):
-            inside = [one for one in self._client_paths() if one == path or one.startswith(f"{path}/")]
+            inside = [one for one in self._client_paths if one == path or one.startswith(f"{path}/")]
             return sorted(inside, key=lambda one: -one.count("/"))
         return [path] if self.exists(path) else []
 
@@ -310,29 +306,17 @@ class BelievedTree:
         if kind == "brokers":
             resource = "" if name == paths.DEFAULT_ENTITY else name
             return bool(self._image.configs.of(BROKER, resource))
-        return path in self._client_paths()
+        return path in self._client_paths
 
+    @cached_property
     def _client_paths(self) -> set[str]:
-        if self._clients is None:
-            self._clients = set()
-            every: list[QuotaKey] = [entity for entity, _ in self._image.quotas.entities()]
-            every += [(("user", user),) for user, _ in self._image.credentials.by_user]
-            for entity in every:
-                try:
-                    path = client_path(entity)
-                except FormError:
-                    continue
-                if not client_settings(self._image, entity):
-                    continue
-                while path not in self._always:
-                    self._clients.add(path)
-                    path = paths.parent(path)
-        return self._clients
+        entities = filter(has_place, client_entities(self._image))
+        stored = (client_path(entity) for entity in entities if client_settings(self._image, entity))
+        return set(_with_parents(stored)) - self._always
 
+    @cached_property
     def _acl_paths(self) -> set[str]:
-        if self._acl_nodes is None:
-            self._acl_nodes = {node.path for node in acls_by_node(self._image.acls.by_id.values())}
-        return self._acl_nodes
+        return {node.path for node in acls_by_node(self._image.acls.by_id.values())}
 
 
 def _with_parents(every: Iterable[str]) -> Iterator[str]:

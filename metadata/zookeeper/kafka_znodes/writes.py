@@ -63,8 +63,6 @@ class Write:
     """One multi, without the version checks that the caller prepends (`/controller_epoch`, `/migration`)."""
 
     category: Category
-    about: str
-    """Its subject, such as `topic orders`."""
     steps: tuple[Step, ...]
     ops: tuple[Op, ...]
 
@@ -83,30 +81,12 @@ class Write:
         """The znodes that it removes, with all below them."""
         return tuple(step.path for step in self.steps if isinstance(step, Remove))
 
-    @property
-    def is_idempotent(self) -> bool:
-        """Whether the same ops may be sent again after an unknown outcome.
-
-        If not, use `is_done` or `resolved`. A repeated SetData increments the version once more, which is harmless: for
-        a partition state it skips a partition epoch.
-        """
-        return all(isinstance(op, SetData) or (isinstance(op, Create) and op.sequential) for op in self.ops)
-
     def resolved(self, tree: Tree) -> "Write":
         """The same write, with ops for the actual znodes.
 
         `tree` must have all existing znodes of `paths`, their ancestors, and the descendants of `removes`.
         """
         return attrs.evolve(self, ops=tuple(_Plan(ChildIndex(tree)).ops(self.steps)))
-
-    def is_done(self, tree: Tree) -> bool:
-        """Whether it was applied already, except for notifications. `tree`: as for `resolved`."""
-        for step in self.steps:
-            if isinstance(step, Put) and (step.path not in tree or tree[step.path].data != step.data):
-                return False
-            if isinstance(step, Remove) and step.path in tree:
-                return False
-        return True
 
 
 class Writer:
@@ -115,7 +95,7 @@ class Writer:
     def __init__(self, known: Known) -> None:
         self._plan: Final = _Plan(known)
 
-    def write(self, category: Category, about: str, steps: Iterable[Step]) -> Iterator[Write]:
+    def write(self, category: Category, steps: Iterable[Step]) -> Iterator[Write]:
         """One write; several if it is too large; none if it has only notifications.
 
         Steps are never split, and keep their order.
@@ -128,14 +108,14 @@ class Writer:
             more = list(self._plan.ops([step]))
             bulk = sum(map(_bytes_of, more))
             if ops and (len(ops) + len(more) > MOST_OPS or size + bulk > MOST_BYTES):
-                yield Write(category=category, about=about, steps=tuple(waiting), ops=tuple(ops))
+                yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
                 waiting, ops, size = [], [], 0
             changes = changes or (bool(more) and not isinstance(step, Announce))
             waiting.append(step)
             ops += more
             size += bulk
         if ops and changes:
-            yield Write(category=category, about=about, steps=tuple(waiting), ops=tuple(ops))
+            yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
 
 
 def _bytes_of(op: Op) -> int:

@@ -64,7 +64,9 @@ def test_what_a_file_says(tmp_path: pathlib.Path, content: str, settings: Client
         ("ssl.key.pasword=secret", "[hidden]", "Did you mean ssl.key.password?"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_line(tmp_path: pathlib.Path, line: str, shown: str, why: str) -> None:
+def test_what_is_wrong_is_reported_with_its_line(
+    tmp_path: pathlib.Path, line: str, shown: str, why: str
+) -> None:
     with pytest.raises(InvalidSettings) as refusal:
         load(tmp_path, f"# ours\n{line}\n")
 

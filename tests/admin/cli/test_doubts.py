@@ -1,4 +1,4 @@
-"""Wishes that are legal and match nobody: what is warned of, with what was probably meant; and what is not."""
+"""Valid values that match nothing: what is warned of, with what was probably meant; and what is not."""
 
 import pytest
 

@@ -178,7 +178,7 @@ def test_wrong_words(check, name, line):
         ("--output", "topics list --bootstrap localhost:9092 --output xml"),
     ],
 )
-def test_a_value_of_the_wrong_type_is_told_with_its_option(run, option, line):
+def test_a_value_of_the_wrong_type_is_reported_with_its_option(run, option, line):
     """The words are the parser's own."""
     ran = run(*line.split())
 

@@ -9,7 +9,8 @@ from quorate.admin.cli import errors
 from quorate.admin.cli.explain import TRANSLATIONS, translate
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ConnectFailed, FailureKind, NoAnswer
+from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.connection import ConnectFailed, FailureKind
 from quorate.metadata.raft.log.errors import NotFormatted
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 

@@ -236,7 +236,7 @@ def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
     assert [one["servers"] for one in view.document()["quorums"]] == [["h:1"], ["h:2"]]
 
 
-def test_what_servers_find_wrong_is_told_once():
+def test_what_servers_find_wrong_is_reported_once():
     silent = Failure(kind=FailureKind.UNREACHABLE, written=False, text="why")
     said = DescribeQuorumResponse(remarks="Broker 2 has the node.id of voter 2.\nTwo processes are voter 3.")
     view = attrs.evolve(_view([]), remarks=remarks([said, said, DescribeQuorumResponse(), silent]))

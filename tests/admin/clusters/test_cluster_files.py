@@ -1,4 +1,4 @@
-"""The directory of a cluster on loopback: made once, found again, never made anew over what has run."""
+"""The directory of a cluster on loopback: made once, found again, never made again over what has run."""
 
 import json
 import random
@@ -76,7 +76,7 @@ def test_controllers_cannot_be_added(make):
     assert make(controllers=1) == first
 
 
-def test_an_unfinished_beginning_is_done_anew(make, tmp_path):
+def test_an_unfinished_beginning_is_done_again(make, tmp_path):
     files = make()
     identity = describe_directory(files.controllers[0].data).meta.directory_id
     (tmp_path / "c" / "cluster.json").rename(tmp_path / "c" / "cluster.json.unfinished")
@@ -103,7 +103,7 @@ def test_what_is_not_ours_is_never_swept(make, tmp_path):
     assert (directory / "letter.txt").read_text() == "dear"
 
 
-def test_a_wiped_voter_is_not_made_anew(make):
+def test_a_wiped_voter_is_not_recreated(make):
     """Its directory is missing at the next start: the node itself must refuse, or it would vote a second time."""
     files = make(controllers=1)
     for path in files.controllers[0].data.iterdir():

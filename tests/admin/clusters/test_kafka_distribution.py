@@ -81,7 +81,7 @@ def test_maven_is_asked_once(path, tmp_path):
     assert len(said.read_text().splitlines()) == 2
 
 
-def test_what_maven_says_is_told(path):
+def test_what_maven_says_is_reported(path):
     program(path / "mvn", 'echo "[ERROR] no such release"; exit 1')
     with pytest.raises(Refused) as refusal:
         kafka_distribution.from_maven("99")

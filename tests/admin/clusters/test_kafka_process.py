@@ -30,7 +30,7 @@ def broker(files, tmp_path):
     return KafkaProcess(files, java=str(java), class_path="libs/*")
 
 
-async def test_it_is_told_to_log_to_the_console(broker, files):
+async def test_it_is_configured_to_log_to_the_console(broker, files):
     await broker.start()
     await broker.wait()
     home = files.directory.as_uri()
@@ -48,7 +48,7 @@ async def test_how_it_logs_is_its_users_to_change(broker, files):
     assert files.log4j_2.read_text() == "rootLogger.level=DEBUG\n"
 
 
-async def test_trouble_of_an_earlier_start_is_not_told_again(broker, tmp_path):
+async def test_errors_of_an_earlier_start_are_not_reported_again(broker, tmp_path):
     (tmp_path / "says").write_text("INFO Starting\nERROR The disk is full\n")
     await broker.start()
     await broker.wait()

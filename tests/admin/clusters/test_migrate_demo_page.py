@@ -1,4 +1,4 @@
-"""The page of `quorate migrate demo`: everything is told, nothing is fetched, and what is shown is escaped."""
+"""The page of `quorate migrate demo`: everything is reported, nothing is fetched, and what is shown is escaped."""
 
 import re
 

@@ -2,7 +2,6 @@
 
 import base64
 import http.server
-import os
 import pathlib
 import threading
 import urllib.parse
@@ -17,12 +16,12 @@ from tests.admin.command import dev_cluster, quorate
 from tests.admin.console.logs import Log, busy_day, config
 from tests.browser import served_command
 from tests.e2e.kafka.kraft import kraft_cluster
+from tests.sizes import FULL
 
 SCRIPT = """"'><img src=x onerror=alert(1)><!--<script>alert(1)</script>"""
 SECRET = "hunter2-hunter2"
 KAFKA = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
 PATIENT = {"broker.session.timeout.ms": "120000"}
-FULL = bool(os.environ.get("TESTS_FULL"))
 
 
 def hostile_log() -> Log:

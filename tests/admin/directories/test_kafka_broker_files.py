@@ -68,7 +68,7 @@ def test_a_broker_of_another_cluster_is_refused(plan):
         find_broker(plan.directory, "IcRMzbN5rduY1wqmhU07KQ")
 
 
-def test_what_cannot_be_read_is_told(plan):
+def test_what_cannot_be_read_is_reported(plan):
     files = lay_out_broker(plan, random.Random(1))
     files.config.write_text("node.id=x\n")
     with pytest.raises(Refused, match="cannot be read"):

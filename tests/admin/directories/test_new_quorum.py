@@ -1,4 +1,4 @@
-"""Directories of a quorum made anew, and copies that are thrown away: the power goes at every single operation."""
+"""Directories of a quorum made again, and copies that are thrown away: the power goes at every single operation."""
 
 import random
 import uuid
@@ -17,7 +17,7 @@ from quorate.admin.directories.new_quorum import (
     with_recovery,
 )
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import (
     FormatPlan,

@@ -84,7 +84,7 @@ def test_a_snapshot_file_is_read_by_its_name(disk):
     assert [piece.batch.is_control for piece in pieces] == [True, False, True]
 
 
-def test_where_the_intact_batches_end_is_told(disk):
+def test_where_the_intact_batches_end_is_reported(disk):
     *_, last = [piece for piece in LogFiles.at(disk.path).pieces() if isinstance(piece, Piece)]
     _flip(disk.segment, last.position + 40)
 

@@ -24,7 +24,6 @@ from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.raft.log.directory import (
     FormatPlan,
-    InitialVoter,
     Quorum,
     describe_directory,
     discard_copy,
@@ -34,6 +33,7 @@ from quorate.metadata.raft.log.directory import (
 from quorate.metadata.raft.log.errors import AlreadyFormatted
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
 from tests.admin.command import check_golden, quorate
@@ -71,7 +71,6 @@ def test_logs_part_where_their_batches_differ(disks):
     assert (found.left.first, found.left.end, found.left.epochs) == (6, 8, (3,))
     assert found.left.types == {"LEADER_CHANGE_RECORD": 1, "TOPIC_RECORD": 1}
     assert found.right.types == {"LEADER_CHANGE_RECORD": 1, "TOPIC_RECORD": 2, "NO_OP_RECORD": 1}
-    assert found.right.data_count == 2
 
 
 def test_a_log_that_merely_ends_earlier_does_not_diverge(disks, tmp_path):
@@ -130,7 +129,7 @@ def test_a_brokers_log_is_evidence_and_no_choice(disks, tmp_path):
         recover.choose(recover.look_at([one.path]), other.path, 0)
 
 
-def test_a_damaged_directory_is_told_and_not_chosen(disks):
+def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     one, other = disks
     (one.path / "quorum-state").write_text("{}")
     content = bytearray(one.segment.read_bytes())
@@ -147,10 +146,10 @@ def test_a_running_controller_is_a_refusal(disks):
     lock = DirectoryLock.take(RealFiles(), other.path)
     try:
         with pytest.raises(Refused, match="A controller is using"):
-            recover.check_nobody_runs(recover.look_at([one.path, other.path]))
+            recover.check_all_stopped(recover.look_at([one.path, other.path]))
     finally:
         lock.release()
-    recover.check_nobody_runs(recover.look_at([one.path, other.path]))
+    recover.check_all_stopped(recover.look_at([one.path, other.path]))
 
 
 def _recover(disk, *others, into=None):

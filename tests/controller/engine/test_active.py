@@ -6,6 +6,7 @@ from quorate.controller.engine import active
 from quorate.controller.handlers import isr
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerHeartbeatResponse, UnregisterBrokerRequest
+from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from tests.controller.desk import Desk, codes, control_batch, create, registration, running_desk, set_config
@@ -252,6 +253,17 @@ def test_a_new_controller_goes_on_moving(desk: Desk, monkeypatch: pytest.MonkeyP
     topic = desk.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
+
+
+def test_a_new_controller_ends_a_controlled_shutdown_with_nothing_left_to_move(desk: Desk) -> None:
+    desk.ask(create("a", partitions=2))
+    assert not desk.ask(desk.beat(1, want_shut_down=True)).should_shut_down
+    desk.ask(DeleteTopicsRequest(topics=(DeleteTopicState(name="a"),), timeout_ms=1000))
+    desk.lose(2)
+    desk.lead(3)
+    desk.pass_time(100)
+
+    assert desk.ask(desk.beat(1, want_shut_down=True)).should_shut_down
 
 
 def test_too_large_an_operation_is_refused_and_nothing_is_appended(desk: Desk) -> None:

@@ -105,7 +105,7 @@ def test_expiry_says_that_nothing_is_known() -> None:
     st.integers(1, 3),
     st.data(),
 )
-def test_a_success_is_told_exactly_when_the_records_survived(
+def test_a_success_is_reported_exactly_when_the_records_survived(
     sizes: list[int], kept_batches: int, new_epoch_step: int, data: st.DataObject
 ) -> None:
     """Ours: batches of epoch 1. The next leader keeps some of them and goes on in another epoch."""

@@ -208,7 +208,7 @@ def test_a_closed_connection_tells_that_a_broker_has_ended() -> None:
 
 @pytest.mark.parametrize("twin", [True, False])
 def test_once_two_processes_are_alive_an_address_tells_who_asks(twin: bool) -> None:
-    """A rival at the first one's address cannot be told from its next life."""
+    """A rival at the first one's address cannot be distinguished from its next life."""
     made = sessions(broker(1))
     for beats, proven in [(0, False), (1, False), (2, True), (3, True)]:
         if beats:

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from quorate.controller.handlers import elections
+from quorate.controller.handlers import isr
+from quorate.metadata.image.writer import image_records
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     AlterPartitionRequestPartitionData,
@@ -18,8 +19,8 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest
 from quorate.metadata.records import NO_LEADER
-from tests.controller.desk import Desk, create, set_config
-from tests.controller.world import config
+from tests.controller.desk import Desk, create, data_batch, set_config
+from tests.controller.world import World, config, directory
 
 UNCLEAN = "unclean.leader.election.enable"
 
@@ -160,7 +161,7 @@ def test_a_new_controller_finishes_elections_that_the_old_one_left_undone(
 
 
 def test_walks_come_in_slices_with_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(elections, "PARTITIONS_PER_SLICE", 1)
+    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
     desk = leaderless()
     change = IncrementalAlterableConfig(name=UNCLEAN, config_operation=0, value="true")
     resource = IncrementalAlterConfigsResource(resource_type=4, resource_name="", configs=(change,))
@@ -192,3 +193,29 @@ def test_expired_delegation_tokens_are_removed() -> None:
     desk.ask(CreateDelegationTokenRequest(), principal="User:alice")
     desk.pass_time(61_000)
     assert len(desk.controller.newest_image.tokens.by_id) == 0
+
+
+@pytest.mark.parametrize("failover", [False, True])
+def test_replicas_of_a_failed_directory_leave_their_isrs_in_slices(
+    monkeypatch: pytest.MonkeyPatch, failover: bool
+) -> None:
+    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 4)
+    world, failed = World(), directory(1, 1)
+    world.add_broker(1, directories=2)
+    world.add_broker(2)
+    world.add_topic("t", *[(1, 2)] * 11, directories=(failed, directory(2)))
+    world.add_topic("u", (1, 2), directories=(directory(1), directory(2)))
+    desk = Desk(log=[data_batch(0, 1, [*image_records(world.image)])]).lead()
+
+    desk.ask(desk.beat(1, offline_log_dirs=(failed,)))
+    assert leaders(desk) == [2] * 4 + [1] * 7
+    if failover:
+        desk.lose(2)
+        desk.lead(3)
+        desk.ask(desk.beat(1, offline_log_dirs=(failed,)))
+    desk.pass_time(10)
+
+    assert (leaders(desk), leaders(desk, "u")) == ([2] * 11, [1])
+    assert max(batch.record_count for batch in desk.log[1:]) == 5
+    desk.submit(desk.beat(1, offline_log_dirs=(failed,)))
+    assert desk.turn().notes == ()

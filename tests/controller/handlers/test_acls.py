@@ -202,7 +202,7 @@ def test_what_a_filter_means(full: World, changes: dict[str, Any], gone: list[st
     assert names(full) == sorted(set(before) - set(gone))
 
 
-def test_each_filter_is_told_all_that_it_means_and_each_acl_goes_once(full: World) -> None:
+def test_each_filter_returns_all_its_matches_and_each_acl_is_deleted_once(full: World) -> None:
     response = full.run(
         delete_acls,
         DeleteAclsRequest(filters=(wanted(resource_name_filter="app"), wanted(resource_type_filter=GROUP))),

@@ -167,7 +167,7 @@ def test_what_a_topic_would_have_is_validated_as_a_whole(world: World) -> None:
 def test_a_key_that_kafka_removed_hinders_no_change(
     world: World, type_: int, name: str, old: str, new: str, value: str
 ) -> None:
-    # KAFKA-19851. Kafka 3.9's brokers still heed it, so it stays until somebody deletes it; nobody sets it anew.
+    # KAFKA-19851. Kafka 3.9's brokers still heed it, so it stays until somebody deletes it; nobody sets it again.
     world.replay([ConfigRecord(resource_type=type_, resource_name=name, name=old, value="false")])
 
     assert alter(world, resource(type_, name, (SET, new, value))) == [ErrorCode.none]

@@ -104,7 +104,9 @@ def test_a_user_twice_is_refused_whatever_the_mechanism(world: World) -> None:
     assert world.image.credentials.users() == []
 
 
-def test_what_is_wrong_with_the_first_change_is_told_rather_than_that_there_is_a_second(world: World) -> None:
+def test_what_is_wrong_with_the_first_change_is_reported_rather_than_that_there_is_a_second(
+    world: World,
+) -> None:
     assert alter(world, delete("a"), upsert("a")) == {"a": ErrorCode.resource_not_found}
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from quorate.controller.handlers import elections
+from quorate.controller.handlers import elections, isr
 from quorate.controller.handlers.elections import (
     PREFERRED,
     UNCLEAN,
@@ -212,12 +212,11 @@ def test_where_unclean_elections_are_allowed(where: str) -> None:
 
 
 def test_a_walk_comes_in_slices(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(elections, "PARTITIONS_PER_SLICE", 3)
-    monkeypatch.setattr(elections, "MAX_ELECTIONS_PER_RUN", 2)
+    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 3)
     world.add_topic("a", *[(1, 2)] * 4)
     world.add_topic("b", *[(1, 2)] * 4, leader=2)
 
     slices = [*find_not_preferred(world.image)]
 
-    assert [len(part) for part in slices] == [0, 2, 2, 0]
+    assert [len(part) for part in slices] == [3, 1]
     assert sorted(index for part in slices for _, index in part) == [0, 1, 2, 3]

@@ -276,7 +276,7 @@ def test_a_feature_named_twice(world: World) -> None:
     assert (result.records, result.response.error_code) == ((), ErrorCode.invalid_request)
 
 
-def test_old_versions_are_told_feature_by_feature(world: World) -> None:
+def test_old_versions_are_reported_feature_by_feature(world: World) -> None:
     asked = request(updating(METADATA_VERSION, 22), updating("nonsense", 1))
     result = update_features(world.context(api_version=1), asked)
 

@@ -157,7 +157,7 @@ def test_one_operation_looks_at_a_few_partitions_and_says_that_there_are_more(wo
     assert [type(r) for r in change.records] == [PartitionChangeRecord] * 2 + [BrokerRegistrationChangeRecord]
     world.replay(change.records)
     assert leaders(world) == [2, 2, 1]
-    assert continue_change(world, 1) == 2
+    assert continue_change(world, 1) == 1
     assert leaders(world) == [2, 2, NO_LEADER]
 
 
@@ -207,7 +207,7 @@ def test_who_has_to_be_settled_after_a_failover() -> None:
     world.replay(isr.unregister(world.context(), world.broker(3)).records)
     world.add_broker(9, fenced=True)
 
-    assert isr.brokers_to_settle(world.image) == [1, 2, 3, 5]
+    assert isr.brokers_to_settle(world.image) == [1, 2]  # 3 has left its ISR, and 5 is in it
 
 
 @pytest.mark.usefixtures("small_slices")

@@ -33,6 +33,7 @@ from quorate.metadata.records import NO_LEADER, ControlRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.desk import OTHER, Desk, control_batch, create, registration
 from tests.controller.world import config
+from tests.sizes import size
 
 TOPICS = st.sampled_from(["a", "a.b", "a_b", "c"])
 BROKERS = st.integers(1, 4)
@@ -253,8 +254,10 @@ def features_at(**levels: int) -> UpdateFeaturesRequest:
 
 
 TestElrController = ElrController.TestCase
-TestElrController.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+TestElrController.settings = settings(max_examples=size(20, full=60), stateful_step_count=40, deadline=None)
 TestController = Controller.TestCase
-TestController.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+TestController.settings = settings(max_examples=size(20, full=60), stateful_step_count=40, deadline=None)
 TestSlicedController = SlicedController.TestCase
-TestSlicedController.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+TestSlicedController.settings = settings(
+    max_examples=size(20, full=60), stateful_step_count=40, deadline=None
+)

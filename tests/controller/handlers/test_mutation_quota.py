@@ -12,7 +12,8 @@ from quorate.controller.handlers.mutation_quota import (
     quota_of,
 )
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.settings import QuotasImage
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.topics import (
@@ -105,7 +106,7 @@ def test_a_full_bucket_may_be_overdrawn_once_and_then_nothing_is_taken() -> None
     assert take(buckets, 1, 10_000).throttle_ms == 0
 
 
-def test_old_clients_get_what_they_ask_for_and_are_told_to_be_quiet() -> None:
+def test_old_clients_get_what_they_ask_for_and_are_throttled() -> None:
     buckets = MutationQuotas(config())
     take(buckets, BURST_S * 10, 0, strict=False)
 

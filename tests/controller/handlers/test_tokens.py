@@ -13,11 +13,11 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
 from quorate.metadata.network.security.credentials import token_hmac
 from quorate.metadata.protocol.tokens import (
-    CreatableRenewers,
     CreateDelegationTokenRequest,
     ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse,
     RenewDelegationTokenRequest,
+    TokenPrincipal,
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
 from tests.controller.world import World, config, permit_only
@@ -53,8 +53,8 @@ def made(world: World, **fields: Any) -> Any:
     return ask(world, CreateDelegationTokenRequest(**fields))
 
 
-def renewer(name: str, kind: str = "User") -> CreatableRenewers:
-    return CreatableRenewers(principal_type=kind, principal_name=name)
+def renewer(name: str, kind: str = "User") -> TokenPrincipal:
+    return TokenPrincipal(principal_type=kind, principal_name=name)
 
 
 def token(world: World) -> DelegationToken:
@@ -202,7 +202,7 @@ def test_a_token_that_is_unknown_or_somebody_elses_or_over(world: World, number:
     assert ask(world, requests(hmac)[number], BOB, wall_ms=NOW_MS + DAY_MS).error_code is ErrorCode.none
 
 
-def test_who_may_not_change_an_expired_token_is_told_in_kafkas_order(world: World) -> None:
+def test_an_unauthorized_change_of_an_expired_token_gets_errors_in_kafkas_order(world: World) -> None:
     _, renew, expire = requests(made(world).hmac)
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
 

@@ -38,7 +38,7 @@ PARTS = {"what to do": states, "the driver": diagram}
 
 
 def made_of_the_code(text: str) -> str:
-    """The page, with its parts made anew."""
+    """The page, with its parts made again."""
     for name, lines in PARTS.items():
         begin, end = f"<!-- {name}: made by tests.controller.migration.page -->", "<!-- end -->"
         text, found = re.subn(

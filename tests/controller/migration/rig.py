@@ -69,7 +69,7 @@ class Crashes:
 
 @attrs.define(eq=False)
 class Quorum:
-    """An `ControllerAccess`, whoever holds it."""
+    """A `ControllerAccess` of any node."""
 
     cluster_id: str = CLUSTER_ID
     settings: dict[str, Any] = attrs.Factory(dict)
@@ -93,7 +93,7 @@ class Quorum:
     def _config(self) -> ControllerConfig:
         return config(migration_enabled=True, zookeeper_connect="zk", **self.settings)
 
-    # --- an Office
+    # --- ControllerAccess
 
     @property
     def epoch(self) -> Epoch | None:
@@ -392,7 +392,7 @@ class Migration:
         return True
 
     async def recover(self, *states: DriverState) -> None:
-        """Another node leads, and its driver begins anew."""
+        """Another node leads, and its driver begins again."""
         self.crashes.at = None
         self.quorum.fail_over()
         self.replace_driver()

@@ -20,6 +20,7 @@ from quorate.metadata.zookeeper.znodes import Znode
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS
 from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, made, real
+from tests.sizes import size
 
 SMALL = real("small")
 PATHS = sorted(path for path, node in SMALL.items() if node.data)
@@ -104,9 +105,9 @@ def _tree(different: dict[str, bytes | str | None]) -> dict[str, Znode]:
     )
 
 
-@settings(max_examples=60)
+@settings(max_examples=size(20, full=60))
 @given(differences())
-def test_whatever_stands_there_is_told_and_stops_nobody(different: dict[str, bytes | str | None]) -> None:
+def test_any_content_is_reported_and_blocks_nothing(different: dict[str, bytes | str | None]) -> None:
     tree = _tree(different)
     reading = read(tree, ReadOptions(secrets=(SECRET,)))
     plan = planned(tree, reading, PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy()))

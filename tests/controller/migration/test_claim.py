@@ -63,7 +63,7 @@ async def test_the_epoch_is_above_those_of_partitions() -> None:
     assert (await claim(zk, OURS, await look(zk), 9, above=70)).epoch == 71
 
 
-async def test_whoever_was_replaced_writes_nothing_more() -> None:
+async def test_a_replaced_controller_writes_nothing_more() -> None:
     zk = await cluster()
     old = await held(zk)
     new = await held(zk, node_id=3001, epoch=Epoch(5))

@@ -178,7 +178,7 @@ async def test_what_no_broker_heeds_stays_in_zookeeper_through_changes_and_failo
     both_sides_are_equal(made)
 
 
-async def test_whoever_is_told_of_a_change_finds_it(autojump_clock: object) -> None:
+async def test_a_change_is_readable_when_its_notification_arrives(autojump_clock: object) -> None:
     """However much is written at once: a transaction that ended between a config and its notification would have
     brokers read the old one, and keep it."""
     made = await copied()
@@ -215,7 +215,7 @@ async def test_records_that_zookeeper_has_no_place_for_are_not_written(autojump_
         assert (made.driver.status.writes, made.znodes()["/migration"].stat.version) == before
 
 
-async def test_a_new_leader_claims_anew_and_the_old_one_writes_nothing_more(autojump_clock: object) -> None:
+async def test_a_new_leader_claims_again_and_the_old_one_writes_nothing_more(autojump_clock: object) -> None:
     made = await copied()
     old_epoch = made.driver.status.controller_epoch
     made.quorum.fail_over()

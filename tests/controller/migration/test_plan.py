@@ -1,4 +1,4 @@
-"""What a migration would be, on paper: the numbers are those of the copy, and every trouble is named."""
+"""What a migration would be, on paper: the numbers are those of the copy, and every issue is named."""
 
 import json
 from collections import Counter
@@ -30,7 +30,7 @@ OPTIONS = PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy())
 def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:
     found = plan(tree, attrs.evolve(OPTIONS, **options))
     return [
-        (trouble.severity.value, trouble.code) for trouble in found.troubles if trouble.code != "reassigning"
+        (trouble.severity.value, trouble.code) for trouble in found.issues if trouble.code != "reassigning"
     ]
 
 
@@ -89,7 +89,7 @@ def test_everything_in_the_way_is_named() -> None:
 
     found = plan(healthy_and(more), attrs.evolve(OPTIONS, controller_ids=(1, 3000), quorum_epoch=60))
 
-    assert [(trouble.severity.value, trouble.code) for trouble in found.troubles] == [
+    assert [(trouble.severity.value, trouble.code) for trouble in found.issues] == [
         ("blocker", "leftover"),
         ("blocker", "id-taken"),
         ("blocker", "not-json"),
@@ -109,9 +109,9 @@ def test_everything_in_the_way_is_named() -> None:
         ("note", "reassigning"),
         ("note", "unknown-key"),
     ]
-    assert all(trouble.words and trouble.path.startswith("/") for trouble in found.troubles)
+    assert all(trouble.words and trouble.path.startswith("/") for trouble in found.issues)
     assert all(trouble.remedy for trouble in found.of(Severity.BLOCKER))
-    (missing,) = (trouble for trouble in found.troubles if trouble.code == "missing-broker")
+    (missing,) = (trouble for trouble in found.issues if trouble.code == "missing-broker")
     assert "Broker 9 holds 1 replica and is not registered. A migration does not wait for it" in missing.words
     assert missing.words.endswith("Topics: dead")
     assert not found.can_run

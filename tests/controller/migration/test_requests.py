@@ -1,4 +1,4 @@
-"""Orders and questions about the migration, at the active controller: what is accepted, refused, and told."""
+"""Orders and questions about the migration, at the active controller: what is accepted, refused, and reported."""
 
 import contextlib
 import itertools
@@ -331,7 +331,7 @@ async def test_orders_that_wait_are_carried_out_by_the_next_leader(autojump_cloc
     await outlives_its_leader(ROLL_BACK, S.DUAL_WRITE, S.ROLLED_BACK, it_stops)
 
 
-async def test_whoever_waits_for_the_end_is_sent_to_the_next_leader(autojump_clock: object) -> None:
+async def test_a_request_that_waits_for_the_end_is_sent_to_the_next_leader(autojump_clock: object) -> None:
     made = await copied()
     await made.move_brokers_to_the_quorum()
     made.replace_driver()

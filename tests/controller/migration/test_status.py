@@ -40,7 +40,7 @@ def test_the_last_states_have_no_way_on() -> None:
 
 
 def test_nothing_is_written_to_zookeeper_before_a_claim() -> None:
-    """Each way to a state that writes leads through BECOME_CONTROLLER, in this office."""
+    """Each way to a state that writes leads through BECOME_CONTROLLER, in this leadership."""
     writing = {S.ZK_MIGRATION, S.SYNC_KRAFT_TO_ZK, S.DUAL_WRITE, S.ROLLBACK_WAIT_FOR_BROKERS}
     came_from = {state: {now for now, following in TRANSITIONS.items() if state in following} for state in S}
     for state in writing:

@@ -1,4 +1,4 @@
-"""What former attempts have left in ZooKeeper, whose it is, and the way on that is told."""
+"""What former attempts have left in ZooKeeper, whose it is, and the way on that is reported."""
 
 import uuid
 

@@ -371,10 +371,10 @@ def test_a_leader_that_recovers_is_compared() -> None:
     assert [check.number for check in different.checks if not check.is_passed] == [10]
 
 
-# ---- what may differ, and is told
+# ---- what may differ, and is reported
 
 
-def test_pending_deletions_and_orphans_are_told_and_do_no_harm() -> None:
+def test_pending_deletions_and_orphans_are_reported_and_do_no_harm() -> None:
     more: Content = {
         "/admin/delete_topics/orders": None,
         "/config/topics/ghost": '{"version":1,"config":{"cleanup.policy":"compact"}}',

@@ -20,13 +20,12 @@ async def walk(bootstrap: str, topic: str) -> dict[str, object]:
     created = await admin.create_topics([new])
     assert created.topic_errors[0][1] == 0, created
     found["listed"] = await eventually(lambda: listed(admin, topic), True)
-    described = (await admin.describe_topics([topic]))[0]
+    while not (described := (await admin.describe_topics([topic]))[0])["partitions"]:
+        pass  # another node answered
     found["leaders"] = [partition["leader"] for partition in described["partitions"]]
     wanted = {"retention.ms": "1000", "cleanup.policy": "compact"}
     await admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, wanted)])
-    answers = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
-    values = {entry[0]: entry[1] for entry in answers[0].resources[0][4]}
-    found["configs"] = {key: values[key] for key in ("retention.ms", "cleanup.policy")}
+    found["configs"] = await eventually(lambda: configs(admin, topic, list(wanted)), wanted)
     await admin.create_partitions({topic: NewPartitions(4)})
     found["partitions"] = await eventually(lambda: partitions(admin, topic), 4)
     await admin.delete_topics([topic])
@@ -39,6 +38,11 @@ async def walk(bootstrap: str, topic: str) -> dict[str, object]:
 
 async def listed(admin: AIOKafkaAdminClient, topic: str) -> bool:
     return topic in await admin.list_topics()
+
+
+async def configs(admin: AIOKafkaAdminClient, topic: str, keys: list[str]) -> dict[str, str]:
+    answers = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
+    return {entry[0]: entry[1] for entry in answers[0].resources[0][4] if entry[0] in keys}
 
 
 async def partitions(admin: AIOKafkaAdminClient, topic: str) -> int:

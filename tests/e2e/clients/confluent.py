@@ -21,11 +21,21 @@ from confluent_kafka.admin import (
 from tests.e2e.clients import eventually, given, librdkafka
 
 
+def create(admin: AdminClient, new: NewTopic) -> None:
+    """The first request. Retried if librdkafka drops the controller that it began with (docs/apis.md)."""
+    error = admin.create_topics([new], operation_timeout=0)[new.topic].exception()  # it is made all the same
+    if error is not None and error.args[0].name() == "_DESTROY_BROKER":
+        error = admin.create_topics([new], operation_timeout=0)[new.topic].exception()
+        if error is not None and error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS:
+            return
+    if error is not None:
+        raise error
+
+
 def walk(bootstrap: str, topic: str) -> dict[str, object]:
     admin = AdminClient({"bootstrap.servers": bootstrap, **librdkafka(given())})
     found: dict[str, object] = {}
-    new = NewTopic(topic, 2, 1, config={"retention.ms": "1000"})
-    admin.create_topics([new], operation_timeout=0)[topic].result()  # does not wait; it is made all the same
+    create(admin, NewTopic(topic, 2, 1, config={"retention.ms": "1000"}))
     found["listed"] = eventually(lambda: topic in admin.list_topics(timeout=30).topics, True)
     found["leaders"] = [
         partition.leader

@@ -15,7 +15,8 @@ def walk(bootstrap: str, topic: str) -> dict[str, object]:
     new = NewTopic(name=topic, num_partitions=2, replication_factor=1, topic_configs={"retention.ms": "1000"})
     admin.create_topics([new])
     found["listed"] = eventually(lambda: topic in admin.list_topics(), True)
-    described = admin.describe_topics([topic])[0]
+    while not (described := admin.describe_topics([topic])[0])["partitions"]:
+        pass  # another node answered
     found["leaders"] = [partition["leader_id"] for partition in described["partitions"]]
     resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"cleanup.policy": "compact"})
     admin.alter_configs([resource])

@@ -19,21 +19,15 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.lab.sim.history import Ending, History, Kind, Operation, Sight
+from quorate.lab.sim.history import Ending, History, Kind, Observed, Operation
 from quorate.lab.sim.images import UNIQUE_KEY
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import (
-    ClientSecurity,
-    ClusterClient,
-    NoAnswer,
-    OutcomeUnknown,
-    open_client,
-)
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, connect
+from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, OutcomeUnknown, open_client
+from quorate.metadata.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
 from quorate.metadata.protocol import cluster, configs, raft, topics
 
 SLOTS: Final = 6
@@ -230,7 +224,7 @@ class Client:
         if seen is None:
             self._record.end(operation, Ending.UNKNOWN, name, where)
             return
-        operation.seen, operation.sight = seen.state, seen.sight
+        operation.seen, operation.observed = seen.state, seen.observed
         if isinstance(answer, cluster.MetadataResponse):
             operation.stale = answer.controller_id != node or node in self._brokers
         else:
@@ -259,7 +253,7 @@ class Seen:
     """What an answer says of its topic."""
 
     state: tuple[int, str] | None
-    sight: Sight
+    observed: Observed
 
 
 def _request_of(operation: Operation) -> Any:
@@ -324,15 +318,15 @@ def seen_in(answer: Any) -> Seen | None:
     """None: it is a refusal that says nothing about the topic."""
     match answer:
         case cluster.MetadataResponse(topics=(one,)) | topics.DescribeTopicPartitionsResponse(topics=(one,)):
-            return _seen(one.error_code, (len(one.partitions), ""), Sight.PARTITIONS)
+            return _seen(one.error_code, (len(one.partitions), ""), Observed.PARTITIONS)
         case configs.DescribeConfigsResponse(results=(one,)):
             values = [config.value or "" for config in one.configs]
-            return _seen(one.error_code, (0, values[0] if values else ""), Sight.VALUE)
+            return _seen(one.error_code, (0, values[0] if values else ""), Observed.VALUE)
         case _:
             return None
 
 
-def _seen(code: ErrorCode, state: tuple[int, str], sight: Sight) -> Seen | None:
+def _seen(code: ErrorCode, state: tuple[int, str], observed: Observed) -> Seen | None:
     if code is ErrorCode.none:
-        return Seen(state, sight)
-    return Seen(None, sight) if code in _ABSENT else None
+        return Seen(state, observed)
+    return Seen(None, observed) if code in _ABSENT else None

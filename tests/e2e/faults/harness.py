@@ -35,7 +35,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.records.batch import RecordBatch
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks
 from tests.e2e.faults.clients import Client, Pace, Record
-from tests.e2e.faults.nemesis import FAULTS, NETWORK_FAULTS, Disks, Holding, Nemesis
+from tests.e2e.faults.nemesis import FAULTS, FSYNC_FAULTS, NETWORK_FAULTS, Disks, Holding, Nemesis
 from tests.e2e.faults.proxy import Network, Party
 from tests.secured import Secured, secured
 
@@ -98,7 +98,8 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
     small = SmallDisks(_SMALL_DISK_MIB)
     try:
         with HeldPorts() as ports, _environment():
-            fsync = _faulty_fsync(directory, impossible)
+            needs_library = not plan.script or any(name in FSYNC_FAULTS for name in plan.script)
+            fsync = _faulty_fsync(directory, impossible) if needs_library else None
             os.environ.update({} if fsync is None else fsync.environment)
             guard = secured(plan.security, directory / "certificates")
             files = lay_out(directory / "cluster", ports, rng, _wanted(plan, guard))

@@ -15,6 +15,14 @@ VERSIONS: Final = ("3.9.2", "4.4.0")
 CACHE: Final = "QUORATE_TESTS_CACHE"
 """The environment variable that names another place than ~/.cache/quorate-tests."""
 
+QUICK_START: Final = (
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+)
+"""Options for a JVM that lives for seconds."""
+
 _POM: Final = pathlib.Path(__file__).with_name("pom.xml")
 _TRIES: Final = 3
 """A registry has its bad moments; what was fetched before one is kept."""
@@ -51,3 +59,9 @@ def class_path(version: str, pom: pathlib.Path = _POM) -> str:
 def _cache() -> pathlib.Path:
     named = os.environ.get(CACHE)
     return pathlib.Path(named) if named else pathlib.Path.home() / ".cache" / "quorate-tests"
+
+
+if __name__ == "__main__":  # downloads what the default run needs
+    for _version in VERSIONS:
+        class_path(_version)
+        class_path(_version, _POM.parent.parent / "kafka" / "home.xml")

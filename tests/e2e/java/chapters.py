@@ -25,7 +25,7 @@ class Step:
     keep: a name, and the expression whose first group is kept under it.
     since: the first version whose tools know this.
     sorted: whether the order of the lines means nothing.
-    until: told again until this is in what it prints: what it asks for comes to brokers a little later.
+    until: run again until this is in what it prints: what it asks for comes to brokers a little later.
     """
 
     command: str

@@ -1,4 +1,4 @@
-"""Which chapters are told in which cell."""
+"""Which chapters are run in which cell."""
 
 import pytest
 

@@ -12,7 +12,7 @@ from typing import Any, Final, Self
 
 import attrs
 
-from tests.e2e.java.artifacts import class_path
+from tests.e2e.java.artifacts import QUICK_START, class_path
 
 CLASSES: Final[Mapping[str, str]] = {
     "kafka-topics": "TopicCommand",
@@ -38,8 +38,7 @@ CLASSES: Final[Mapping[str, str]] = {
 
 _PACKAGES: Final = ("org.apache.kafka.tools.", "org.apache.kafka.shell.", "kafka.admin.", "kafka.tools.")
 _FLAGS: Final = (
-    "-XX:TieredStopAtLevel=1",  # the tools live too short for more
-    "-XX:+UseSerialGC",
+    *QUICK_START,
     "-Xss512k",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
     "-Dorg.slf4j.simpleLogger.showThreadName=false",

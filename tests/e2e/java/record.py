@@ -6,6 +6,7 @@ Rewrites the golden files of these versions; the difference is what gets reviewe
 import argparse
 import pathlib
 import tempfile
+import time
 from typing import Final
 
 from tests.e2e.java import kafka
@@ -33,7 +34,15 @@ def main() -> None:
                     golden = golden_path(version, where, chapter)
                     golden.parent.mkdir(parents=True, exist_ok=True)
                     golden.write_text(
-                        tell(jvm, version, chapter, where, place, pathlib.Path(directory), _PAUSE_S)
+                        tell(
+                            jvm,
+                            version,
+                            chapter,
+                            where,
+                            place,
+                            pathlib.Path(directory),
+                            lambda: time.sleep(_PAUSE_S),
+                        )
                     )
 
 

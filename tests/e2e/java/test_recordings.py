@@ -1,4 +1,4 @@
-"""The recordings are of the steps that are told, and whatever we say is different is in one of them."""
+"""The recordings are of the steps that are run, and whatever we say is different is in one of them."""
 
 import re
 

@@ -4,13 +4,16 @@ against Kafka's own servers (golden/, recorded by record.py), but for what diffe
 import difflib
 import pathlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
 import attrs
 import pytest
 
+from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.clusters.cluster_files import Wanted
+from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import full, needs, started
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.chapters import (
@@ -37,12 +40,13 @@ SCRAM_PASSWORD: Final = "in-the-log"
 
 @attrs.frozen(kw_only=True)
 class Cell:
-    """Where chapters are told."""
+    """Where chapters are run."""
 
     version: str
     jvm: Jvm
     place: Place
     directory: pathlib.Path
+    settle: Callable[[], None]
 
 
 def _place(found: Mapping[str, Any], command_config: pathlib.Path | None) -> Place:
@@ -60,7 +64,7 @@ def _place(found: Mapping[str, Any], command_config: pathlib.Path | None) -> Pla
 
 
 def _wanted(security: Secured) -> Wanted:
-    """ACLs are on in any case; where nobody is asked who he is, nobody in particular may do everything."""
+    """ACLs are on in any case; without authentication, User:ANONYMOUS may do everything."""
     if security.mode != "plaintext":
         return security.wanted(brokers=3)
     settings = {
@@ -92,7 +96,7 @@ COMPARED: Final = tuple(one for one in CHAPTERS if one not in (EVERY_CONFIG, API
 
 
 def _said(cell: Cell, chapter: Chapter, where: Where) -> str:
-    return tell(cell.jvm, cell.version, chapter, where, cell.place, cell.directory)
+    return tell(cell.jvm, cell.version, chapter, where, cell.place, cell.directory, cell.settle)
 
 
 def _configs(text: str, command: str) -> dict[str, str]:
@@ -129,9 +133,11 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         if security.client_settings:
             plain = _properties(directory / "plain.properties", security.client_settings)
             place = attrs.evolve(place, command_config=plain)
+        settle = partial(until_caught_up, place.addresses, load_client_settings(place.command_config).login())
         if mode == "sasl_ssl":
             place = _by_scram(jvm, version, place, directory, security)
-        yield Cell(version=version, jvm=jvm, place=place, directory=directory)
+        settle()
+        yield Cell(version=version, jvm=jvm, place=place, directory=directory, settle=settle)
 
 
 @pytest.mark.parametrize("cell", _cells(), indirect=True, ids="-".join)

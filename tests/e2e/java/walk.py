@@ -1,10 +1,9 @@
-"""A chapter, told to a cluster: what was asked, and what Kafka's tools printed."""
+"""A chapter, run on a cluster: what was asked, and what Kafka's tools printed."""
 
 import pathlib
 import re
 import shlex
-import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import attrs
@@ -61,12 +60,11 @@ def tell(
     where: Where,
     place: Place,
     directory: pathlib.Path,
-    pause_s: float = 0.0,
+    settle: Callable[[], None],
 ) -> str:
     """All that was asked and said, in the shape that golden files have.
 
-    directory: for the chapter's files. pause_s: after each step, for brokers that hear of a change some time after it
-    was acknowledged.
+    directory: for the chapter's files. settle: waits until all nodes have the changes of a step.
     """
     words: dict[str, str] = {}
     for name, content in chapter.files.items():
@@ -84,7 +82,8 @@ def tell(
             ran = jvm.run(tool, args)
         _keep(step, ran, words)
         said.append(_entry(step, ran, place, files))
-        time.sleep(pause_s)
+        if not {"--describe", "--list"}.intersection(args):
+            settle()
     return "\n".join(said)
 
 

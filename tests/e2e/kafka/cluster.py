@@ -19,7 +19,7 @@ from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
-from tests.e2e.java.artifacts import class_path
+from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.e2e.java.jvm import Jvm, Ran
 
 WITHIN_S: Final = 90.0
@@ -160,7 +160,7 @@ class KafkaCluster:
         answer = await ask(Address("127.0.0.1", node.files.port), request, RequestOptions(timeout_ms=3_000))
         return None if failed(answer) is not None else answer
 
-    # ---- trouble -------------------------------------------------------------------------------------
+    # ---- faults -------------------------------------------------------------------------------------
 
     def check_alive(self) -> None:
         """No broker may end but by our own hand, whatever the controllers do."""
@@ -306,7 +306,7 @@ def _broker(
     return KafkaProcess(broker_files, java=java(), class_path=class_path(cell.version), flags=FLAGS)
 
 
-FLAGS: Final = ("-XX:TieredStopAtLevel=1", "-Xmx256m", "-Xss512k")
+FLAGS: Final = (*QUICK_START, "-Xmx256m", "-Xss512k")
 
 
 _ACLS: Final = {

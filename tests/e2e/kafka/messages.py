@@ -179,7 +179,7 @@ class Stream:
     def _watched(self, work: Callable[[], None]) -> None:
         try:
             work()
-        except BaseException as fault:  # noqa: BLE001  told by `check`, in the test's own thread
+        except BaseException as fault:  # noqa: BLE001  reported by `check`, in the test's own thread
             self._faults.append(fault)
 
     def _produce(self) -> None:

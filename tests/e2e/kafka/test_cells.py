@@ -56,7 +56,7 @@ CELLS: Final[tuple[tuple[Cell, tuple[Scene, ...]], ...]] = (
     if full()
     else (
         (Cell(version=NEWEST, level=33, log_dirs=2), (*SHORT, scenes.transactions)),
-        (Cell(version=OLDEST, level=21, static_voters=True), FIRST_THINGS),
+        (Cell(version=OLDEST, level=21, static_voters=True, brokers=1), FIRST_THINGS),
     )
 )
 

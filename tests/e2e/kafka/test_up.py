@@ -26,9 +26,8 @@ def up(directory: pathlib.Path, bootstrap: str, *words: str) -> Iterator[dict[st
     """What it says when its brokers serve; at the end it must have stopped them in order."""
     command = [sys.executable, "-m", "quorate.admin", "kafka", "up", "--bootstrap", bootstrap]
     command += ["--dir", str(directory), "--version", "4.4.0", "--output", "json", *words]
-    environment = {**os.environ, "KAFKA_HEAP_OPTS": "-Xmx256m"}
     with (directory.parent / "errors").open("w") as errors:
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, text=True, env=environment)
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, text=True)
         assert process.stdout is not None
         try:
             line = process.stdout.readline()

@@ -42,7 +42,7 @@ class ZooKeeperCluster:
         return read(await self.tree(), ReadOptions())
 
     async def controller(self, *, other_than: NodeProcess | None = None) -> NodeProcess:
-        """Whose office it is, as ZooKeeper says, as soon as it is somebody's."""
+        """The controller according to ZooKeeper, once there is one."""
         with trio.fail_after(WITHIN_S):
             async with connected(self._settings) as zookeeper:
                 while True:

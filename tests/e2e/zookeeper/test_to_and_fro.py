@@ -162,7 +162,7 @@ async def ordered(scene: Scene, *words: str, waits_for: str, until: str) -> Asyn
 
 
 async def there(scene: Scene, name: str) -> None:
-    """To a quorum that is formatted anew; ordered before any broker has registered."""
+    """To a quorum that is formatted again; ordered before any broker has registered."""
     await parts.start_quorum(scene, name)
     assert scene.controllers is not None
     bootstrap = scene.controllers.files.bootstrap_controllers

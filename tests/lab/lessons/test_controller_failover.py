@@ -1,7 +1,5 @@
 """The claims of the lesson on ZooKeeper mode and KRaft."""
 
-import os
-
 import pytest
 
 from quorate.lab.lessons.controller_failover import LESSON, measure
@@ -9,11 +7,12 @@ from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.zookeeper.live_tree import _Reading
 from tests.lab.models.mutation import mutated
+from tests.sizes import size
 
 ZOOKEEPER_MODE, KRAFT, GROWTH = LESSON.steps
 
 
-@pytest.mark.parametrize("partitions", [1000, 100_000] if os.environ.get("TESTS_FULL") == "1" else [1000])
+@pytest.mark.parametrize("partitions", size([1000], full=[1000, 100_000]))
 def test_the_work_grows_only_in_zookeeper_mode(partitions: int) -> None:
     (few, kraft_with_few), (zookeeper, kraft) = measure(10), measure(partitions)
 
@@ -46,6 +45,6 @@ def test_the_successor_of_a_loading_controller_starts_from_nothing() -> None:
 
 
 def test_loading_code_that_skips_the_partition_states_breaks_the_lesson() -> None:
-    bug = mutated(_Reading._is_wanted, "path != paths.CONSUMERS", "not path.endswith('/partitions')")
+    bug = mutated(_Reading.below, "path != paths.CONSUMERS", "not path.endswith('/partitions')")
     with bug, pytest.raises(InvariantViolated, match="without knowing the leader of each partition"):
         ZOOKEEPER_MODE.play(partitions=10)

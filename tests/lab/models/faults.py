@@ -78,4 +78,4 @@ class Faults:
         side = frozenset(one for one in self._cluster.ids if self._rng.random() < 0.5)
         inward, outward = self._rng.choice([(True, True), (True, True), (True, False), (False, True)])
         cut = network.split(side, inward=inward, outward=outward)
-        self._later(self._world.partition_ms, partial(network.mend, cut))
+        self._later(self._world.partition_ms, partial(network.reconnect, cut))

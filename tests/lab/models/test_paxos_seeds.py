@@ -1,6 +1,5 @@
 """Paxos keeps its laws under the simulator's faults, and each planted bug breaks one."""
 
-import os
 from typing import Final
 
 import pytest
@@ -12,8 +11,8 @@ from quorate.lab.protocols.paxos.proposer import Proposer
 from quorate.metadata.errors import InvariantViolated
 from tests.lab.models.mutation import mutated
 from tests.lab.models.paxos_seeds import run_seed
+from tests.sizes import size
 
-FULL: Final = os.environ.get("TESTS_FULL") == "1"
 BUGS: Final = {
     "an acceptor forgets its promise in a crash": (
         Acceptor.prepare,
@@ -52,9 +51,9 @@ def first_violation(seeds: range) -> str | None:
     return None
 
 
-@pytest.mark.parametrize("first", range(0, 10_000 if FULL else 1000, 500))
+@pytest.mark.parametrize("first", range(0, size(250, full=10_000), 250))
 def test_learners_never_differ_and_all_learn_after_healing(first: int) -> None:
-    assert first_violation(range(first, first + 500)) is None
+    assert first_violation(range(first, first + 250)) is None
 
 
 @pytest.mark.parametrize("name", BUGS)

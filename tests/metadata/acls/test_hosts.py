@@ -1,4 +1,4 @@
-"""Which clients the host of an ACL means (KIP-1276), with the values of Kafka's tests; and which hosts mean nobody."""
+"""Which clients the host of an ACL means (KIP-1276), with the values of Kafka's tests; and which hosts match none."""
 
 import pytest
 

@@ -9,7 +9,6 @@ from quorate.metadata.configs.effective import (
     NodeConfigs,
     cluster_default_configs,
     effective_broker_configs,
-    effective_broker_value,
     effective_group_configs,
     effective_topic_configs,
     effective_topic_value,
@@ -173,19 +172,6 @@ def test_a_group_inherits_from_the_node() -> None:
     config = one(effective_group_configs({}, node, ["share.heartbeat.interval.ms"]))
 
     assert (config.value, config.source) == ("6000", ConfigSource.STATIC_BROKER)
-
-
-@pytest.mark.parametrize(
-    ("node", "value"),
-    [
-        (NodeConfigs(broker_dynamic={"min.insync.replicas": "3"}, static={"min.insync.replicas": "2"}), "3"),
-        (NodeConfigs(cluster_dynamic={"min.insync.replicas": "4"}, static={"min.insync.replicas": "2"}), "4"),
-        (NodeConfigs(static={"min.insync.replicas": "2"}), "2"),
-        (NodeConfigs(), "1"),
-    ],
-)
-def test_a_broker_value_for_decisions(node: NodeConfigs, value: str) -> None:
-    assert effective_broker_value("min.insync.replicas", node) == value
 
 
 def test_topic_defaults_hold_only_what_differs_from_kafkas() -> None:

@@ -4,8 +4,9 @@ import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image import Provenance, image_records
+from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.writer import image_records
 from quorate.metadata.records import AnyRecord, SnapshotFooterRecord, SnapshotHeaderRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.image.test_writer import everything

@@ -8,8 +8,12 @@ import pytest
 
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.ids import MIGRATING_DIRECTORY, NodeId
-from quorate.metadata.image import MetadataDelta, MetadataImage, ReplayError, difference, image_records
+from quorate.metadata.image.changes import difference
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.security import ScramCredential
+from quorate.metadata.image.writer import image_records
 from quorate.metadata.records import (
     UNCHANGED,
     AccessControlEntryRecord,
@@ -458,8 +462,7 @@ def test_a_delta_says_what_changed() -> None:
     assert {t: list(numbers) for t, numbers in delta.changed_topics.items()} == {A: [0]}
     assert [b.fenced for b in delta.changed_brokers.values() if b is not None] == [False]
     assert delta.changed_configs == {(2, "a"): {"x": None}}
-    assert delta.features_changed
-    assert delta.changes().metadata_version_changed
+    assert "metadata.version" in delta.changes().changed_features
     assert not MetadataDelta(image).changes()
 
 

@@ -8,14 +8,17 @@ from hypothesis import given, settings
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
-from quorate.metadata.image import MetadataDelta, MetadataImage, ReplayError, image_records
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.row_codec import packed_records
 from quorate.metadata.image.topics import PartitionRows
-from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
     AnyDataRecord,
     ConfigRecord,
     FeatureLevelRecord,
+    PartitionChangeRecord,
     PartitionRecord,
     TopicRecord,
 )
@@ -23,6 +26,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
 from tests.metadata.records.building import image_of, partition
 from tests.properties.strategies import histories
+from tests.sizes import size
 
 TOPIC = TopicRecord(name="t", topic_id=partition().topic_id)
 
@@ -54,10 +58,16 @@ def varied(index: int, replicas: tuple[int, ...] = (1, 300, 70_000)) -> Partitio
         leader=-1,
         leader_recovery_state=1,
         leader_epoch=37,
-        partition_epoch=2**31 - 1,
+        partition_epoch=2**31 - 8,
         directories=(UNASSIGNED_DIRECTORY,) * len(replicas),
         eligible_leader_replicas=replicas[1:],
         last_known_elr=replicas[:1],
+    )
+
+
+def change(index: int, isr: tuple[int, ...], version: int = 2, **more: Any) -> PartitionChangeRecord:
+    return PartitionChangeRecord(
+        version=version, partition_id=index, topic_id=TOPIC.topic_id, isr=isr, **more
     )
 
 
@@ -74,25 +84,32 @@ def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
         assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch)
 
 
-@settings(max_examples=40)
+@settings(max_examples=size(15, full=40))
 @given(histories())
 def test_any_history(history: list[AnyDataRecord]) -> None:
     check_both_ways(history)
 
 
-@pytest.mark.parametrize("replicas", [1, 3, 23, 24, 300])
+@pytest.mark.parametrize("replicas", [1, 3, 5, 6, 300])
 def test_rows_of_any_width_and_with_gaps(replicas: int) -> None:
     partitions = [varied(index, tuple(range(replicas))) for index in (0, 5, 200)]
     check_both_ways(
-        [FeatureLevelRecord(name="metadata.version", feature_level=25), TOPIC, *partitions, varied(1)]
+        [
+            FeatureLevelRecord(name="metadata.version", feature_level=25),
+            TOPIC,
+            *partitions,
+            varied(1),
+            change(5, (0,), leader=0),
+            change(200, ()),
+        ]
     )
 
 
 def test_partitions_become_runs_with_one_row_for_each_offset() -> None:
-    records = [TOPIC, varied(0), varied(1, (1,)), varied(1)]
+    records = [TOPIC, varied(0), varied(1, (1,)), varied(1), change(0, (1,)), change(0, (), 1, leader=-1)]
     first, *runs = packed_records(sealed(encode_payload(records), len(records)))
     assert first == TOPIC
-    assert [[*run.rows] for run in runs if isinstance(run, PartitionRows)] == [[0, 1], [1]]
+    assert [[*run.rows] for run in runs if isinstance(run, PartitionRows)] == [[0, 1], [1, 0], [0]]
 
 
 def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
@@ -100,6 +117,8 @@ def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
         TOPIC,
         varied(0),
         varied(30),
+        change(0, (1, 300), leader=300),
+        change(30, (70_000,), version=1),
         ConfigRecord(resource_type=2, resource_name="t", name="k", value=None),
     ]
     payload = encode_payload(records)

@@ -6,17 +6,16 @@ import pytest
 
 from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
-    DEGRADED,
     PartitionRegistration,
     chunk_content,
     chunk_number,
-    edit_chunk,
-    index_keys_of,
+    join_chunk,
     pack_row,
     row_at,
     row_replicas,
     rows_of,
     rows_with,
+    split_chunk,
     unpack_row,
 )
 from tests.metadata.records.building import A, B, image_of, partition, topic
@@ -56,28 +55,21 @@ def test_three_replicas_take_91_bytes() -> None:
     assert len(pack_row(found)) == 91
 
 
-def test_a_chunk_is_edited_in_place_and_at_its_end() -> None:
-    rows = {slot: pack_row(registration((slot, 5))) for slot in (0, 3, 63)}
-    chunk, added = edit_chunk(b"", 77, rows)
-    assert (chunk_number(chunk), added) == (77, 3)
-    assert [slot for slot, _ in rows_of(chunk)] == [0, 3, 63]
-    assert row_at(chunk, 1)[0] == row_at(chunk, 1)[1]
-    assert row_at(chunk, 64) == (0, 0)
-    longer, added = edit_chunk(chunk, 77, {3: pack_row(registration((1, 2, 3))), 4: rows[0]})
-    assert added == 1
-    assert {slot: unpack_row(longer, at).replicas for slot, at in rows_of(longer)} == {
+def test_a_chunk_keeps_its_rows_and_gaps() -> None:
+    rows = [pack_row(registration((slot, 5))) if slot in (0, 3, 63) else b"" for slot in range(64)]
+    chunk = join_chunk(77, rows)
+    assert (chunk_number(chunk), split_chunk(chunk)) == (77, rows)
+    assert {slot: unpack_row(chunk, at).replicas for slot, at in rows_of(chunk)} == {
         0: (0, 5),
-        3: (1, 2, 3),
-        4: (0, 5),
+        3: (3, 5),
         63: (63, 5),
     }
-    assert index_keys_of(longer) == {0, 1, 2, 3, 5, 63, DEGRADED}
+    assert row_at(chunk, 1)[0] == row_at(chunk, 1)[1]
+    assert row_at(chunk, 64) == (0, 0)
 
 
 def test_the_number_is_not_part_of_what_a_chunk_says() -> None:
-    rows = {1: pack_row(registration((1,)))}
-    one, _ = edit_chunk(b"", 1, rows)
-    other, _ = edit_chunk(b"", 2, rows)
+    one, other = (join_chunk(number, [b"", pack_row(registration((1,)))]) for number in (1, 2))
     assert one != other
     assert chunk_content(one) == chunk_content(other)
 
@@ -87,8 +79,8 @@ def test_a_brokers_rows_are_found_among_bytes_that_look_alike(broker: int) -> No
     """The search goes by bytes: it must not stop at an ISR, an epoch, an offset, or across two numbers."""
     lists = [(), (broker,), (1, 2, 3), (broker + 1, broker), (0, 0), (256, 1, 65536), (2**24, 9)]
     registrations = [registration(replicas, (broker, 1)) for replicas in lists]
-    chunk, _ = edit_chunk(b"", broker & 0xFFFF, {i: pack_row(r) for i, r in enumerate(registrations)})
-    found = [slot for slot, at in rows_with(chunk, broker) if unpack_row(chunk, at) == registrations[slot]]
+    chunk = join_chunk(broker & 0xFFFF, [*map(pack_row, registrations)])
+    found = [slot for slot, row in rows_with(chunk, broker) if unpack_row(row) == registrations[slot]]
     assert found == [i for i, replicas in enumerate(lists) if broker in replicas]
     assert list(rows_with(b"", broker)) == []
 
@@ -99,8 +91,8 @@ def test_the_index_forgets_and_never_reuses_numbers() -> None:
     for number in numbers:
         edit.add(number, (1, 2))
     index = edit.finish()
-    assert index.chunks_of(1) == {A: set(range(1500))}
-    assert index.chunks_of(3) == {}
+    assert [*index.chunks_of([1])] == numbers
+    assert [*index.chunks_of([3])] == []
 
     edit = ReplicaIndexEdit(index)
     for number in numbers[1:]:
@@ -109,6 +101,6 @@ def test_the_index_forgets_and_never_reuses_numbers() -> None:
     assert edit.new_chunk(B) == 1500
     edit.add(1500, (2,))
     after = edit.finish()
-    assert (after.chunks_of(1), after.chunks_of(2)) == ({A: {0}}, {B: {1500}})
+    assert ([*after.chunks_of([1])], [*after.chunks_of([2])]) == ([0], [1500])
     assert dict(after.topics) == {0: A, 1500: B}
-    assert index.chunks_of(2) == {A: set(range(1500))}
+    assert [*index.chunks_of([2])] == numbers

@@ -1,9 +1,11 @@
-"""The gate: a transaction is seen whole, or not at all."""
+"""A transaction is seen whole, or not at all."""
 
 import pytest
 
-from quorate.metadata.image import ReplayError, TransactionGate
-from quorate.metadata.image.transactions import Release
+from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.image.committed import CommittedImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyRecord,
@@ -11,6 +13,7 @@ from quorate.metadata.records import (
     EndTransactionRecord,
     NoOpRecord,
 )
+from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.records.building import config
 
 BEGIN, END, ABORT, NO_OP = (
@@ -19,57 +22,55 @@ BEGIN, END, ABORT, NO_OP = (
     AbortTransactionRecord(),
     NoOpRecord(),
 )
-R = [config("k", str(i)) for i in range(5)]
+R = [config(f"k{i}", "v") for i in range(4)]
 
 
-def released(*batches: list[AnyRecord]) -> list[Release | None]:
-    gate, offset, found = TransactionGate(), 100, []
-    for batch in batches:
-        found.append(gate.offer(offset, batch))
-        offset += len(batch)
+def read(*batches: list[AnyRecord], committed: CommittedImage | None = None) -> list[tuple[int, str]]:
+    """After each batch that follows a snapshot at 100: the last visible offset, and which of `R` are visible."""
+    committed = committed or CommittedImage()
+    committed.load(MetadataImage.EMPTY, Offset(100))
+    found = []
+    for records in batches:
+        batch = RecordBatch.seal(records, base_offset=committed.end, epoch=Epoch(1), append_time_ms=0)
+        list(committed.take([batch]))
+        keys = sorted(key for _, values in committed.image.configs.resources() for key in values)
+        found.append((committed.image.offset, "".join(key[1] for key in keys)))
     return found
-
-
-def seen(last_offset: int, *records: tuple[int, AnyRecord]) -> Release:
-    return Release(records, last_offset)
 
 
 @pytest.mark.parametrize(
     ("batches", "expected"),
     [
-        ([[R[0], R[1]]], [seen(101, (100, R[0]), (101, R[1]))]),
-        ([[NO_OP]], [seen(100, (100, NO_OP))]),
-        ([[BEGIN, R[0], END]], [seen(102, (101, R[0]))]),
-        ([[BEGIN], [R[0]], [END]], [None, None, seen(102, (101, R[0]))]),
-        ([[BEGIN], [R[0]], [ABORT]], [None, None, seen(102)]),
-        ([[R[0], BEGIN, R[1]], [R[2], END, R[3]]],
-         [seen(100, (100, R[0])), seen(105, (102, R[1]), (103, R[2]), (105, R[3]))]),
-        ([[R[0], BEGIN, R[1]], [R[2], ABORT, R[3]]], [seen(100, (100, R[0])), seen(105, (105, R[3]))]),
-        ([[BEGIN, R[0], END, R[1], BEGIN, R[2]], [END]],
-         [seen(103, (101, R[0]), (103, R[1])), seen(106, (105, R[2]))]),
-        ([[BEGIN, END]], [seen(101)]),
+        ([[R[0], R[1]]], [(101, "01")]),
+        ([[NO_OP]], [(100, "")]),
+        ([[BEGIN, R[0], END]], [(102, "0")]),
+        ([[BEGIN], [R[0]], [END]], [(-1, ""), (-1, ""), (102, "0")]),
+        ([[BEGIN], [R[0]], [ABORT]], [(-1, ""), (-1, ""), (102, "")]),
+        ([[R[0], BEGIN, R[1]], [R[2], END, R[3]]], [(100, "0"), (105, "0123")]),
+        ([[R[0], BEGIN, R[1]], [R[2], ABORT, R[3]]], [(100, "0"), (105, "03")]),
+        ([[BEGIN, R[0], END, R[1], BEGIN, R[2]], [END]], [(103, "01"), (106, "012")]),
+        ([[BEGIN, END]], [(101, "")]),
     ],
-)  # fmt: skip
-def test_what_is_released_when(batches: list[list[AnyRecord]], expected: list[Release | None]) -> None:
-    assert released(*batches) == expected
+)
+def test_records_are_visible_at_the_end_of_their_transaction(
+    batches: list[list[AnyRecord]], expected: list[tuple[int, str]]
+) -> None:
+    assert read(*batches) == expected
 
 
 def test_a_transaction_in_a_transaction_is_refused() -> None:
-    with pytest.raises(ReplayError, match=r"offset 102: .* inside the transaction that began at 100"):
-        released([BEGIN, R[0], BEGIN])
+    with pytest.raises(InvariantViolated, match=r"offset 102: .* inside the transaction that began at 100"):
+        read([BEGIN, R[0], BEGIN])
 
 
 @pytest.mark.parametrize("closing", [END, ABORT])
 def test_an_end_without_a_beginning_is_refused(closing: AnyRecord) -> None:
-    with pytest.raises(ReplayError, match=r"offset 101: .* outside of any transaction"):
-        released([R[0], closing])
+    with pytest.raises(InvariantViolated, match=r"offset 101: .* outside of any transaction"):
+        read([R[0], closing])
 
 
 def test_a_snapshot_ends_what_was_open() -> None:
-    gate = TransactionGate()
-    assert gate.offer(0, [BEGIN, R[0]]) is None
-    before = gate.is_open
-    gate.reset()
-    assert (before, gate.is_open) == (True, False)
-    assert gate.offer(50, [R[1]]) == seen(50, (50, R[1]))
-    assert gate.offer(51, [BEGIN, END]) == seen(52)
+    committed = CommittedImage()
+    read([BEGIN, R[0]], committed=committed)
+    assert committed.transaction_open
+    assert read([R[1]], [BEGIN, END], committed=committed) == [(100, "1"), (102, "1")]

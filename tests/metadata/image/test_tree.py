@@ -6,7 +6,7 @@ import uuid
 import pytest
 
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.tree import Directory, Leaf, NoSuchPath, browse, cat, find, ls, matching, tree
 from quorate.metadata.records import ClientQuotaRecord, ConfigRecord, QuotaEntity, UserScramCredentialRecord
 from tests.metadata.image.test_writer import everything

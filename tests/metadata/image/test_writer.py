@@ -6,7 +6,8 @@ import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image import DigestWork, MetadataImage, TransactionGate, digest, image_records
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import DigestWork, digest, image_records
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyRecord,
@@ -200,10 +201,3 @@ def test_a_digest_does_not_know_in_which_order_things_came() -> None:
     forwards: list[AnyRecord] = [topic(), partition(0), partition(70), topic("b", B), partition(0, B)]
     backwards: list[AnyRecord] = [topic("b", B), partition(0, B), topic(), partition(70), partition(0)]
     assert digest(image_of(forwards)) == digest(image_of(backwards))
-
-
-def test_the_gate_lets_a_written_image_through() -> None:
-    written = list(image_records(image_of(everything())))
-    release = TransactionGate().offer(0, written)
-    assert release is not None
-    assert [r for _, r in release.records] == written

@@ -255,7 +255,7 @@ async def test_any_of_the_bootstrap_addresses_will_do(cluster: Cluster, autojump
         assert (await client.call_any(READ, 30_000)).cluster_id == "c"
 
 
-async def test_nobody_there_is_told_for_each_address_at_the_deadline(
+async def test_each_unreachable_address_is_reported_at_the_deadline(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     for node in cluster.nodes.values():

@@ -152,7 +152,7 @@ async def test_an_older_node_is_asked_again_in_its_own_version(theirs: int) -> N
         (b"", FailureKind.RESET, "closed the connection before it said what it is"),
     ],
 )
-async def test_what_is_no_node_is_told_apart(said: bytes, kind: FailureKind, told: str) -> None:
+async def test_what_is_no_node_is_distinguished(said: bytes, kind: FailureKind, told: str) -> None:
     peer = Peer()
     await peer.stream.send_all(said)
     await peer.stream.send_eof()
@@ -257,7 +257,7 @@ async def test_silence_after_connecting_is_not_silence_before(
 # --- speaking -------------------------------------------------------------------------------------------
 
 
-async def test_many_requests_are_under_way_at_once_and_told_apart() -> None:
+async def test_many_requests_are_under_way_at_once_and_distinguished() -> None:
     async with connected() as (connection, peer):
         replies: dict[int, Any] = {}
 

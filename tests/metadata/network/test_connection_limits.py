@@ -24,7 +24,7 @@ def entering(room: ConnectionLimiter, address: str) -> Client:
     return client
 
 
-def test_all_connections_together_are_limited_and_the_first_refusal_is_told() -> None:
+def test_all_connections_together_are_limited_and_the_first_refusal_is_reported() -> None:
     room = ConnectionLimiter(Limits(connections=2))
     first = entering(room, "a")
     entering(room, "b")

@@ -1,4 +1,4 @@
-"""Nobody's pipeline keeps others waiting: how much of one connection is taken in one turn of the loop."""
+"""No client's pipeline keeps others waiting: how much of one connection is taken in one turn of the loop."""
 
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator

@@ -111,7 +111,7 @@ async def test_who_wants_no_more_gets_the_rest_the_next_time(pairs: Pairs) -> No
     assert heard == [b"first", b"more", b"more"]
 
 
-async def test_the_end_of_a_stream_is_told_after_what_came_before_it(pairs: Pairs) -> None:
+async def test_the_end_of_a_stream_is_reported_after_what_came_before_it(pairs: Pairs) -> None:
     pair, heard = pairs(), list[bytes]()
     pair.say(b"last words")
     pair.far.close()

@@ -157,7 +157,7 @@ GOOD = envelope_of(client_call()[0])
         "an envelope",
     ],
 )
-def test_a_bad_envelope_is_refused_and_told_in_the_log(changes: dict[str, Any], code: ErrorCode) -> None:
+def test_a_bad_envelope_is_refused_and_logged(changes: dict[str, Any], code: ErrorCode) -> None:
     outer, box = enveloped(attrs.evolve(GOOD, **changes))
 
     with structlog.testing.capture_logs() as logs:
@@ -180,7 +180,7 @@ def test_a_broker_that_goes_takes_its_clients_with_it() -> None:
     assert gone == ["told"]
 
 
-def test_who_is_answered_already_is_not_told_of_a_lost_connection() -> None:
+def test_an_answered_request_does_not_fail_with_its_connection() -> None:
     call, _ = client_call()
     gone: list[str] = []
     call.on_gone = lambda: gone.append("told")

@@ -14,7 +14,7 @@ from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import APIS, Access, Api
-from quorate.metadata.server.queries import SAME_EVERYWHERE
+from quorate.metadata.server.queries.service import SAME_EVERYWHERE
 from tests import ROOT
 from tests.broker.test_access import OneBroker
 from tests.controller.test_server import Behind, serving
@@ -27,29 +27,27 @@ BY_CONTROLLERS: Final = frozenset({*serving(Behind()).serves, ApiVersionsRequest
 
 _HEAD: Final = """# Kafka's APIs
 
-Every API key of Kafka 4.4: the versions that are offered, where they are answered, what a caller needs where an
-authorizer is configured, and why one is missing. But for the rights ApiVersions tells a client the same of the node
-that it asks.
+The table lists every API of Kafka 4.4 with its supported versions and required ACLs, or the reason that it is missing.
+"Brokers" are Quorate's lightweight brokers.
 
-A broker answers reads from its own image. What it forwards goes in an Envelope to the active controller, which decides
-with the rights of the client that wrote it, not of the broker; of a forwarded API a broker offers what the active
-controller speaks too.
+A broker serves reads from its own image and forwards writes to the active controller, which authorizes the original
+client. For a forwarded API, a broker offers the versions that the controller also supports.
 
-Super users need nothing. Who lacks a right is answered CLUSTER_AUTHORIZATION_FAILED, or the code of the topic or group;
-topics without DESCRIBE are left out of lists. READ, WRITE, DELETE and ALTER allow DESCRIBE; ALTER_CONFIGS allows
+Super users need no ACLs. A denied request gets CLUSTER_AUTHORIZATION_FAILED, or the corresponding topic or group error.
+Lists omit topics without DESCRIBE. READ, WRITE, DELETE and ALTER imply DESCRIBE; ALTER_CONFIGS implies
 DESCRIBE_CONFIGS.
 
-UnregisterController works from metadata.version 33 (4.4-IV2) on, as at Kafka's controllers. Brokers answer ListGroups
-with no groups, since Kafka's kafka-configs asks for them before it describes what is configured of groups.
-
-FindCoordinator, InitProducerId and ListTransactions are offered where brokers with topic data, Kafka's own, are
-registered too: their clients ask whichever broker they find first. The answer names a coordinator among those brokers;
-an idempotent producer gets its id from the active controller, a transactional one is sent to its coordinator.
-
-What came after Kafka 4.1, as far as it concerns the quorum: AddRaftVoter 1 (4.2), BrokerHeartbeat 2 (4.3), ApiVersions
-5 and UnregisterController (4.4); for brokers with topic data StreamsGroupTopologyDescriptionUpdate (4.4), and newer
-versions of what the table calls their business. In ApiVersions 5 a client says which cluster and node it means: another
-broker answers REBOOTSTRAP_REQUIRED, and controllers do not compare, as in Kafka.
+- UnregisterController needs metadata.version 33 (4.4-IV2), as in Kafka.
+- ListGroups returns an empty list. kafka-configs calls it before describing group configs.
+- FindCoordinator, InitProducerId and ListTransactions are offered while Kafka's brokers are registered, because clients
+  may ask any broker. Coordinators are always Kafka's brokers. An idempotent producer gets its id from the active
+  controller, a transactional one from its coordinator.
+- Only controllers list the active controller in Metadata. So librdkafka, bootstrapped at controllers, may drop that
+  connection and fail a request with `_DESTROY_BROKER`. Bootstrap it at brokers.
+- In ApiVersions 5 a client names the cluster and node that it expects. A different broker returns REBOOTSTRAP_REQUIRED.
+  Controllers do not check this, as in Kafka.
+- New since Kafka 4.1: AddRaftVoter 1 (4.2), BrokerHeartbeat 2 (4.3), and ApiVersions 5, UnregisterController and
+  StreamsGroupTopologyDescriptionUpdate (4.4).
 
 Written from the code (`python -m tests.metadata.protocol.apis_page --rewrite`); a test compares them.
 
@@ -63,7 +61,7 @@ _CONTROLLERS_HEAD: Final = """
 """
 
 _OWN_HEAD: Final = """
-## Ours
+## Quorate's own APIs
 
 Requests that Kafka does not have. Clients skip the keys that they do not know.
 
@@ -77,18 +75,18 @@ OWN: Final[Mapping[str, str]] = {
 }
 
 PER_RESOURCE: Final[Mapping[str, str]] = {
-    "Metadata": "DESCRIBE on each topic; to have one made on demand CREATE on it or on the cluster",
-    "CreateTopics": "CREATE on each topic or on the cluster; DESCRIBE_CONFIGS on it to be told its configs",
-    "DeleteTopics": "DELETE on each topic or on the cluster; of a name DESCRIBE comes first",
+    "Metadata": "DESCRIBE on each topic; for auto-creation, CREATE on it or on the cluster",
+    "CreateTopics": "CREATE on each topic or on the cluster; DESCRIBE_CONFIGS on it to see its configs",
+    "DeleteTopics": "DELETE on each topic or on the cluster; by name, DESCRIBE is checked first",
     "DescribeConfigs": "DESCRIBE_CONFIGS on each topic or group; on the cluster for brokers and client metrics",
     "AlterConfigs": "ALTER_CONFIGS on each topic or group; on the cluster for brokers and client metrics",
     "IncrementalAlterConfigs": "ALTER_CONFIGS on each topic or group; on the cluster for brokers and client metrics; "
     "CLUSTER_ACTION on it for a controller's log levels",
     "CreatePartitions": "ALTER on each topic",
-    "CreateDelegationToken": "a login that is not by token; CREATE_TOKENS on the user, if it is for somebody else",
-    "DescribeDelegationToken": "a login that is not by token; DESCRIBE on tokens of others, or DESCRIBE_TOKENS on "
+    "CreateDelegationToken": "a non-token login; CREATE_TOKENS on the user, for another owner",
+    "DescribeDelegationToken": "a non-token login; DESCRIBE on tokens of others, or DESCRIBE_TOKENS on "
     "their owners",
-    "DescribeCluster": "nothing at brokers, ALTER on the cluster at controllers; to be told of rights DESCRIBE on it",
+    "DescribeCluster": "nothing at brokers, ALTER on the cluster at controllers; DESCRIBE for authorized operations",
     "DescribeTopicPartitions": "DESCRIBE on each topic",
     "FindCoordinator": "DESCRIBE on each group or transactional id; CLUSTER_ACTION on the cluster for shared "
     "partitions",
@@ -97,12 +95,12 @@ PER_RESOURCE: Final[Mapping[str, str]] = {
 
 _OF_CALLERS: Final = dict.fromkeys(
     ("RenewDelegationToken", "ExpireDelegationToken"),
-    "to be the token's owner or one of its renewers, by a login that is not by token",
+    "to be the token's owner or one of its renewers, by a non-token login",
 )
 _AT_LOGIN: Final = "at login"
 
 GONE: Final = ("LeaderAndIsr", "StopReplica", "UpdateMetadata", "ControlledShutdown")
-"""Kafka 4.0 has given them up."""
+"""Removed in Kafka 4.0."""
 
 
 def is_offered(api: Api) -> bool:
@@ -114,7 +112,7 @@ def is_offered(api: Api) -> bool:
 
 def why_missing(key: int, name: str) -> str | None:
     """As tests/kafka_says/differences.toml has it."""
-    return "Kafka 4.0 has given it up" if name in GONE else reason(f"api broker {key} {name}")
+    return "removed in Kafka 4.0" if name in GONE else reason(f"api broker {key} {name}")
 
 
 def page() -> str:

@@ -2,6 +2,7 @@
 
 import string
 import uuid
+from functools import cache
 from typing import Any
 
 import kio.schema.errors
@@ -37,11 +38,25 @@ _NUMBERS = {
 }
 _KNOWN_TO_KIO = frozenset(kio.schema.errors.ErrorCode)
 _TEXT = st.text(alphabet=string.ascii_letters + ".-_é日", max_size=20)
+_OTHER_KINDS = {
+    "string": _TEXT,
+    "bool": st.booleans(),
+    "uuid": st.integers(0, 2**128 - 1).map(lambda number: uuid.UUID(int=number)),
+    "bytes": st.binary(max_size=200),
+    "records": st.binary(max_size=200),
+    "error_code": st.sampled_from([code for code in ErrorCode if code in _KNOWN_TO_KIO]),
+    "float64": st.floats(allow_nan=False),  # a NaN is not equal to itself
+}
 
 
 def values(api: Any, version: int, *, is_request: bool) -> st.SearchStrategy[Any]:
     """Values that say only what this version can say."""
-    return _struct(message_plan(api.request if is_request else api.response, version, is_request=is_request))
+    return _message(api.request if is_request else api.response, version, is_request)
+
+
+@cache
+def _message(value_class: type, version: int, is_request: bool) -> st.SearchStrategy[Any]:
+    return _struct(message_plan(value_class, version, is_request=is_request))
 
 
 def _struct(plan: StructPlan) -> st.SearchStrategy[Any]:
@@ -55,15 +70,7 @@ def _field(field: WireField) -> st.SearchStrategy[Any]:
     elif field.kind in _NUMBERS:
         one = st.integers(*_NUMBERS[field.kind])
     else:
-        one = {
-            "string": _TEXT,
-            "bool": st.booleans(),
-            "uuid": st.integers(0, 2**128 - 1).map(lambda number: uuid.UUID(int=number)),
-            "bytes": st.binary(max_size=200),
-            "records": st.binary(max_size=200),
-            "error_code": st.sampled_from([code for code in ErrorCode if code in _KNOWN_TO_KIO]),
-            "float64": st.floats(allow_nan=False),  # a NaN is not equal to itself
-        }[field.kind]
+        one = _OTHER_KINDS[field.kind]
     if field.is_array:
         one = st.lists(one, max_size=3).map(tuple)
     if field.nullable:

@@ -17,13 +17,13 @@ def test_a_reason_stands_beside_each_api_that_is_missing_and_beside_no_other() -
     assert set(OWN_NAMES.values()) == OWN.keys()
 
 
-def test_rights_that_are_asked_for_thing_by_thing_are_told() -> None:
+def test_rights_that_are_asked_for_thing_by_thing_are_reported() -> None:
     per_resource = {api.name for api in APIS.values() if api.access is Access.PER_RESOURCE}
 
     assert per_resource == PER_RESOURCE.keys()
 
 
-def test_what_differs_between_brokers_and_controllers_is_told() -> None:
+def test_what_differs_between_brokers_and_controllers_is_reported() -> None:
     differing = [api.name for api in APIS.values() if api.access_at_controllers is not api.access]
 
     assert all("at controllers" in PER_RESOURCE[name] for name in differing)

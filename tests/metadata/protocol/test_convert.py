@@ -130,7 +130,7 @@ def test_a_downgrade_is_allowed_or_not_in_the_oldest_form(upgrade_type: int, aft
     assert resaid(request, 1) == request
 
 
-def test_all_topics_and_no_topics_are_told_apart_where_the_version_can() -> None:
+def test_all_topics_and_no_topics_are_distinguished_where_the_version_can() -> None:
     everything, nothing = cluster.MetadataRequest(), cluster.MetadataRequest(topics=())
 
     assert resaid(everything, 0).topics is None

@@ -28,6 +28,7 @@ from quorate.metadata.protocol.table import (
 )
 from quorate.metadata.protocol.writing import write_message
 from tests.metadata.protocol.messages import IDS, MESSAGES, values
+from tests.sizes import size
 
 _EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 EVERY_MESSAGE = pytest.mark.parametrize(("api", "version", "is_request"), MESSAGES, ids=IDS)
@@ -40,7 +41,7 @@ def written(value: Any, version: int, *, is_request: bool) -> bytes:
 
 
 @EVERY_MESSAGE
-@settings(max_examples=8, deadline=None)
+@settings(max_examples=size(4, full=8), deadline=None)
 @given(data=st.data())
 def test_reading_undoes_writing_and_kio_agrees(
     data: st.DataObject, api: Api, version: int, is_request: bool
@@ -102,7 +103,7 @@ def assert_same(theirs: Any, ours: Any, version: int) -> None:
 
 
 @EVERY_MESSAGE
-@settings(max_examples=3, deadline=None)
+@settings(max_examples=size(2, full=3), deadline=None)
 @given(data=st.data())
 def test_a_message_cut_short_is_none_and_a_longer_one_only_as_a_request(
     data: st.DataObject, api: Api, version: int, is_request: bool
@@ -126,7 +127,7 @@ REQUEST_IDS = [f"{api.name}-v{version}" for api, version in REQUESTS]
 
 
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
-@settings(max_examples=5, deadline=None)
+@settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())
 def test_every_request_can_be_refused_in_its_own_version(data: st.DataObject, api: Api, version: int) -> None:
     sent = data.draw(values(api, version, is_request=True))
@@ -157,7 +158,7 @@ def test_random_bytes_are_a_request_or_the_peers_fault(key: int, version: int, r
 
 
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
-@settings(max_examples=5, deadline=None)
+@settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())
 def test_a_damaged_request_is_a_request_or_the_peers_fault(
     data: st.DataObject, api: Api, version: int

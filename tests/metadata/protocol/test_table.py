@@ -169,7 +169,7 @@ def test_the_answer_to_api_versions_never_has_tags_in_its_head() -> None:
     assert decode_response(API_VERSIONS, 4, data[4:]) == answer
 
 
-def test_api_versions_in_an_unknown_version_is_told_the_range_as_v0() -> None:
+def test_api_versions_in_an_unknown_version_returns_the_range_as_v0() -> None:
     """librdkafka asks again with the greatest version of that body (KIP-511)."""
     data = encode_response(API_VERSIONS, 0, 9, unsupported_api_versions())
 
@@ -199,7 +199,7 @@ def test_a_feature_from_0_is_shown_from_v4_on_only() -> None:
 
 
 @pytest.mark.parametrize("head", ["0012 0063 00000007 0002 6d65", "7fff 0000 00000007 0002 6d65"])
-def test_what_is_not_spoken_is_told_with_its_head(head: str) -> None:
+def test_what_is_not_spoken_is_reported_with_its_head(head: str) -> None:
     frame = bytes.fromhex(head) + b"anything"
 
     with pytest.raises(UnsupportedRequest) as caught:

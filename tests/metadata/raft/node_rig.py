@@ -24,6 +24,7 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.raft.snapshot_writer import SnapshotSource, snapshot_batches
@@ -122,6 +123,9 @@ class Machine:
             self.when_loading()
             yield
         self._hear(f"loaded {snapshot_id}")
+
+    def load_image(self, end: OffsetAndEpoch, image: object) -> None:
+        self._hear(f"loaded the image at {end}")
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self.leads = None
@@ -287,6 +291,7 @@ async def running(
     prepare: Callable[[Bench], None] = lambda bench: None,
     snapshot_bytes: int = 1 << 40,
     floor_bytes: int = 0,
+    cache: ImageCache | None = None,
 ) -> AsyncIterator[Bench]:
     """Node 1 of these voters, over a log with these batches, already durable."""
     log, elections, peers, machine = Disk(), Elections(), Peers(), Machine()
@@ -315,6 +320,7 @@ async def running(
         machine=machine,
         schedule=SnapshotSchedule(snapshot_bytes, 0),
         free_space_floor_bytes=floor_bytes,
+        cache=cache,
     )
     bench = Bench(clock, node, log, elections, peers, machine)
     prepare(bench)

@@ -7,6 +7,7 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.metadata.clock import now_ms
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core import takeover
 from quorate.metadata.raft.core.events import SpaceChanged
@@ -19,7 +20,6 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
-from quorate.metadata.raft.node import now_ms
 from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records import AnyRecord, ConfigRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -219,19 +219,20 @@ async def test_the_core_knows_while_the_replay_is_far_behind(
     assert replaying == [True, True, True, False, False]
 
 
-def test_neighbours_take_their_snapshots_at_other_offsets() -> None:
+@pytest.mark.parametrize("limits", [(600, 0), (10**6, 600)], ids=["by size", "by time"])
+def test_neighbours_take_their_snapshots_at_other_offsets(limits: tuple[int, int]) -> None:
     def offsets(node_id: int) -> Iterator[int]:
-        schedule = SnapshotSchedule.of(node_id, 600, 0)
+        schedule = SnapshotSchedule.of(node_id, *limits)
         for offset in range(100, 1300, 100):
             schedule.applied(100)
-            if schedule.due(0):
-                schedule.taken(0)
+            if schedule.due(offset):
+                schedule.taken(offset)
                 yield offset
 
     assert [[*offsets(node_id)] for node_id in (1, 2, 3)] == [[500, 1100], [400, 1000], [300, 900]]
 
 
-async def test_it_is_told_that_it_leads_when_it_has_seen_all_that_is_committed(mock_clock: Clock) -> None:
+async def test_leadership_is_announced_after_all_committed_records_are_applied(mock_clock: Clock) -> None:
     async with running(mock_clock, written=LONG_LOG, prepare=slow_to_apply) as bench:
         await bench.until_leader()
 
@@ -472,6 +473,23 @@ async def until_held(bench: Bench, snapshot_id: OffsetAndEpoch) -> int:
     return len(reads)
 
 
+async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as bench:
+        await bench.until_leader()
+        monkeypatch.setattr(bench.node, "_report_replay", lambda: None)
+        bench.node.core.replaying, records = True, iter([NoOpRecord()])
+        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records)
+        for _ in range(3):
+            bench.node.request_turn()
+            await bench.pass_ms(1_000)
+        assert next(records, None) is not None
+
+        bench.node.core.replaying = False
+        await until_held(bench, snapshot_id)
+
+
 async def test_a_snapshot_is_written_in_slices_and_rests_between_them(mock_clock: Clock) -> None:
     async with running(mock_clock, snapshot_bytes=1) as bench:
         await bench.until_leader()
@@ -528,7 +546,7 @@ async def test_a_snapshot_that_cannot_be_written_leaves_nothing_and_ends_the_nod
 # --- the rest -------------------------------------------------------------------------------------------
 
 
-async def test_a_request_that_names_another_cluster_is_told_so(mock_clock: Clock) -> None:
+async def test_a_request_that_names_another_cluster_is_rejected(mock_clock: Clock) -> None:
     async with running(mock_clock, voters=(1, 2, 3)) as bench:
         replies: list[Response | None] = []
         bench.node.receive(vote_request(2, epoch=1), "another", replies.append)

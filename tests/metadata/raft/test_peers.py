@@ -1,4 +1,4 @@
-"""Links to the other replicas: what becomes of a request, told exactly once and in the words of the core."""
+"""Links to the other replicas: what becomes of a request, reported exactly once and in the words of the core."""
 
 import socket
 from collections.abc import AsyncIterator, Sequence
@@ -14,13 +14,12 @@ import trio.testing
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, Connection, FailureKind, greet
-from quorate.metadata.network.connection import Failure as NoAnswer
+from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, greet
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, SupportedFeatureKey
 from quorate.metadata.protocol.raft import VoteResponse as WireVoteResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
 from quorate.metadata.raft.core.effects import Peer, SendRequest
-from quorate.metadata.raft.core.events import Correlation, Event, Failure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.events import Correlation, Event, PeerFailure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     LeaderAndEpoch,
     Request,
@@ -151,7 +150,7 @@ async def connected() -> AsyncIterator[tuple[MemoryLinks, Remote]]:
         yield links, remote
 
 
-def failed(*numbers: int, why: Failure) -> list[Event]:
+def failed(*numbers: int, why: PeerFailure) -> list[Event]:
     return [RequestFailed(Correlation(number), why) for number in numbers]
 
 
@@ -175,15 +174,15 @@ async def test_requests_that_wait_for_a_connection_share_it_and_leave_in_order()
 @pytest.mark.parametrize(
     ("kind", "told"),
     [
-        (FailureKind.REFUSED, Failure.REFUSED),
-        (FailureKind.RESET, Failure.RESET),
-        (FailureKind.TIMED_OUT, Failure.TIMED_OUT),
-        (FailureKind.UNREACHABLE, Failure.TIMED_OUT),
-        (FailureKind.NOT_KAFKA, Failure.TIMED_OUT),
+        (FailureKind.REFUSED, PeerFailure.REFUSED),
+        (FailureKind.RESET, PeerFailure.RESET),
+        (FailureKind.TIMED_OUT, PeerFailure.TIMED_OUT),
+        (FailureKind.UNREACHABLE, PeerFailure.TIMED_OUT),
+        (FailureKind.NOT_KAFKA, PeerFailure.TIMED_OUT),
     ],
 )
 async def test_an_attempt_that_fails_fails_all_that_wait_and_is_not_made_again(
-    kind: FailureKind, told: Failure
+    kind: FailureKind, told: PeerFailure
 ) -> None:
     async with linked() as links:
         links.refuses = ConnectFailed(kind, "the test says so")
@@ -206,16 +205,16 @@ async def test_after_a_refusal_the_next_request_tries_again() -> None:
         await links.remotes[0].answer_next(response_to_wire(ANSWER))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert links.events == [*failed(1, why=Failure.REFUSED), ResponseReceived(Correlation(2), ANSWER)]
+        assert links.events == [*failed(1, why=PeerFailure.REFUSED), ResponseReceived(Correlation(2), ANSWER)]
 
 
-async def test_a_connection_that_breaks_resets_what_is_under_way_and_the_next_request_connects_anew() -> None:
+async def test_a_broken_connection_resets_pending_requests_and_the_next_request_reconnects() -> None:
     async with connected() as (links, remote):
         links.send(vote(2))
         links.send(vote(3))
         await remote.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
-        assert links.events == failed(2, 3, why=Failure.RESET)
+        assert links.events == failed(2, 3, why=PeerFailure.RESET)
         assert links.attempts == 1  # whether to ask again is the core's decision
 
         links.send(vote(4))
@@ -228,23 +227,23 @@ async def test_silence_is_a_timeout_and_keeps_the_connection(autojump_clock: Clo
         began = trio.current_time()
         links.send(vote(2))
         await trio.sleep(TIMEOUT_MS / 1000 + 0.1)
-        assert links.events == failed(2, why=Failure.TIMED_OUT)
+        assert links.events == failed(2, why=PeerFailure.TIMED_OUT)
         assert trio.current_time() - began < 2 * TIMEOUT_MS / 1000
 
         links.send(vote(3))
-        assert await remote.answer_next(response_to_wire(ANSWER)) == 2  # too late, and told to nobody
+        assert await remote.answer_next(response_to_wire(ANSWER)) == 2  # too late, and dropped
         assert await remote.answer_next(response_to_wire(ANSWER)) == 3
         await trio.testing.wait_all_tasks_blocked()
         assert links.events[1:] == [ResponseReceived(Correlation(3), ANSWER)]
 
 
-async def test_what_the_peer_does_not_speak_is_told_as_that() -> None:
+async def test_what_the_peer_does_not_speak_is_reported_as_that() -> None:
     async with linked() as links:
         links.offers = attrs.evolve(OFFERS, api_keys=offered({API_VERSIONS}))
         links.send(vote(1))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert links.events == failed(1, why=Failure.UNSUPPORTED)
+        assert links.events == failed(1, why=PeerFailure.UNSUPPORTED)
 
 
 async def test_an_answer_that_makes_no_sense_is_no_sign_of_a_dead_process() -> None:
@@ -253,7 +252,7 @@ async def test_an_answer_that_makes_no_sense_is_no_sign_of_a_dead_process() -> N
         await remote.answer_next(WireVoteResponse())  # no topic in it
         await trio.testing.wait_all_tasks_blocked()
 
-        assert links.events == failed(2, why=Failure.TIMED_OUT)
+        assert links.events == failed(2, why=PeerFailure.TIMED_OUT)
 
 
 @pytest.mark.parametrize(("features", "spoken"), [(OFFERS.supported_features, (0, 1)), ((), None)])
@@ -274,7 +273,7 @@ async def test_who_asks_again_at_the_moment_of_a_loss_gets_a_new_connection() ->
     class AsksAgain(MemoryLinks):
         def take(self, event: Event) -> None:
             self.events.append(event)
-            if event == RequestFailed(Correlation(1), Failure.RESET):
+            if event == RequestFailed(Correlation(1), PeerFailure.RESET):
                 self.send(vote(2))
 
     links = AsksAgain()
@@ -284,7 +283,7 @@ async def test_who_asks_again_at_the_moment_of_a_loss_gets_a_new_connection() ->
         await trio.testing.wait_all_tasks_blocked()
         await links.remotes[0].stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
-        assert links.events == failed(1, why=Failure.RESET)
+        assert links.events == failed(1, why=PeerFailure.RESET)
         assert await links.remotes[1].answer_next(response_to_wire(ANSWER)) == 2
         nursery.cancel_scope.cancel()
 
@@ -300,7 +299,7 @@ async def test_a_peer_of_another_cluster_is_complained_of_once() -> None:
                 await remote.answer_next(WireVoteResponse(error_code=ErrorCode.inconsistent_cluster_id))
                 await trio.testing.wait_all_tasks_blocked()
 
-        assert links.events == failed(2, 3, why=Failure.TIMED_OUT)
+        assert links.events == failed(2, 3, why=PeerFailure.TIMED_OUT)
         assert [(one["event"], one["peer"]) for one in logs] == [
             ("unusable response from peer", "peer.example:9093")
         ]
@@ -315,11 +314,11 @@ async def test_a_peer_that_takes_this_node_for_a_stranger_says_what_to_do() -> N
             await remote.answer_next(WireVoteResponse(error_code=ErrorCode.cluster_authorization_failed))
             await trio.testing.wait_all_tasks_blocked()
 
-        assert links.events == failed(2, why=Failure.TIMED_OUT)
+        assert links.events == failed(2, why=PeerFailure.TIMED_OUT)
         assert "super.users" in logs[0]["why"]
 
 
-async def test_what_each_peer_said_last_can_be_told() -> None:
+async def test_what_each_peer_said_last_can_be_reported() -> None:
     other = Peer(NodeId(3), Endpoint("CONTROLLER", "other.example", 9093))
     async with connected() as (links, remote):
         links.refuses = ConnectFailed(FailureKind.REFUSED, "nothing listens there")
@@ -335,14 +334,14 @@ async def test_what_each_peer_said_last_can_be_told() -> None:
 
 
 @pytest.mark.parametrize(("leader", "told"), [(1, True), (7, False)])
-async def test_who_is_told_that_a_controller_has_its_id_is_told_what_to_do(leader: int, told: bool) -> None:
+async def test_an_id_conflict_with_a_controller_is_reported_with_a_remedy(leader: int, told: bool) -> None:
     """A broker knows of no active controller then: it would be itself."""
     async with connected() as (links, remote):
         links.send(vote(2))
         named = LeaderAndEpoch(Epoch(4), NodeId(leader), Endpoint("CONTROLLER", "c", 9093))
         await remote.answer_next(response_to_wire(VoteResponse(leader=named)))
         await trio.testing.wait_all_tasks_blocked()
-        links.fail(vote(3), NoAnswer(kind=FailureKind.CLOSED, written=True, text="this side ends"))
+        links.fail(vote(3), Failure(kind=FailureKind.CLOSED, written=True, text="this side ends"))
 
         (said,) = links.last_said().values()
         assert said.startswith(f"says that node {leader} at c:9093 is the active controller of epoch 4")
@@ -377,7 +376,7 @@ async def test_a_link_that_nobody_wants_is_forgotten_and_made_again(autojump_clo
     async with connected() as (links, remote):
         await remote.stream.aclose()
         await trio.sleep(61)
-        assert links._links == {}
+        assert links._pool._links == {}
 
         links.send(vote(2))
         await trio.testing.wait_all_tasks_blocked()
@@ -416,7 +415,7 @@ async def test_a_dead_process_refuses() -> None:
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))  # and does not listen
         assert await outcome_of_dialling(bound.getsockname()[1]) == RequestFailed(
-            Correlation(1), Failure.REFUSED
+            Correlation(1), PeerFailure.REFUSED
         )
 
 
@@ -433,7 +432,7 @@ async def test_a_process_that_dies_meanwhile_resets() -> None:
         event = await outcome_of_dialling(listener.socket.getsockname()[1])
     await listener.aclose()
 
-    assert event == RequestFailed(Correlation(1), Failure.RESET)
+    assert event == RequestFailed(Correlation(1), PeerFailure.RESET)
 
 
 # ---- who answers
@@ -469,7 +468,7 @@ async def test_only_who_is_looked_for_is_asked(
     async with linked() as links:
         links.offers = offers
         events = await sent_to(links, must_identify=must_identify)
-        assert events == ([] if spoken_to else [RequestFailed(Correlation(1), Failure.WRONG_REPLICA)])
+        assert events == ([] if spoken_to else [RequestFailed(Correlation(1), PeerFailure.WRONG_REPLICA)])
         if spoken_to:
             await links.remotes[-1].answer_next(response_to_wire(ANSWER))
 
@@ -480,7 +479,9 @@ async def test_any_voter_will_do(offers: ApiVersionsResponse, spoken_to: bool) -
         links.offers = offers
         links.send(vote(1, attrs.evolve(PEER, replica=None, voters=Bench().core.voters)))
         await trio.testing.wait_all_tasks_blocked()
-        assert links.events == ([] if spoken_to else [RequestFailed(Correlation(1), Failure.WRONG_REPLICA)])
+        assert links.events == (
+            [] if spoken_to else [RequestFailed(Correlation(1), PeerFailure.WRONG_REPLICA)]
+        )
         if spoken_to:
             await links.remotes[-1].answer_next(response_to_wire(ANSWER))
 

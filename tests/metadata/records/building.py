@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.records import (
     AnyRecord,
     BrokerEndpoint,

@@ -1,7 +1,7 @@
 """The bytes of every record version, in both forms: what a log holds today must be readable for ever.
 
 `golden/records.txt` holds, for each class and version, a record with every field set and one with as little as
-possible. `python -m tests.metadata.records.test_golden_records --rewrite` writes the file anew; a difference in an
+possible. `python -m tests.metadata.records.test_golden_records --rewrite` writes the file again; a difference in an
 old line is a format that old logs do not have.
 """
 

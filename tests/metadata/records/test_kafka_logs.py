@@ -4,17 +4,12 @@ import pathlib
 
 import pytest
 
-from quorate.metadata.image import (
-    MetadataDelta,
-    MetadataImage,
-    Provenance,
-    TransactionGate,
-    difference,
-    digest,
-    image_records,
-)
+from quorate.admin.directories.image import ImageBuilder
+from quorate.metadata.image.changes import difference
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import MigrationState
-from quorate.metadata.records.kafka_format import KafkaBatch, decode_batches
+from quorate.metadata.records.kafka_format import decode_batches
 from tests import ROOT
 
 ARTEFACTS = ROOT / "tests" / "artefacts" / "kafka"
@@ -23,23 +18,11 @@ CASES = [("3.9.2", 255, 4, 21), ("4.3.1", 272, 2, 30)]
 
 def load(path: pathlib.Path, end: int) -> MetadataImage:
     """The image of a log or snapshot below an offset, batch by batch as a broker would see it."""
-    gate, image = TransactionGate(), MetadataImage.EMPTY
+    builder = ImageBuilder()
     for batch in decode_batches(path.read_bytes()):
         if not batch.is_control and batch.base_offset < end:
-            image = _with(image, gate, batch)
-    return image
-
-
-def _with(image: MetadataImage, gate: TransactionGate, batch: KafkaBatch) -> MetadataImage:
-    release = gate.offer(batch.base_offset, batch.records)
-    if release is None:
-        return image
-    delta = MetadataDelta(image)
-    for offset, record in release.records:
-        delta.replay(record, offset)
-    return delta.apply(
-        Provenance(offset=release.last_offset, epoch=batch.epoch, append_time_ms=batch.append_time_ms)
-    )
+            builder.add_records(batch, batch.records)
+    return builder.image()
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)

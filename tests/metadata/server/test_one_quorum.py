@@ -1,4 +1,4 @@
-"""Servers of one quorum are told from servers of several, by what they say of it."""
+"""Servers of one quorum are distinguished from servers of several, by what they say of it."""
 
 import uuid
 

@@ -10,9 +10,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.server.startup import (
     CannotListen,
-    bind_listeners,
-    bind_metrics,
-    close_listeners,
+    bound_sockets,
     connection_limiter,
 )
 
@@ -53,20 +51,20 @@ def can_be_bound(port: int) -> bool:
 
 
 async def test_a_port_left_to_the_system_is_advertised_as_it_turned_out(tmp_path: pathlib.Path) -> None:
-    bound = await bind_listeners(config(tmp_path, 0, 0))
-    ports = [one.advertised.port for one in bound]
+    async with bound_sockets(config(tmp_path, 0, 0)) as (bound, _):
+        ports = [one.advertised.port for one in bound]
 
-    assert 0 not in ports
-    for port in ports:
-        await (await trio.open_tcp_stream("127.0.0.1", port)).aclose()
-    await close_listeners(bound)
+        assert 0 not in ports
+        for port in ports:
+            await (await trio.open_tcp_stream("127.0.0.1", port)).aclose()
 
 
 async def test_what_is_advertised_stands_above_what_is_bound(tmp_path: pathlib.Path) -> None:
-    bound = await bind_listeners(config(tmp_path, 0, advertised_listeners="C0://quorum.example:19093"))
-
-    assert [(one.advertised.host, one.advertised.port) for one in bound] == [("quorum.example", 19093)]
-    await close_listeners(bound)
+    async with bound_sockets(config(tmp_path, 0, advertised_listeners="C0://quorum.example:19093")) as (
+        bound,
+        _,
+    ):
+        assert [(one.advertised.host, one.advertised.port) for one in bound] == [("quorum.example", 19093)]
 
 
 async def test_if_one_listener_cannot_be_bound_none_stays_bound(tmp_path: pathlib.Path) -> None:
@@ -75,7 +73,8 @@ async def test_if_one_listener_cannot_be_bound_none_stays_bound(tmp_path: pathli
         taken.listen()
         first, second = free_port(), taken.getsockname()[1]
         with pytest.raises(CannotListen) as refused:
-            await bind_listeners(config(tmp_path, first, second))
+            async with bound_sockets(config(tmp_path, first, second)):
+                pass
 
     assert str(refused.value) == (
         f"Cannot listen on 127.0.0.1:{second} (listener C1 of node 1)\n"
@@ -91,11 +90,11 @@ async def test_if_metrics_cannot_be_bound_no_listener_stays_bound(tmp_path: path
         taken.listen()
         where = Address(*taken.getsockname())
         settings = config(tmp_path, free_port(), quorate_metrics_listener=str(where))
-        bound = await bind_listeners(settings)
         with pytest.raises(CannotListen, match=f"Cannot listen on {where} .metrics of node 1"):
-            await bind_metrics(settings, bound)
+            async with bound_sockets(settings):
+                pass
 
-    assert can_be_bound(bound[0].advertised.port)
+    assert can_be_bound(settings.listeners[0].port)
 
 
 async def test_a_host_that_is_not_of_this_machine_is_refused_with_the_systems_reason(
@@ -104,20 +103,18 @@ async def test_a_host_that_is_not_of_this_machine_is_refused_with_the_systems_re
     elsewhere = config(tmp_path, 9093, listeners="C0://192.0.2.1:9093")
 
     with pytest.raises(CannotListen, match="why: Cannot assign requested address"):
-        await bind_listeners(elsewhere)
+        async with bound_sockets(elsewhere):
+            pass
 
 
 async def test_all_are_let_go_also_by_who_was_cancelled(tmp_path: pathlib.Path) -> None:
     settings = config(tmp_path, 0, 0, quorate_metrics_listener="127.0.0.1:0")
-    bound = await bind_listeners(settings)
-    metrics = await bind_metrics(settings, bound)
-    assert metrics is not None
-    ports = [*(one.advertised.port for one in bound), metrics.address.port]
-    assert not any(can_be_bound(port) for port in ports)
-
     with trio.CancelScope() as scope:
-        scope.cancel()
-        await close_listeners(bound, metrics)
+        async with bound_sockets(settings) as (bound, metrics):
+            assert metrics is not None
+            ports = [*(one.advertised.port for one in bound), metrics.address.port]
+            assert not any(can_be_bound(port) for port in ports)
+            scope.cancel()
 
     assert all(can_be_bound(port) for port in ports)
 

@@ -113,7 +113,7 @@ def test_a_directory_has_one_process(bench: Bench) -> None:
 
 class TestTornTails:
     @pytest.mark.parametrize("cut", [1, 5, 11, 20])
-    def test_a_half_written_group_is_cut_off_and_told(self, bench: Bench, cut: int) -> None:
+    def test_a_half_written_group_is_cut_off_and_reported(self, bench: Bench, cut: int) -> None:
         bench.do(Create("/a"))
         before, end = bench.picture(), self.end(bench)
         bench.do(Create("/b"), Create("/c"))

@@ -298,7 +298,7 @@ class TestWatches:
         assert told(bench.do(SetData("/a", b"y"))) == []
         assert state.watches.count() == 0
 
-    def test_a_deletion_is_told_once_to_one_who_watches_both(self, bench: Bench) -> None:
+    def test_a_deletion_notifies_a_client_with_both_watches_once(self, bench: Bench) -> None:
         bench.make("/a")
         bench.state.get("/a", "me")
         bench.state.children("/a", "me")

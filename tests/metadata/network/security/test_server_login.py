@@ -121,7 +121,7 @@ async def test_who_logs_in_is_known_to_the_service(autojump_clock: trio.testing.
         assert await served.principal(client) == "User:alice"
 
 
-async def test_a_wrong_password_is_told_later_and_ends_the_connection(
+async def test_a_wrong_password_is_rejected_after_a_delay_and_ends_the_connection(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -381,7 +381,7 @@ async def test_our_client_says_why_it_is_not_let_in(
         assert "Check" in str(failed.value) or "zero byte" in str(failed.value)
 
 
-async def test_who_did_not_log_in_is_told_that_a_login_may_be_wanted(
+async def test_an_unauthenticated_client_gets_a_hint_to_log_in(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """ApiVersions is answered to everybody, so that a client only learns it from its first request."""

@@ -132,7 +132,7 @@ async def test_what_openssl_wants_to_say_while_it_is_fed_is_said_at_once(context
     async with connected(contexts) as (client, server):
 
         def take(_: bytes) -> bool:
-            client._outgoing.write(b"an alert")  # as for a client that asks to negotiate anew
+            client._outgoing.write(b"an alert")  # as for a client that asks to negotiate again
             return True
 
         async with trio.open_nursery() as nursery:
@@ -199,7 +199,7 @@ async def test_after_the_socket_is_closed_nothing_is_written(contexts: Contexts)
             await server.send_all(b"x")
 
 
-async def test_who_is_not_believed_is_told_why(contexts: Contexts, tmp_path: pathlib.Path) -> None:
+async def test_an_untrusted_peer_gets_the_reason(contexts: Contexts, tmp_path: pathlib.Path) -> None:
     stranger = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     stranger.load_cert_chain(Certificates(tmp_path).issue("stranger.pem", "localhost"))
     ours, theirs = socket_pair()

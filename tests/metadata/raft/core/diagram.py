@@ -10,8 +10,8 @@ PAGE = ROOT / "docs" / "transitions.md"
 _HEAD = """# The roles of a replica
 
 Drawn from `metadata/raft/core/transitions.py` (`python -m tests.metadata.raft.core.diagram --rewrite`); a test compares
-them. A change that is not here raises, and changes nothing. Every role becomes Unattached when a higher epoch without a
-known leader is heard of, and Follower when the leader of this or a higher epoch is; those arrows are left out.
+them. Any other transition raises an error. The diagram omits two that every role has: to Unattached on a higher epoch
+without a known leader, and to Follower on learning the leader of this or a higher epoch.
 
 """
 

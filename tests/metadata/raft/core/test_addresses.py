@@ -9,7 +9,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core.effects import Peer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -35,7 +35,7 @@ def asked(bench: Bench, kind: type[Request], node: int) -> SendRequest:
     return next(one for one, _ in bench.sent(kind) if one.peer.id == node)
 
 
-def fail(bench: Bench, request: SendRequest, failure: Failure) -> None:
+def fail(bench: Bench, request: SendRequest, failure: PeerFailure) -> None:
     bench.step(RequestFailed(request.correlation, failure))
 
 
@@ -55,7 +55,7 @@ def test_a_voter_that_does_not_answer_is_looked_for_at_the_next_place() -> None:
     bench = Bench()
     bench.until_timeout()
     places = []
-    for failure in (Failure.REFUSED, Failure.WRONG_REPLICA, Failure.TIMED_OUT):
+    for failure in (PeerFailure.REFUSED, PeerFailure.WRONG_REPLICA, PeerFailure.TIMED_OUT):
         request = asked(bench, VoteRequest, 2)
         places.append(request.peer.endpoint)
         fail(bench, request, failure)
@@ -63,8 +63,8 @@ def test_a_voter_that_does_not_answer_is_looked_for_at_the_next_place() -> None:
     assert places == [endpoint(2), endpoint(3), endpoint(2)], "the log's address, and the bootstrap servers"
 
 
-@pytest.mark.parametrize("failure", [Failure.RESET, Failure.UNSUPPORTED])
-def test_where_it_was_it_is_looked_for_again(failure: Failure) -> None:
+@pytest.mark.parametrize("failure", [PeerFailure.RESET, PeerFailure.UNSUPPORTED])
+def test_where_it_was_it_is_looked_for_again(failure: PeerFailure) -> None:
     bench = Bench()
     bench.until_timeout()
     fail(bench, asked(bench, VoteRequest, 2), failure)
@@ -74,7 +74,7 @@ def test_where_it_was_it_is_looked_for_again(failure: Failure) -> None:
 def test_it_stays_where_it_answered() -> None:
     bench = Bench()
     bench.until_timeout()
-    fail(bench, asked(bench, VoteRequest, 2), Failure.REFUSED)
+    fail(bench, asked(bench, VoteRequest, 2), PeerFailure.REFUSED)
     bench.until_timeout()
     request = asked(bench, VoteRequest, 2)
     assert request.peer.endpoint == endpoint(3)
@@ -85,7 +85,7 @@ def test_it_stays_where_it_answered() -> None:
 def test_what_a_voter_says_of_itself_is_tried_first() -> None:
     bench = Bench()
     bench.until_timeout()
-    fail(bench, asked(bench, VoteRequest, 3), Failure.REFUSED)
+    fail(bench, asked(bench, VoteRequest, 3), PeerFailure.REFUSED)
     announced = BeginQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(3), voter=KEYS[1], endpoints=(NEW,))
     bench.receive(announced)
     assert asked(bench, FetchRequest, 3).peer.endpoint == NEW
@@ -120,7 +120,7 @@ def test_who_does_not_say_who_it_is_is_believed_at_the_address_in_the_log_only()
     bench = Bench()
     bench.until_timeout()
     first = asked(bench, VoteRequest, 2)
-    fail(bench, first, Failure.REFUSED)
+    fail(bench, first, PeerFailure.REFUSED)
     bench.until_timeout()
     assert (first.peer.must_identify, asked(bench, VoteRequest, 2).peer.must_identify) == (False, True)
 
@@ -206,7 +206,7 @@ def test_a_leader_that_is_replaced_answers_for_the_address_it_was_trying() -> No
 
 def test_a_leader_names_the_address_at_which_it_finds_itself() -> None:
     bench = Bench(endpoints=(NEW,))
-    fail(bench, asked(bench, VersionsRequest, 1), Failure.REFUSED)  # at the address in the log
+    fail(bench, asked(bench, VersionsRequest, 1), PeerFailure.REFUSED)  # at the address in the log
     bench = Bench(endpoints=(NEW,))
     bench.find(KEYS[1], NEW)
     bench.become_leader()
@@ -296,7 +296,7 @@ def test_a_follower_fetches_where_its_leader_answers_and_tells_others_what_the_l
     )
     request = asked(bench, FetchRequest, 2)
     assert request.peer.endpoint == NEW
-    fail(bench, request, Failure.REFUSED)
+    fail(bench, request, PeerFailure.REFUSED)
     bench.until_timeout()
     assert asked(bench, FetchRequest, 2).peer.endpoint == endpoint(2)
     assert bench.core.leader_and_epoch.endpoint == NEW
@@ -307,7 +307,7 @@ def test_an_observer_asks_voters_of_its_log_alone_and_goes_where_it_was_served()
     bench = Bench(me=4)
     ((one, _),) = bench.sent(FetchRequest)
     while one.peer.id > 0:  # it draws whom it asks
-        fail(bench, one, Failure.REFUSED)
+        fail(bench, one, PeerFailure.REFUSED)
         bench.until_timeout()
         ((one, _),) = bench.sent(FetchRequest)
     assert one.peer.voters is bench.core.voters
@@ -317,7 +317,7 @@ def test_an_observer_asks_voters_of_its_log_alone_and_goes_where_it_was_served()
     assert asked(bench, FetchRequest, 3).peer.endpoint == NEW
 
 
-def test_an_observer_without_voters_asks_whoever_is_there() -> None:
+def test_an_observer_without_voters_asks_any_reachable_node() -> None:
     bench = Bench(me=4, voters=())
     ((one, _),) = bench.sent(FetchRequest)
     assert one.peer.voters is None
@@ -342,14 +342,14 @@ def test_an_observer_returns_to_an_address_after_the_bootstrap_servers_failed() 
     for _ in range(40):
         request = next_fetch(bench)
         tried.append(request.peer.endpoint)
-        fail(bench, request, Failure.REFUSED)
+        fail(bench, request, PeerFailure.REFUSED)
     assert NEW in tried[1:]
 
 
 def test_an_observer_tries_another_address_that_is_reported_of_the_same_leader() -> None:
     bench = Bench(me=4)
     refer_to_leader(bench, endpoint(3))
-    fail(bench, next_fetch(bench), Failure.REFUSED)
+    fail(bench, next_fetch(bench), PeerFailure.REFUSED)
     refer_to_leader(bench, NEW)
     assert next_fetch(bench).peer.endpoint == NEW
 
@@ -357,7 +357,7 @@ def test_an_observer_tries_another_address_that_is_reported_of_the_same_leader()
 def test_after_a_timeout_an_observer_searches_all_addresses_at_once() -> None:
     bench = Bench(me=4)
     refer_to_leader(bench, NEW)
-    fail(bench, next_fetch(bench), Failure.TIMED_OUT)
+    fail(bench, next_fetch(bench), PeerFailure.TIMED_OUT)
     assert {one.peer.endpoint for one, _ in bench.sent(VersionsRequest)} == {*map(endpoint, (2, 3))}
     bench.find(KEYS[2], endpoint(3))
     assert next_fetch(bench).peer == Peer(NodeId(2), endpoint(3), KEYS[2])
@@ -389,8 +389,8 @@ def test_a_leader_that_reports_a_dead_address_resigns_once_its_new_one_is_commit
     assert bench.role == role
 
 
-@pytest.mark.parametrize("failure", [Failure.REFUSED, Failure.WRONG_REPLICA])
-def test_a_pre_vote_has_its_full_time_after_the_leader_was_not_found(failure: Failure) -> None:
+@pytest.mark.parametrize("failure", [PeerFailure.REFUSED, PeerFailure.WRONG_REPLICA])
+def test_a_pre_vote_has_its_full_time_after_the_leader_was_not_found(failure: PeerFailure) -> None:
     bench = Bench(election=ElectionState(Epoch(3), NodeId(2)))
     while bench.role != "prospective":
         bench.until_timeout()
@@ -411,7 +411,7 @@ def test_an_observer_leaves_frozen_voters_that_open_connections_still_identify(
     for _ in range(100):
         request = next_fetch(bench)
         tried.append(request.peer.endpoint)
-        fail(bench, request, Failure.TIMED_OUT)
+        fail(bench, request, PeerFailure.TIMED_OUT)
         for probe, _ in bench.sent(VersionsRequest):
             if probe.peer.id in frozen and probe.peer.endpoint == endpoint(probe.peer.id):
                 identity = VersionsResponse(kraft_versions=(0, 1), replica=probe.peer.replica)

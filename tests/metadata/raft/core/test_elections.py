@@ -2,7 +2,7 @@
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Failure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     FetchRequest,
@@ -131,7 +131,7 @@ def test_a_leader_whose_connections_only_break_is_replaced_after_the_fetch_timeo
     bench = following()
     began = bench.now_ms
     for _ in range(2):
-        bench.step(RequestFailed(bench.sent(FetchRequest)[0][0].correlation, Failure.RESET))
+        bench.step(RequestFailed(bench.sent(FetchRequest)[0][0].correlation, PeerFailure.RESET))
     while bench.role != "prospective":
         bench.until_timeout()
     assert bench.now_ms <= began + 150
@@ -140,7 +140,7 @@ def test_a_leader_whose_connections_only_break_is_replaced_after_the_fetch_timeo
 
     while bench.role == "prospective":
         for request, _ in bench.sent(VoteRequest)[:1]:
-            bench.step(RequestFailed(request.correlation, Failure.RESET))
+            bench.step(RequestFailed(request.correlation, PeerFailure.RESET))
         bench.until_timeout()
 
     assert bench.role == "candidate"

@@ -4,9 +4,9 @@ import pytest
 
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.core.effects import SendResponse
-from quorate.metadata.raft.core.events import CommitAwaited, Failure, ResignRequested, TimePassed
+from quorate.metadata.raft.core.events import CommitAwaited, PeerFailure, ResignRequested, TimePassed
 from quorate.metadata.raft.core.messages import FetchRequest
-from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS, STEP_MS
+from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS, STEP_MS, Pace
 from quorate.metadata.raft.core.roles import Leader
 from tests.metadata.raft.core.test_addresses import fail, leading, next_fetch
 from tests.paper.rig import KEYS, Bench
@@ -47,14 +47,14 @@ def responses(bench: Bench, commits: int, every_ms: int, max_wait_ms: int = 500)
 
 
 @pytest.mark.parametrize(
-    ("every_ms", "max_wait_ms", "expected"), [(20, 500, 300), (1, 500, 300 // STEP_MS), (1, STEP_MS, 300)]
+    ("every_ms", "max_wait_ms", "expected"), [(20, 500, 350), (1, 500, 10), (1, STEP_MS, 350)]
 )
 def test_only_frequent_commits_reach_a_patient_observer_in_steps(
     every_ms: int, max_wait_ms: int, expected: int
 ) -> None:
     bench = leading()
     responses(bench, 30, every_ms, max_wait_ms)
-    assert responses(bench, 300, every_ms, max_wait_ms) == expected
+    assert responses(bench, 350, every_ms, max_wait_ms) == expected
 
 
 @pytest.fixture
@@ -91,7 +91,18 @@ def test_an_observer_fetches_promptly_for_a_while_after_a_write() -> None:
     bench.step(CommitAwaited())
     for later_ms in (0, PROMPT_FOR_MS):
         bench.now_ms += later_ms
-        fail(bench, request, Failure.REFUSED)
+        fail(bench, request, PeerFailure.REFUSED)
         request = next_fetch(bench)
         waited.append(bench.sent(FetchRequest)[0][1].max_wait_ms)
     assert waited == [STEP_MS, 500]
+
+
+@pytest.mark.parametrize(
+    ("observers", "every_ms", "is_busy"),
+    [(30, 20, False), (100, 20, True), (100, 70, False), (5000, 500, False)],
+)
+def test_more_observers_are_paced_sooner(observers: int, every_ms: int, is_busy: bool) -> None:
+    pace = Pace()
+    for number in range(1001):
+        pace.on_commit(number * every_ms, observers)
+    assert pace.is_busy(1000 * every_ms) is is_busy

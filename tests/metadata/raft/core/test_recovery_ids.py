@@ -85,7 +85,7 @@ def test_operators_and_readers_name_the_cluster_alone() -> None:
     assert effects.send == [RejectClusterId(Token(99))]
 
 
-def test_who_fetches_another_log_is_told_which_one_this_is() -> None:
+def test_a_fetch_for_another_log_learns_the_identity_of_this_one() -> None:
     bench = Bench(recovery_id=OURS)
     receive(bench, fetch_of(KEYS[4]), OLD)
 

@@ -36,7 +36,7 @@ def test_who_parted_from_the_log_below_its_start_gets_a_snapshot_wherever_it_end
     assert answer.diverging is None
 
 
-def test_who_has_the_epoch_of_the_start_is_told_where_it_ended() -> None:
+def test_a_replica_in_the_epoch_of_the_log_start_learns_where_it_ended() -> None:
     bench = leader_with_a_late_start()
     end = bench.core.log.end
 

@@ -31,7 +31,7 @@ def test_only_the_last_ones_count() -> None:
     assert after(*[900] * 1000, *[3] * LOOKS_AT).median_ms == 3
 
 
-def test_it_is_told_at_once_then_once_a_minute_and_when_it_is_over() -> None:
+def test_it_is_reported_at_once_then_once_a_minute_and_when_it_is_over() -> None:
     speed = after(*[340] * 5)
     text = "the disk is slow: it takes 340 ms for a flush (median of the last 20; more than 100)"
     assert speed.status_change(1_000) == text

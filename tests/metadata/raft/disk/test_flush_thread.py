@@ -64,7 +64,7 @@ def run(test: Callable[[], object]) -> None:
     trio.run(test)  # type: ignore[arg-type]
 
 
-def test_a_follower_knows_the_end_of_a_quick_flush_at_once_and_is_not_told_again() -> None:
+def test_a_follower_sees_the_end_of_a_quick_flush_at_once_and_only_once() -> None:
     async def scene() -> None:
         reports = Reports()
         async with flushing(quick, reports, patience_s=LONG_S) as flushes:
@@ -75,7 +75,7 @@ def test_a_follower_knows_the_end_of_a_quick_flush_at_once_and_is_not_told_again
     run(scene)
 
 
-def test_how_long_flushes_took_is_counted_in_time_for_whoever_hears_of_the_end() -> None:
+def test_the_duration_of_a_flush_is_counted_before_its_end_is_announced() -> None:
     async def scene() -> None:
         reports, disk = Reports(), threading.Event()
 
@@ -97,7 +97,7 @@ def test_how_long_flushes_took_is_counted_in_time_for_whoever_hears_of_the_end()
     run(scene)
 
 
-def test_a_leader_never_waits_and_is_told() -> None:
+def test_a_leader_never_waits_and_is_notified() -> None:
     async def scene() -> None:
         reports = Reports()
         async with flushing(quick, reports, patience_s=LONG_S) as flushes:

@@ -105,7 +105,7 @@ async def test_parts_make_the_whole_and_it_is_made_once(
     assert log.read == [ID]
 
 
-async def test_its_bytes_are_the_same_whoever_makes_it(
+async def test_its_bytes_are_deterministic(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     made = []

@@ -1,6 +1,6 @@
 """Texts of refusals, compared exactly with `tests/metadata/golden/errors/log-*.txt`; the directory reads DIR there.
 
-After a change of wording `python -m tests.metadata.raft.log.golden` runs every case and writes its text anew; the diff
+After a change of wording `python -m tests.metadata.raft.log.golden` runs every case and writes its text again; the diff
 is what gets reviewed. A case is a function that makes a directory as it was found and says what opening it says.
 """
 

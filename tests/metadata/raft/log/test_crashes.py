@@ -117,7 +117,7 @@ class Script:
             return
         end = self.rng.choice(ends)
         known.cutting = end
-        # From here on what lies behind the cut is nobody's promise.
+        # From here on what lies behind the cut is not guaranteed.
         known.flushed = min(known.flushed, end)
         log.truncate_to(Offset(end))
         known.batches = [one for one in known.batches if one.end_offset <= end]
@@ -297,7 +297,7 @@ def test_after_a_failed_fsync_nothing_is_tried_again() -> None:
     log.close()
 
 
-def test_what_a_failed_fsync_left_clean_in_memory_is_written_anew_by_the_next_process() -> None:
+def test_what_a_failed_fsync_left_clean_in_memory_is_rewritten_by_the_next_process() -> None:
     """Only the process ended, not the machine: the pages are readable, clean, and not on disk."""
     files = FaultyFiles()
     log = open_log(files)

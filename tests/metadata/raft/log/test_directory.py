@@ -21,7 +21,6 @@ from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.directory import (
     FormatPlan,
     Formatted,
-    InitialVoter,
     OpenDirectory,
     Quorum,
     describe_directory,
@@ -39,6 +38,7 @@ from quorate.metadata.raft.log.errors import (
 )
 from quorate.metadata.raft.log.files import File, Mode, RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
     LOCK,
@@ -275,7 +275,7 @@ def test_what_a_node_leaves_it_finds_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", ["missing", "flipped", "older"])
-def test_a_broker_writes_its_quorum_state_anew(tmp_path: Path, damage: str) -> None:
+def test_a_broker_rewrites_its_quorum_state(tmp_path: Path, damage: str) -> None:
     """It never votes, so it has nothing to remember."""
     formatted(tmp_path, Quorum.NONE)
     _damage_quorum_state(tmp_path, damage)
@@ -628,7 +628,9 @@ def test_what_a_new_volume_has_in_it_is_nothing(tmp_path: Path, name: str) -> No
         pass
 
 
-def test_a_list_with_another_directory_id_is_told_with_and_without_ignore_formatted(tmp_path: Path) -> None:
+def test_a_list_with_another_directory_id_is_reported_with_and_without_ignore_formatted(
+    tmp_path: Path,
+) -> None:
     formatted(tmp_path)
     other = plan(tmp_path, Quorum.INITIAL_CONTROLLERS)
 

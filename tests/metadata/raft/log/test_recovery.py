@@ -624,6 +624,16 @@ def test_each_refusal_has_its_kind(
         open_log(tmp_path)
 
 
+def test_a_start_decodes_the_first_records_and_a_check_all(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _unknown_type(tmp_path)
+    monkeypatch.setattr("quorate.metadata.raft.log.recovery._DECODED_AT_START", 4)
+    survey(RealFiles(), tmp_path, "update").close()
+    with pytest.raises(UnknownRecord):
+        survey(RealFiles(), tmp_path, "read")
+
+
 def test_an_older_snapshot_that_is_damaged_is_not_made_up_for_by_a_newer_one(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     log.append(row(5), Offset(0))

@@ -14,13 +14,13 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.directory import (
     FormatPlan,
     Formatted,
-    InitialVoter,
     Quorum,
     format_directory,
     open_directory,
 )
 from quorate.metadata.raft.log.errors import AlreadyFormatted, NotFormatted
 from quorate.metadata.raft.log.files import File, Mode, RealFiles, storage_failed
+from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import LOCK, RESERVE
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from tests.metadata.raft.log.building import point, row, write_snapshot

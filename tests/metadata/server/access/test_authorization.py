@@ -1,6 +1,7 @@
 """The gate, API by API from the request table: who gets past it, at a broker and at a controller."""
 
 from collections.abc import Iterable
+from functools import cache
 from typing import Any
 
 import pytest
@@ -9,7 +10,8 @@ from structlog.testing import capture_logs
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permission, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.request import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
@@ -61,6 +63,12 @@ class Asked:
 
 def asked(api: Any, principal: str = ALICE) -> Asked:
     """Some request of the newest version."""
+    return Asked(_some_request(api.key), api.last, principal)
+
+
+@cache
+def _some_request(key: int) -> Any:
+    api = APIS[key]
     found: list[Any] = []
 
     @settings(max_examples=1, database=None, derandomize=True)
@@ -69,7 +77,7 @@ def asked(api: Any, principal: str = ALICE) -> Asked:
         found.append(value)
 
     draw()
-    return Asked(found[0], api.last, principal)
+    return found[0]
 
 
 def image(rights: Iterable[Right], permission: Permission = Permission.ALLOW) -> MetadataImage:
@@ -105,7 +113,7 @@ def test_only_the_right_that_an_api_demands_lets_it_in(api: Any, at_controller: 
 
 @pytest.mark.parametrize("at_controller", ROLES)
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
-def test_who_has_no_right_is_told_so_and_one_line_is_logged(api: Any, at_controller: bool) -> None:
+def test_an_unauthorized_request_is_denied_and_one_line_is_logged(api: Any, at_controller: bool) -> None:
     needed = demanded(api, at_controller)
     one = asked(api, "User:ANONYMOUS")
     with capture_logs() as lines:

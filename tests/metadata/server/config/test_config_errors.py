@@ -1,7 +1,7 @@
 """What an operator reads when a configuration is wrong: golden texts, compared exactly.
 
 Each `golden/errors/config-*.txt` holds the role, a file and perhaps variables, and below the line everything that
-is said. After a change of wording `python -m tests.metadata.server.config.test_config_errors` writes the answers anew;
+is said. After a change of wording `python -m tests.metadata.server.config.test_config_errors` writes the answers again;
 the diff is what gets reviewed.
 """
 

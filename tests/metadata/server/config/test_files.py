@@ -113,7 +113,7 @@ def test_a_backslash_with_a_blank_behind_it_continues_nothing(tmp_path: pathlib.
     )
 
 
-def test_letters_that_nobody_sees_are_told_of(tmp_path: pathlib.Path) -> None:
+def test_invisible_characters_are_reported(tmp_path: pathlib.Path) -> None:
     assert "a.properties:2: node.id\u00a0\n    The key has an invisible letter in it" in refusal(
         tmp_path, "a.properties", "a=1\nnode.id\u00a0= 1"
     )

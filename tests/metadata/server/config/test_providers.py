@@ -51,7 +51,7 @@ def test_other_placeholders_are_text() -> None:
     assert raw.texts["key"].value == "${env:SECRET}"
 
 
-def test_what_is_not_there_is_told(tmp_path: pathlib.Path) -> None:
+def test_what_is_not_there_is_reported(tmp_path: pathlib.Path) -> None:
     (tmp_path / "secrets").write_text("other = hush\n")
 
     assert "no variable NONE" in problem("${env:NONE}")

@@ -1,6 +1,7 @@
 """docs/metrics.md, written from the declarations: `python -m tests.metadata.server.metrics.page --rewrite`."""
 
 import sys
+from types import ModuleType
 from typing import Final, Literal
 
 from quorate.broker import metrics as broker
@@ -23,13 +24,20 @@ Kafka's names stand in brackets.
 The tables below are written from the declarations by `python -m tests.metadata.server.metrics.page --rewrite`.
 """
 
+
+def declared_in(module: ModuleType) -> tuple[Family, ...]:
+    """The metrics of a module, in the order of their declarations."""
+    groups = (one.values() if isinstance(one, dict) else [one] for one in vars(module).values())
+    return tuple(one for group in groups for one in group if isinstance(one, Family))
+
+
 _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
-    ("both", "Quorum and log", quorum_metrics.FAMILIES),
-    ("both", "Disk, snapshots, listeners", node_metrics.FAMILIES),
-    ("both", "Metadata", image_metrics.FAMILIES),
-    ("controller", "Controllers only", controller.FAMILIES + partition_health.FAMILIES),
-    ("broker", "Brokers only", broker.FAMILIES),
-    ("both", "Process", process_metrics.FAMILIES + process_metrics.OF_THE_LIBRARY),
+    ("both", "Quorum and log", declared_in(quorum_metrics)),
+    ("both", "Disk, snapshots, listeners", declared_in(node_metrics)),
+    ("both", "Metadata", declared_in(image_metrics)),
+    ("controller", "Controllers only", declared_in(controller) + declared_in(partition_health)),
+    ("broker", "Brokers only", declared_in(broker)),
+    ("both", "Process", declared_in(process_metrics) + process_metrics.OF_THE_LIBRARY),
 )
 
 

@@ -184,7 +184,7 @@ async def test_a_probe_lists_its_checks_with_reasons(autojump_clock: Clock) -> N
     assert found == [(503, b"[+]disk ok\n[-]quorum failed: no leader\nreadyz check failed\n")]
 
 
-async def test_who_may_not_is_told_what_one_may(autojump_clock: Clock) -> None:
+async def test_an_unsupported_method_gets_the_allow_header(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.stream.send_all(b"PUT /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -263,7 +263,7 @@ async def test_asking_all_the_time_does_not_make_pages_all_the_time(autojump_clo
         (b"GET /metr", 400),
     ],
 )
-async def test_a_bad_client_is_told_so_and_costs_itself_its_connection_only(
+async def test_a_bad_client_gets_an_error_and_loses_only_its_own_connection(
     data: bytes, status: int, autojump_clock: Clock
 ) -> None:
     async with serving() as served:

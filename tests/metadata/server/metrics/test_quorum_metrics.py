@@ -5,6 +5,7 @@ from collections import defaultdict
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.raft.core.events import ResignRequested, SnapshotCreated
 from quorate.metadata.raft.core.transitions import RoleName
+from quorate.metadata.server.metrics import quorum_metrics
 from quorate.metadata.server.metrics.declared import Family
 from quorate.metadata.server.metrics.quorum_metrics import (
     BATCHES,
@@ -12,7 +13,6 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     ELECTIONS_STARTED,
     ELECTIONS_WON,
     EPOCH,
-    FAMILIES,
     FLUSHED_END,
     HIGH_WATERMARK,
     LEADER,
@@ -32,6 +32,7 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     VOTERS,
     quorum_samples,
 )
+from tests.metadata.server.metrics.page import declared_in
 from tests.paper.rig import KEYS, Bench
 
 
@@ -40,7 +41,7 @@ def values(bench: Bench) -> dict[Family, object]:
     found: dict[Family, object] = {}
     labelled: defaultdict[Family, dict[tuple[str, ...], object]] = defaultdict(dict)
     for sample in quorum_samples(bench.core, bench.now_ms):
-        assert sample.family in FAMILIES
+        assert sample.family in declared_in(quorum_metrics)
         assert len(sample.labels) == len(sample.family.labels)
         if sample.labels:
             assert sample.labels not in labelled[sample.family], "the same series twice"

@@ -21,7 +21,7 @@ def port(cluster: Cluster, broker: int, listener: str, at_controller: bool) -> i
 
 
 def brokers(cluster: Cluster, listener: str, at_controller: bool) -> list[tuple[int, str, int, str | None]]:
-    """(id, host, port, rack) of those that are told."""
+    """(id, host, port, rack) of those that are reported."""
     found = []
     for broker_id, broker in sorted(cluster.brokers.items()):
         at = port(cluster, broker_id, listener, at_controller)

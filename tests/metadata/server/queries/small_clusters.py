@@ -10,7 +10,8 @@ import attrs
 from hypothesis import strategies as st
 
 from quorate.metadata.ids import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, Endpoint, Epoch, NodeId
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import (
     AnyDataRecord,

@@ -4,7 +4,8 @@ import pytest
 
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.server.queries.acls import answer_describe_acls
 from tests.metadata.network.security.rights import acl_records, on_cluster, on_topic

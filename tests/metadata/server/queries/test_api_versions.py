@@ -3,11 +3,11 @@
 import pytest
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records.features import SUPPORTED
-from quorate.metadata.server.queries import answer_api_versions, refuse_api_versions
+from quorate.metadata.server.queries.api_versions import answer_api_versions, refuse_api_versions
 from tests.metadata.server.queries.small_clusters import Cluster
 
 IMAGE = Cluster(brokers={}, topics={}).image()
@@ -79,7 +79,7 @@ def test_kraft_version_0_is_not_a_finalized_feature() -> None:
         ("theirs", 1, ErrorCode.rebootstrap_required),
     ],
 )
-def test_a_client_that_has_come_to_another_broker_begins_anew(
+def test_a_client_that_has_come_to_another_broker_starts_over(
     cluster_id: str | None, node_id: int, code: ErrorCode | None
 ) -> None:
     """KIP-1242, as `KafkaApis` of 4.4 judges; no API is listed then."""

@@ -14,8 +14,9 @@ from quorate.metadata.protocol.cluster import (
     DescribeClusterResponse,
     MetadataRequest,
 )
-from quorate.metadata.server.queries import AtBroker, AtController, answer_describe_cluster, answer_metadata
-from quorate.metadata.server.queries.viewpoint import Viewpoint
+from quorate.metadata.server.queries.cluster import answer_describe_cluster
+from quorate.metadata.server.queries.metadata import answer_metadata
+from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries.small_clusters import CLUSTER_ID, Broker, Cluster, clusters, leader
 
 BROKERS, CONTROLLERS = 1, 2
@@ -53,12 +54,12 @@ def test_a_broker_tells_of_unfenced_brokers_on_its_listener() -> None:
     assert (ids(answer), answer.controller_id) == ([1], 1)
 
 
-def test_fenced_brokers_are_told_and_marked_if_asked_for() -> None:
+def test_fenced_brokers_are_reported_and_marked_if_asked_for() -> None:
     answer = ask(AT_BROKER, include_fenced_brokers=True)
     assert [(n.broker_id, n.rack, n.is_fenced) for n in answer.brokers] == [(1, None, False), (2, "r", True)]
 
 
-def test_controllers_are_told_at_controllers_only() -> None:
+def test_controllers_are_reported_at_controllers_only() -> None:
     answer = ask(at_controller(), endpoint_type=CONTROLLERS)
     told = [(n.broker_id, n.host, n.port) for n in answer.brokers]
     assert told == [(3001, "c1", 9093), (3002, "quorum-side", 9093)], "the active one where Metadata says"
@@ -78,12 +79,12 @@ def test_an_unknown_kind_of_node_is_refused() -> None:
         assert ask(at, endpoint_type=3).error_code is ErrorCode.unsupported_endpoint_type
 
 
-def test_without_a_leader_the_controllers_are_told_and_nobody_is_active() -> None:
+def test_without_a_leader_the_controllers_are_listed_and_none_is_active() -> None:
     answer = ask(at_controller(None), endpoint_type=CONTROLLERS)
     assert (ids(answer), answer.controller_id) == ([3001, 3002], -1)
 
 
-def test_a_leader_that_is_not_registered_yet_is_told_all_the_same() -> None:
+def test_a_leader_that_is_not_registered_yet_is_reported_all_the_same() -> None:
     answer = ask(at_controller(3003), endpoint_type=CONTROLLERS)
     assert [(n.broker_id, n.host) for n in answer.brokers][-1] == (3003, "quorum-side")
     assert answer.controller_id == 3003
@@ -102,7 +103,7 @@ def test_a_broker_with_the_id_of_the_active_controller() -> None:
     assert [one.port for one in registered.brokers if one.broker_id == 1] == [1]
 
 
-def test_operations_are_told_only_if_asked_for() -> None:
+def test_operations_are_reported_only_if_asked_for() -> None:
     assert ask(AT_BROKER).cluster_authorized_operations == NOT_ASKED
     assert ask(AT_BROKER, include_cluster_authorized_operations=True).cluster_authorized_operations == 8096
 

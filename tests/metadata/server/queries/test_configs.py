@@ -20,7 +20,7 @@ from quorate.metadata.protocol.configs import (
     DescribeConfigsResult,
 )
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.server.queries import DescribingNode, answer_describe_configs
+from quorate.metadata.server.queries.configs import DescribingNode, answer_describe_configs
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 
@@ -81,12 +81,12 @@ def test_a_topics_config_comes_from_the_topic_the_node_or_kafka() -> None:
     assert found("min.insync.replicas") == ("1", ConfigSource.DEFAULT)
 
 
-def test_without_keys_all_configs_are_told() -> None:
+def test_without_keys_all_configs_are_reported() -> None:
     assert len(describe(ResourceType.TOPIC, "t").configs) > 25
     assert len(describe(ResourceType.BROKER, "1").configs) > 100
 
 
-def test_synonyms_and_documentation_are_told_only_if_asked_for() -> None:
+def test_synonyms_and_documentation_are_reported_only_if_asked_for() -> None:
     plain = one(ResourceType.TOPIC, "t", "segment.bytes")
     assert (plain.synonyms, plain.documentation) == ((), None)
     full = one(ResourceType.TOPIC, "t", "segment.bytes", synonyms=True, docs=True)
@@ -104,13 +104,13 @@ def test_a_node_describes_itself_and_the_clusters_defaults() -> None:
     assert (default.name, default.value) == ("log.segment.bytes", "3000000")
 
 
-def test_our_own_keys_are_told_with_their_defaults() -> None:
+def test_our_own_keys_are_reported_with_their_defaults() -> None:
     config = one(ResourceType.BROKER, "1", "quorate.controlled.shutdown.grace.ms", docs=True)
     assert (config.value, config.config_source, config.read_only) == ("30000", ConfigSource.DEFAULT, True)
     assert config.documentation
 
 
-def test_what_the_node_has_seen_of_itself_is_told_by_name_only() -> None:
+def test_what_the_node_has_seen_of_itself_is_reported_by_name_only() -> None:
     (name,) = SEEN
     seen = one(ResourceType.BROKER, "1", name)
     assert (seen.value, seen.read_only) == ("7", True)

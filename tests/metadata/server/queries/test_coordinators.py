@@ -14,8 +14,8 @@ from quorate.metadata.protocol.coordinators import (
     Coordinator,
     FindCoordinatorRequest,
 )
-from quorate.metadata.server.queries import AtBroker, answer_find_coordinator
-from quorate.metadata.server.queries.coordinators import partition_of
+from quorate.metadata.server.queries.coordinators import answer_find_coordinator, partition_of
+from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.metadata.server.queries.small_clusters import CLUSTER_ID, Broker, Cluster, Partition
 
 LISTENERS = {"PLAINTEXT": 1, "EXTERNAL": 2}
@@ -74,7 +74,7 @@ def test_each_group_has_the_leader_of_its_partition() -> None:
     )
 
 
-def test_the_client_is_told_of_its_own_listener_or_of_nobody() -> None:
+def test_the_client_gets_only_endpoints_of_its_own_listener() -> None:
     first, second = group_on(0), group_on(1)
     found = ask(GROUP, first, second, listener="EXTERNAL").coordinators
     assert [(one.node_id, one.port, one.error_code) for one in found] == [
@@ -130,7 +130,7 @@ def test_a_type_of_keys_that_does_not_exist_is_refused(key_type: int, version: i
         (TRANSACTION, Resource.TRANSACTIONAL_ID, ErrorCode.transactional_id_authorization_failed),
     ],
 )
-def test_who_may_not_see_a_key_is_told_so_key_by_key(
+def test_authorization_errors_are_reported_key_by_key(
     key_type: int, resource: Resource, code: ErrorCode
 ) -> None:
     def permits(operation: Operation, of: Resource, name: str, *, log_if_denied: bool = True) -> bool:

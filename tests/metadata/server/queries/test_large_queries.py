@@ -148,7 +148,7 @@ async def test_a_refusal_is_an_answer(reads: SlowReads) -> None:
     assert reads.faults == 0
 
 
-async def test_a_bug_is_an_answer_too_and_told_to_the_log(reads: SlowReads) -> None:
+async def test_an_internal_error_is_answered_and_logged(reads: SlowReads) -> None:
     answers = Answers()
     arrived = answers.arrived
     with structlog.testing.capture_logs() as logs, trio.fail_after(20):
@@ -226,7 +226,7 @@ async def test_the_same_question_of_the_same_image_is_worked_out_once(reads: Slo
     assert await asker.told(None) == 7
 
 
-async def test_refusals_and_bugs_are_not_told_again(reads: SlowReads) -> None:
+async def test_refusals_and_bugs_are_not_reported_again(reads: SlowReads) -> None:
     asker = Asker(reads)
     here = sources_of(ALL, LARGE.image(), "here")
     with structlog.testing.capture_logs():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.cluster import (
     NOT_ASKED,
     MetadataRequest,
@@ -17,8 +17,8 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponse,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
-from quorate.metadata.server.queries import AtBroker, AtController, answer_metadata, unknown_names
-from quorate.metadata.server.queries.viewpoint import Viewpoint
+from quorate.metadata.server.queries.metadata import answer_metadata, unknown_names
+from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries import naive
 from tests.metadata.server.queries.small_clusters import (
     CLUSTER_ID,
@@ -65,7 +65,7 @@ def ask(
     st.booleans(),
     st.sampled_from([0, 1, 5, 6, NEWEST]),
 )
-def test_every_topic_is_told_as_the_model_has_it(
+def test_every_topic_is_reported_as_the_model_has_it(
     cluster: Cluster, listener: str, controller: bool, version: int
 ) -> None:
     at: Viewpoint = at_controller(3001, listener) if controller else at_broker(1, listener)
@@ -168,7 +168,7 @@ def test_an_active_controller_that_is_not_registered_yet_is_found_where_the_quor
     assert [(n.node_id, n.host) for n in answer.brokers][-1] == (3002, "quorum-side")
 
 
-def test_operations_are_told_only_if_asked_for() -> None:
+def test_operations_are_reported_only_if_asked_for() -> None:
     image = TWO.image()
     silent = answer_metadata(image, ALL, at_broker(), api_version=NEWEST)
     assert {

@@ -14,7 +14,7 @@ from quorate.metadata.protocol.raft import (
     Listener,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
-from quorate.metadata.server.queries import QuorumStatus, ReplicaStatus, answer_describe_quorum
+from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus, answer_describe_quorum
 
 DISK = uuid.UUID(int=77)
 STATUS = QuorumStatus(

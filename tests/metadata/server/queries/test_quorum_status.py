@@ -38,7 +38,7 @@ def test_no_time_lies_in_the_future_wherever_the_wall_clock_stands_now() -> None
         assert by_id[3].last_fetch_ms == -1  # type: ignore[index]
 
 
-def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_told_of_no_more() -> None:
+def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_reported_no_more() -> None:
     bench = Bench()
     bench.become_leader()
     role = bench.core.role

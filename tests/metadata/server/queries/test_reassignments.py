@@ -6,8 +6,8 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsTopics,
 )
-from quorate.metadata.server.queries import SAME_EVERYWHERE
 from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
+from quorate.metadata.server.queries.service import SAME_EVERYWHERE
 from tests.controller.world import World
 
 

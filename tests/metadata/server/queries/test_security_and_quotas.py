@@ -3,7 +3,8 @@
 import pytest
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest, UserName
 from quorate.metadata.protocol.quotas import ComponentData, DescribeClientQuotasRequest
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, UserScramCredentialRecord

@@ -4,9 +4,10 @@ import pytest
 
 from quorate.metadata.acls.permissions import Operation, Permits, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image import MetadataDelta, MetadataImage, Provenance
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.security.credentials import token_hmac
-from quorate.metadata.protocol.tokens import DescribeDelegationTokenOwner, DescribeDelegationTokenRequest
+from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest, TokenPrincipal
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.server.queries.tokens import answer_describe_tokens
 from tests.controller.world import permit_only
@@ -43,7 +44,7 @@ def seen(
     secret: str | None = SECRET,
     everybody: bool = False,
 ) -> list[str]:
-    named = tuple(DescribeDelegationTokenOwner(principal_type="User", principal_name=one) for one in owners)
+    named = tuple(TokenPrincipal(principal_type="User", principal_name=one) for one in owners)
     response = answer_describe_tokens(
         image,
         DescribeDelegationTokenRequest(owners=None if everybody else named),
@@ -76,7 +77,7 @@ def test_rights_show_those_of_others(image: MetadataImage) -> None:
     assert seen(image, everybody=True, principal="User:dave", permits=on_owner) == ["2"]
 
 
-def test_what_is_told_of_one(image: MetadataImage) -> None:
+def test_a_described_token_has_all_its_fields(image: MetadataImage) -> None:
     response = answer_describe_tokens(
         image,
         DescribeDelegationTokenRequest(),
@@ -103,7 +104,9 @@ def test_what_is_told_of_one(image: MetadataImage) -> None:
         ({"secret": None}, ErrorCode.delegation_token_auth_disabled),
     ],
 )
-def test_who_is_told_nothing(image: MetadataImage, asks: dict[str, str], code: ErrorCode) -> None:
+def test_describe_tokens_rejects_these_callers(
+    image: MetadataImage, asks: dict[str, str], code: ErrorCode
+) -> None:
     with pytest.raises(RequestRejected) as refusal:
         seen(image, everybody=True, **asks)  # type: ignore[arg-type]
 

@@ -7,15 +7,15 @@ from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
-from quorate.metadata.image import MetadataImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.topics import (
     Cursor,
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
     TopicRequest,
 )
-from quorate.metadata.server.queries import AtBroker, answer_topic_partitions
-from quorate.metadata.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE
+from quorate.metadata.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE, answer_topic_partitions
+from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.metadata.server.queries import naive
 from tests.metadata.server.queries.small_clusters import (
     CLUSTER_ID,
@@ -62,7 +62,7 @@ def test_pages_of_any_size_hold_everything_once_and_in_order(cluster: Cluster, s
 
 
 @given(clusters())
-def test_partitions_are_told_as_the_model_has_them(cluster: Cluster) -> None:
+def test_partitions_are_reported_as_the_model_has_them(cluster: Cluster) -> None:
     for topic in page(cluster, ALL).topics:
         assert topic.name is not None
         for number, one in enumerate(topic.partitions):

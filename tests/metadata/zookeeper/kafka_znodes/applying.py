@@ -6,7 +6,7 @@ import attrs
 
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.security import RESOURCE_NODES
-from quorate.metadata.zookeeper.kafka_znodes.writes import Write
+from quorate.metadata.zookeeper.kafka_znodes.writes import Put, Remove, Write
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
     Check,
@@ -17,6 +17,7 @@ from quorate.metadata.zookeeper.znodes import (
     Op,
     SetData,
     Stat,
+    Tree,
     Znode,
 )
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, made
@@ -127,3 +128,13 @@ def announced(tree: Mapping[str, Znode]) -> list[str]:
         paths.TOKEN_CHANGES,
     )
     return [(tree[path].data or b"").decode() for path in sorted(tree) if path.rpartition("/")[0] in folders]
+
+
+def is_done(write: Write, tree: Tree) -> bool:
+    """Whether it was applied already, except for notifications."""
+    for step in write.steps:
+        if isinstance(step, Put) and (step.path not in tree or tree[step.path].data != step.data):
+            return False
+        if isinstance(step, Remove) and step.path in tree:
+            return False
+    return True

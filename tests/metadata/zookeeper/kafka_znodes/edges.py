@@ -15,7 +15,7 @@ def found(reading: Reading) -> list[tuple[str, str, str]]:
     """(severity, code, path) of all but the reassignment that the healthy tree has."""
     return [
         (trouble.severity.value, trouble.code, trouble.path)
-        for trouble in reading.troubles
+        for trouble in reading.issues
         if trouble.code != "reassigning"
     ]
 

@@ -28,9 +28,9 @@ def test_what_kafka_would_take_for_never_there_is_not_to_be_removed(
     assert stake in trouble.remedy
 
 
-def test_the_epoch_of_the_controllers_is_not_begun_anew_where_there_are_topics() -> None:
+def test_the_controller_epoch_is_not_reset_where_there_are_topics() -> None:
     for reading in (read_with({"/controller_epoch": b"x"}), read_with({}, "/controller_epoch")):
-        [trouble] = (one for one in reading.troubles if one.path == "/controller_epoch")
+        [trouble] = (one for one in reading.issues if one.path == "/controller_epoch")
         assert "above every controller_epoch" in trouble.remedy
 
 

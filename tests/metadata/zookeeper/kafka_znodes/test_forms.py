@@ -47,17 +47,9 @@ def test_older_forms() -> None:
     assert nodes.decode_controller(b'{"version":1,"brokerid":3,"timestamp":"12"}') == nodes.ControllerZnode(
         broker_id=3, timestamp_ms=12
     )
-    feature = nodes.decode_feature(
-        b'{"version":1,"status":0,"features":{"f":{"min_version_level":1,"max_version_level":2}}}'
-    )
-    assert feature == nodes.FeatureZnode(enabled=False, levels={"f": 2})
     topic = topics.decode_topic(b'{"version":1,"partitions":{"1":[3],"0":[1,2]}}')
     assert topic == topics.TopicZnode(topic_id=None, partitions={0: (1, 2), 1: (3,)}, adding={}, removing={})
     assert list(topic.partitions) == [0, 1]
-    assert (
-        configs.decode_config_change(b'{"version":1,"entity_type":"topics","entity_name":"orders"}')
-        == "topics/orders"
-    )
     for version in (1, 2):
         text = f'{{"version":{version},"owner":"User%3Aa","renewers":[],"issueTimestamp":1,"maxTimestamp":3,'
         text += '"expiryTimestamp":2,"tokenId":"t"}'
@@ -88,14 +80,9 @@ def test_a_state_says_recovering_only_while_it_does() -> None:
 def test_requests_and_notifications() -> None:
     partition = admin_nodes.TopicPartition("orders", 0)
 
-    wanted = {partition: (2, 3, 4)}
-    assert admin_nodes.decode_reassignment(admin_nodes.encode_reassignment(wanted)) == wanted
-    assert admin_nodes.decode_partitions(admin_nodes.encode_partitions([partition])) == (partition,)
-    assert admin_nodes.decode_log_dir_event(admin_nodes.encode_log_dir_event(3)) == 3
-    assert (
-        admin_nodes.encode_partitions([partition])
-        == b'{"version":1,"partitions":[{"topic":"orders","partition":0}]}'
-    )
+    data = b'{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[2,3,4]}]}'
+    assert admin_nodes.decode_reassignment(data) == {partition: (2, 3, 4)}
+    assert admin_nodes.decode_partitions(data) == (partition,)
 
 
 @pytest.mark.parametrize(
@@ -120,8 +107,6 @@ def test_requests_and_notifications() -> None:
             b'{"version":5,"endpoints":["A://h:1"],"listener_security_protocol_map":{"A":[1]}}',
             "wrong-value",
         ),
-        (nodes.decode_feature, b'{"version":3,"status":1}', "unknown-version"),
-        (nodes.decode_feature, b'{"version":2,"status":2}', "wrong-value"),
         (nodes.decode_migration, b'{"version":1}', "unknown-version"),
         (nodes.decode_migration, None, "no-data"),
         (nodes.decode_producer_ids, b"", "not-json"),
@@ -158,11 +143,6 @@ def test_requests_and_notifications() -> None:
         (configs.decode_config, b'{"version":1,"config":{"a":1}}', "wrong-type"),
         (configs.decode_config, b'{"version":1,"config":{"a":NaN}}', "not-json"),
         (configs.decode_config, b'{"version":1,"config":{"a":"\\ud800"}}', "not-json"),
-        (
-            configs.decode_config_change,
-            b'{"version":1,"entity_type":"users","entity_name":"x"}',
-            "wrong-type",
-        ),
         (security.decode_token, b'{"version":4}', "unknown-version"),
         (security.decode_token, b'{"version":2,"owner":"nobody"}', "bad-principal"),
         (security.decode_token, b'{"version":2,"owner":"User%3"}', "malformed-name"),

@@ -1,4 +1,4 @@
-"""What people wrote into ZooKeeper by hand and no broker heeds: it is told, not copied, and never lost."""
+"""What people wrote into ZooKeeper by hand and no broker heeds: it is reported, not copied, and never lost."""
 
 import json
 from collections.abc import Mapping
@@ -91,7 +91,7 @@ def _quota(value: float, *, remove: bool = False, client: str | None = None) -> 
     return ClientQuotaRecord(entity=tuple(parts), key="consumer_byte_rate", value=value, remove=remove)
 
 
-def test_whoever_writes_to_its_znode_leaves_it_there() -> None:
+def test_a_write_to_its_znode_leaves_it_there() -> None:
     """A quota comes and goes, of the user and of a client of his; a credential comes."""
     tree = _tree({USER: _config(producer_byte_rate="10.5"), PAIR: _config(misspelt="1")})
     options = attrs.evolve(OPTIONS, kept=read(tree, ReadOptions()).kept)

@@ -12,9 +12,9 @@ from quorate.metadata.zookeeper.kafka_znodes.places import category_of
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Remove, Step, Write
-from quorate.metadata.zookeeper.live_tree import around, differences, read_tree, rereading, unfenced
+from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Delete, Znode, ZooKeeperError
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, real_image
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, Content, healthy_and, real
 
@@ -38,15 +38,12 @@ async def test_only_what_is_kafkas_is_read() -> None:
     server = _server(healthy_and({"/consumers/g/offsets/t/0": "7", "/somebody/else": "x"}))
 
     without = await read_tree(server.connect())
-    consumers = await read_tree(server.connect(), consumers=True)
 
     assert "/consumers" in without
     assert not any(path.startswith(("/consumers/", "/somebody")) for path in without)
-    assert consumers["/consumers/g/offsets/t/0"].data == b"7"
-    assert "/somebody" not in consumers
 
 
-async def test_progress_is_told_by_category() -> None:
+async def test_progress_is_reported_by_category() -> None:
     told: dict[Category, list[tuple[int, int]]] = {}
 
     def progress(category: Category, done: int, total: int) -> None:
@@ -103,45 +100,24 @@ async def test_a_second_reading_tells_who_wrote_meanwhile() -> None:
     await other.create("/config/clients", None)
     await other.delete("/config/clients")
 
-    told = {one.path: one.what for one in await rereading(session, first)}
-    assert told == {
-        "/config/topics/orders": "data changed",
-        "/config/topics/x": "made",
-        "/config/users/a": "gone",
-        "/controller": "made again",
-        "/config": "children changed",
-    }
+    assert differences(first, await read_tree(session)) == (
+        "/config/topics/orders",
+        "/config/topics/x",
+        "/config/users/a",
+        "/controller",
+        "/config",
+    )
 
 
-async def test_nothing_is_told_of_a_tree_that_holds_still() -> None:
+async def test_an_unchanged_tree_reports_nothing() -> None:
     session = _server(real("rich")).connect()
 
-    assert await rereading(session, await read_tree(session)) == ()
+    assert differences(await read_tree(session), await read_tree(session)) == ()
     assert differences(real("rich"), real("rich")) == ()
 
 
-async def test_writes_after_the_claim_that_are_not_ours() -> None:
-    server = _server(healthy_and({}))
-    session, other = server.connect(), server.connect()
-    claim = (await session.set("/controller_epoch", b"58")).mzxid
-    await session.create("/config/changes", None)
-    await other.set("/latest_producer_id_block", None)
-    await other.create("/config/topics/x", None)
-
-    tree = await read_tree(session)
-
-    told = [(one.path, one.what) for one in unfenced(tree, claim, ["/config/changes"])]
-    assert told == [
-        ("/config/topics", "children changed"),
-        ("/config/topics/x", "made"),
-        ("/latest_producer_id_block", "data changed"),
-    ]
-    newest = max(max(node.stat.mzxid, node.stat.pzxid) for node in tree.values())
-    assert unfenced(tree, newest) == ()
-
-
 def _write(*steps: Step) -> Write:
-    return Write(category=Category.TOPICS, about="x", steps=steps, ops=())
+    return Write(category=Category.TOPICS, steps=steps, ops=())
 
 
 async def test_what_a_write_has_to_know() -> None:
@@ -154,9 +130,8 @@ async def test_what_a_write_has_to_know() -> None:
         Announce("/config/changes/config_change_", b""),
     )
 
-    found = await around(session, write)
+    found = await read_tree(session)
 
-    assert "/config/topics/other" not in found
     assert [op.path for op in write.resolved(found).ops] == [
         "/brokers/topics/orders/partitions/9/odd/deep",
         "/brokers/topics/orders/partitions/0/state",
@@ -173,7 +148,7 @@ async def test_what_a_write_has_to_know() -> None:
         "/config/changes/config_change_",
     ]
     await session.multi(write.resolved(found).ops)
-    assert write.is_done(await around(session, write))
+    assert is_done(write, await read_tree(session))
 
 
 # ---- the writer on the real tree of ZooKeeper
@@ -197,7 +172,7 @@ async def test_what_is_written_to_a_real_tree_reads_the_same(name: str) -> None:
     assert image_of(await read_tree(session)).same_metadata(MetadataImage.EMPTY)
 
 
-async def test_a_write_whose_outcome_is_unknown_is_asked_for_anew() -> None:
+async def test_a_write_whose_outcome_is_unknown_is_asked_for_again() -> None:
     """Applied or not: what is read afterwards says what is left to be done."""
     for fault in (Fault.LOSS_BEFORE, Fault.LOSS_AFTER):
         server = _server(new_cluster())
@@ -207,10 +182,10 @@ async def test_a_write_whose_outcome_is_unknown_is_asked_for_anew() -> None:
             with pytest.raises(ZooKeeperError):
                 await session.multi(write.ops)
             server.fault = lambda call: None
-            known = await around(session, write)
-            assert write.is_done(known) == (fault is Fault.LOSS_AFTER)
+            known = await read_tree(session)
+            assert is_done(write, known) == (fault is Fault.LOSS_AFTER)
             await session.multi(write.resolved(known).ops)
-            assert write.is_done(await around(session, write))
+            assert is_done(write, await read_tree(session))
         assert list(reconcile(await read_tree(session), real_image("small"), OPTIONS)) == []
 
 

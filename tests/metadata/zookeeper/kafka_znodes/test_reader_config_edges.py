@@ -104,7 +104,7 @@ def test_a_password_in_clear_text_is_said_and_copied() -> None:
     reading = read_with({"/config/brokers/2": '{"version":1,"config":{"ssl.key.password":"oh"}}'})
 
     assert found(reading) == [("warning", "clear-password", "/config/brokers/2")]
-    assert "oh" not in str(reading.troubles)
+    assert "oh" not in str(reading.issues)
     assert len(of(reading, ConfigRecord)) == 2
 
 

@@ -26,11 +26,11 @@ def _topic(name: str, assignment: str, *states: str | None) -> Content:
     return made
 
 
-def test_the_healthy_tree_has_no_trouble() -> None:
+def test_the_healthy_tree_has_no_issues() -> None:
     reading = read_with({})
 
     assert found(reading) == []
-    assert [t.code for t in reading.troubles] == ["reassigning"]
+    assert [t.code for t in reading.issues] == ["reassigning"]
     (partition,) = of(reading, PartitionRecord)
     assert isinstance(partition, PartitionRecord)
     assert partition.partition_epoch == 31
@@ -80,7 +80,7 @@ def test_an_undecodable_topic_blocks(data: str | None, code: str) -> None:
     assert found(read_with({"/brokers/topics/broken": data})) == [("blocker", code, "/brokers/topics/broken")]
 
 
-def test_all_troubles_are_collected() -> None:
+def test_all_issues_are_collected() -> None:
     reading = read_with({f"/brokers/topics/t{i}": "{" for i in range(7)})
 
     assert len(reading.of(Severity.BLOCKER)) == 7

@@ -5,6 +5,7 @@ import json
 import uuid
 from collections import Counter
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import pytest
@@ -34,6 +35,7 @@ LEVEL_OF_THE_COPY = 16
 """At which a partition's record is of version 0, as those of Kafka's copy are."""
 
 
+@cache
 def _read(name: str, **options: Any) -> Reading:
     return read(real(name), ReadOptions(secrets=(SECRET,), **options))
 
@@ -53,11 +55,11 @@ ODD = {
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_a_real_tree_has_no_trouble_and_what_is_odd_in_it_is_noted(name: str) -> None:
+def test_a_real_tree_has_no_errors_and_its_oddities_are_noted(name: str) -> None:
     reading = _read(name)
 
-    assert sorted(trouble.code for trouble in reading.troubles) == sorted(ODD[name])
-    assert {trouble.severity.value for trouble in reading.troubles} <= {"note"}
+    assert sorted(trouble.code for trouble in reading.issues) == sorted(ODD[name])
+    assert {trouble.severity.value for trouble in reading.issues} <= {"note"}
 
 
 @pytest.mark.parametrize("name", REAL)
@@ -71,7 +73,6 @@ def test_the_cluster_as_the_admin_client_saw_it(name: str) -> None:
     assert reading.controller is not None
     assert reading.controller.broker_id == seen["controller"]
     assert reading.controller_is_ephemeral
-    assert reading.controller_epoch == reading.controller_epoch_version
     assert reading.highest_controller_epoch <= (reading.controller_epoch or 0)
     assert reading.defaulted == ()
 

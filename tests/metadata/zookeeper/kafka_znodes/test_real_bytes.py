@@ -40,13 +40,14 @@ _FORMS: dict[str, Callable[[bytes | None], bytes | None]] = {
     "/cluster/id": _through(nodes.decode_cluster_id, nodes.encode_cluster_id),
     "/controller": _through(nodes.decode_controller, nodes.encode_controller),
     "/controller_epoch": _through(nodes.decode_controller_epoch, nodes.encode_controller_epoch),
-    "/feature": _through(nodes.decode_feature, nodes.encode_feature),
     "/migration": _through(nodes.decode_migration, nodes.encode_migration),
     "/latest_producer_id_block": _through(nodes.decode_producer_ids, nodes.encode_producer_ids),
     "/brokers/ids/[^/]+": _through(nodes.decode_broker, nodes.encode_broker),
     "/brokers/topics/[^/]+": _through(topics.decode_topic, topics.encode_topic),
     "/brokers/topics/.+/state": _through(topics.decode_state, topics.encode_state),
-    "/config/changes/.+": _through(configs.decode_config_change, configs.encode_config_change),
+    "/config/changes/.+": _through(
+        lambda data: json.loads(data or b"")["entity_path"], configs.encode_config_change
+    ),
     "/config/(?:topics|brokers)/[^/]+": _through(configs.decode_config, configs.encode_config),
     "/config/(?:users|clients)/.+": _client("user"),
     "/config/ips/.+": _client("ip"),
@@ -96,5 +97,8 @@ def test_notifications_of_the_real_trees() -> None:
     kinds = {kind.name: kind.value for kind in security.Resource}
     for pattern, datas in ((3, literal), (4, prefixed)):
         for data in datas:
-            kind, resource = security.decode_acl_change(data, prefixed=pattern == 4)
+            text = (data or b"").decode()
+            kind, resource = (
+                text.split(":", 1) if pattern == 3 else map(json.loads(text).get, ("resourceType", "name"))
+            )
             assert security.AclNode(kinds[kind], pattern, resource).change == data

@@ -29,7 +29,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MOST_OPS, Write
 from quorate.metadata.zookeeper.znodes import Create, Delete, ErrorCode, MultiFailed, SetData, Znode
-from tests.metadata.zookeeper.kafka_znodes.applying import announced, carried_out, multi, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import announced, carried_out, is_done, multi, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS
 from tests.metadata.zookeeper.kafka_znodes.trees import made
@@ -121,7 +121,6 @@ def test_a_topic_is_made_in_one_multi_configs_first() -> None:
         None,
         b'{"controller_epoch":60,"leader":1,"version":1,"leader_epoch":0,"isr":[1,2]}',
     ]
-    assert not write.is_idempotent
 
 
 def test_states_carry_the_claimed_epoch_of_zookeeper() -> None:
@@ -135,7 +134,6 @@ def test_states_carry_the_claimed_epoch_of_zookeeper() -> None:
         "/brokers/topics/t/partitions/0/state",
         b'{"controller_epoch":60,"leader":2,"version":1,"leader_epoch":1,"isr":[2]}',
     )
-    assert write.is_idempotent
 
 
 def test_a_change_that_zookeeper_cannot_see_is_not_written() -> None:
@@ -406,7 +404,7 @@ def test_what_has_no_form_is_said_and_not_written(record: AnyDataRecord, words: 
     assert list(reconcile(new_cluster(), image, OPTIONS)) == []
 
 
-def test_directories_and_eligible_leaders_are_told_by_topic() -> None:
+def test_directories_and_eligible_leaders_are_reported_by_topic() -> None:
     told = unwritable(
         _image(
             TOPIC,
@@ -441,8 +439,8 @@ def test_a_write_is_resolved_against_what_is_really_there() -> None:
         "/brokers/topics/t/partitions/0",
         "/brokers/topics/t/partitions/0/state",
     ]
-    assert not write.is_done(tree)
-    assert write.is_done(multi(tree, resolved.ops))
+    assert not is_done(write, tree)
+    assert is_done(write, multi(tree, resolved.ops))
 
 
 def test_a_removal_takes_what_nobody_knew_of() -> None:
@@ -455,7 +453,7 @@ def test_a_removal_takes_what_nobody_knew_of() -> None:
     left = multi(tree, write.resolved(tree).ops)
 
     assert sorted(left) == ["/", "/brokers", "/brokers/topics"]
-    assert write.is_done(left)
+    assert is_done(write, left)
     assert write.resolved(left).ops == ()
 
 
@@ -485,7 +483,7 @@ def test_a_topic_without_an_id_gets_it_and_keeps_its_partitions() -> None:
     assert [type(op) for op in write.ops] == [SetData]
 
 
-def test_a_topic_that_has_the_same_name_and_another_id_is_made_anew() -> None:
+def test_a_topic_that_has_the_same_name_and_another_id_is_recreated() -> None:
     """Its partitions are other partitions: what brokers hold of the old one must go (KAFKA-16180)."""
     tree = _holding(_image(TOPIC, _partition(), _partition(1)))
     again = uuid.UUID(int=0x1001)
@@ -498,7 +496,7 @@ def test_a_topic_that_has_the_same_name_and_another_id_is_made_anew() -> None:
     assert "/brokers/topics/t/partitions/1" not in carried_out(tree, [gone, come])
 
 
-def test_a_state_of_a_later_controller_is_written_anew() -> None:
+def test_a_state_of_a_later_controller_is_rewritten() -> None:
     """KAFKA-20488: no broker could lead it after the way back."""
     image = _image(TOPIC, _partition())
     path = "/brokers/topics/t/partitions/0/state"
@@ -555,7 +553,7 @@ def test_what_says_the_same_in_other_words_is_left_alone(path: str, data: str) -
     ],
 )
 @pytest.mark.parametrize("data", [b"{", b"", b"[]"])
-def test_what_means_nothing_is_written_anew(path: str, data: bytes) -> None:
+def test_what_means_nothing_is_rewritten(path: str, data: bytes) -> None:
     records = [TOPIC, _partition(), _quota({"user": "a"}, "producer_byte_rate", 1.0), _acl()]
     records += [
         ConfigRecord(resource_type=k, resource_name=n, name="a", value="1") for k, n in ((2, "t"), (4, "1"))

@@ -26,8 +26,9 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.znodes import Tree
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, without_epochs
+from tests.sizes import size
 
 NAMES = ["a", "<default>", "ü/x", "100%", "%2F", "*", "+ ~", "b'\""]
 _BROKERS = st.integers(0, 3)
@@ -171,7 +172,7 @@ def _holding(image: MetadataImage) -> Tree:
     return carried_out(new_cluster(), writes(MetadataImage.EMPTY, image, OPTIONS))
 
 
-@settings(max_examples=50)
+@settings(max_examples=size(20, full=50))
 @given(images)
 def test_what_was_written_is_read(image: MetadataImage) -> None:
     assert unwritable(image, with_secret=True) == ()
@@ -179,7 +180,7 @@ def test_what_was_written_is_read(image: MetadataImage) -> None:
     assert _said(image_of(_holding(image))) == _said(image)
 
 
-@settings(max_examples=50)
+@settings(max_examples=size(20, full=50))
 @given(images, images)
 def test_a_change_leads_from_one_image_to_the_other(before: MetadataImage, after: MetadataImage) -> None:
     tree = carried_out(_holding(before), writes(before, after, OPTIONS))
@@ -188,7 +189,7 @@ def test_a_change_leads_from_one_image_to_the_other(before: MetadataImage, after
     assert list(reconcile(tree, after, OPTIONS)) == []
 
 
-@settings(max_examples=50)
+@settings(max_examples=size(20, full=50))
 @given(images, images)
 def test_reconciling_leads_from_any_tree_to_the_image(before: MetadataImage, after: MetadataImage) -> None:
     tree = carried_out(_holding(before), reconcile(_holding(before), after, OPTIONS))
@@ -197,7 +198,7 @@ def test_reconciling_leads_from_any_tree_to_the_image(before: MetadataImage, aft
     assert list(reconcile(tree, after, OPTIONS)) == []
 
 
-@settings(max_examples=50)
+@settings(max_examples=size(20, full=50))
 @given(images, images, st.data())
 def test_a_write_that_was_carried_out_already_can_be_asked_for_again(
     before: MetadataImage, after: MetadataImage, data: st.DataObject
@@ -208,7 +209,7 @@ def test_a_write_that_was_carried_out_already_can_be_asked_for_again(
     lost = data.draw(st.integers(0, len(made)))
     for write in made[:lost]:
         tree = carried_out(tree, [write])
-        assert write.is_done(tree)
+        assert is_done(write, tree)
     again = carried_out(tree, [write.resolved(tree) for write in made[max(lost - 1, 0) : lost]])
     for write in made[lost:]:
         again = carried_out(again, [write.resolved(again)])

@@ -24,10 +24,12 @@ from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_clus
 from tests.metadata.zookeeper.kafka_znodes.test_real_bytes import OTHER_ORDER
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, SECRET, real
+from tests.sizes import size
 
 OPTIONS = WriteOptions(
     controller_epoch=60, secret=SECRET, encoder=EncoderSettings(iterations=10), entropy=entropy()
 )
+TREES = size([name for name in REAL if name != "large"], full=REAL)
 
 
 def image_of(tree: Tree) -> MetadataImage:
@@ -51,12 +53,12 @@ def without_epochs(image: MetadataImage) -> MetadataImage:
     return delta.apply(image.provenance)
 
 
-@pytest.mark.parametrize("name", REAL)
+@pytest.mark.parametrize("name", TREES)
 def test_nothing_is_written_where_nothing_is_different(name: str) -> None:
     tree = real(name)
 
-    assert list(reconcile(tree, image_of(tree), OPTIONS)) == []
-    assert list(writes(image_of(tree), image_of(tree), OPTIONS)) == []
+    assert list(reconcile(tree, real_image(name), OPTIONS)) == []
+    assert list(writes(real_image(name), image_of(tree), OPTIONS)) == []
 
 
 def _cluster_of(name: str) -> Any:
@@ -65,7 +67,7 @@ def _cluster_of(name: str) -> Any:
     return tree
 
 
-@pytest.mark.parametrize("name", REAL)
+@pytest.mark.parametrize("name", TREES)
 def test_what_is_written_into_a_new_cluster_reads_the_same(name: str) -> None:
     image = real_image(name)
 
@@ -120,7 +122,7 @@ def test_a_topic_of_very_many_partitions_takes_several_multis() -> None:
     assert MOST_BYTES < 2**20
 
 
-@pytest.mark.parametrize("name", REAL)
+@pytest.mark.parametrize("name", TREES)
 def test_what_is_taken_away_leaves_what_a_new_cluster_has(name: str) -> None:
     image = real_image(name)
     tree = carried_out(_cluster_of(name), writes(MetadataImage.EMPTY, image, OPTIONS))

@@ -107,7 +107,7 @@ HEALTHY: Content = {
     "/admin/delete_topics": None,
     "/latest_producer_id_block": '{"version":1,"broker":2,"block_start":"5000","block_end":"5999"}',
 }
-"""A small cluster without any trouble but a running reassignment."""
+"""A small cluster without any issue but a running reassignment."""
 
 
 def healthy_and(more: Content, *without: str) -> dict[str, Znode]:

@@ -1,0 +1,181 @@
+"""Runs the same load on each system in alternating rounds.
+
+A write sets one small key to a value that it never had. All clients connect to the leader. Only one cluster runs at a
+time: the others are suspended with SIGSTOP. Each round starts with another system.
+
+The run fails if a write fails, a node ends, the leader changes, or the leader has committed fewer changes than it
+acknowledged.
+
+Unmeasured rounds warm a cluster up, until JIT compilers take less than 3 % of its CPU time or `--warm-up` has passed.
+The output has their share in the measured rounds.
+"""
+
+import contextlib
+import functools
+import itertools
+import pathlib
+import statistics
+import sys
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from benchmarks import load, machine
+from benchmarks.kafka_sides import WITHIN_S
+from benchmarks.peers.generator import Sample, generate
+from benchmarks.peers.report import summarize
+from benchmarks.peers.sessions import FIRST_VALUE
+from benchmarks.peers.systems import SYSTEMS, Programs, System
+from quorate.admin.cli.errors import NoAnswer, Refused
+
+CLIENTS: Final = (1, 16, 64, 256)
+_RESUME_S: Final = 0.7
+"""An unmeasured load after a suspension, while overdue timers fire and peers reconnect."""
+_WARM_JIT_SHARE: Final = 0.03
+_COLD_JIT_SHARE: Final = 0.10
+
+
+async def run(
+    directory: pathlib.Path,
+    *,
+    names: Sequence[str],
+    programs: Programs,
+    seconds: float,
+    times: int,
+    warm_up_s: float,
+) -> dict[str, Any]:
+    yardstick = await machine.measure(directory)
+    clusters: list[_Cluster] = []
+    missing = {}
+    try:
+        for name in dict.fromkeys(names):
+            try:
+                clusters.append(_Cluster(name, SYSTEMS[name](directory / name, programs)))
+            except (Refused, NoAnswer) as error:
+                missing[name] = str(error)
+                continue
+            print(f"{name}: starting and warming up", file=sys.stderr)
+            await clusters[-1].start(warm_up_s)
+        for number in range(times if clusters else 0):
+            print(f"round {number + 1} of {times}", file=sys.stderr)
+            first = number % len(clusters)
+            for cluster in clusters[first:] + clusters[:first]:
+                await cluster.measure(seconds)
+    finally:
+        with trio.CancelScope(shield=True):
+            for cluster in clusters:
+                await cluster.kill()
+    jit = {one.name: statistics.median(one.jit_shares) for one in clusters if one.system.is_jvm}
+    return {
+        "machine": attrs.asdict(yardstick),
+        "method": {"rounds": times, "seconds": seconds, "warm_up_limit_s": warm_up_s},
+        "versions": {one.name: one.system.version for one in clusters},
+        "jit_share_of_cpu": jit,
+        "warnings": {
+            name: "its JVMs still compile, so its figures are too low: raise --warm-up"
+            for name, share in jit.items()
+            if share > _COLD_JIT_SHARE
+        },
+        "rows": summarize({one.name: one.rounds for one in clusters}),
+        "missing": missing,
+    }
+
+
+class _Cluster:
+    """A system and its samples. It is suspended between the calls."""
+
+    def __init__(self, name: str, system: System) -> None:
+        self.name = name
+        self.system = system
+        self.rounds: list[dict[int, Sample]] = []
+        self.jit_shares: list[float] = []
+        self._nodes = system.nodes.values()
+        self._values = itertools.count(FIRST_VALUE + 1)
+        self._leader = 0
+
+    async def start(self, warm_up_s: float) -> None:
+        with self._running():
+            for node in self._nodes:
+                await node.start()
+            self._leader = await self._find_leader()
+            await self.system.prepare(self._leader)
+            deadline = trio.current_time() + warm_up_s
+            while trio.current_time() < deadline:
+                _, jit_share = await self._round(min(1.0, warm_up_s / len(CLIENTS)))
+                if jit_share < _WARM_JIT_SHARE:
+                    break
+
+    async def measure(self, seconds: float) -> None:
+        with self._running():
+            await self._load(16, _RESUME_S)
+            samples, jit_share = await self._round(seconds)
+        self.rounds.append(samples)
+        self.jit_shares.append(jit_share)
+
+    async def kill(self) -> None:
+        for node in self._nodes:
+            node.kill()
+            await node.wait()
+
+    @contextlib.contextmanager
+    def _running(self) -> Iterator[None]:
+        for node in self._nodes:
+            node.resume()
+        try:
+            yield
+        except (load.Refused, OSError, trio.TooSlowError) as error:
+            logs = "".join(f"\n{node.name}: {line}" for node in self._nodes for line in node.lines()[-5:])
+            raise SystemExit(f"{self.name} cannot be measured: {str(error) or 'timeout'}{logs}") from error
+        for node in self._nodes:
+            node.suspend()
+
+    async def _find_leader(self) -> int:
+        with trio.move_on_after(WITHIN_S):
+            for port in itertools.cycle(self.system.nodes):
+                self._check_alive()
+                with contextlib.suppress(OSError):
+                    if await self.system.position(port) is not None:
+                        return port
+                await trio.sleep(0.1)
+        raise load.Refused(f"no leader was elected within {WITHIN_S:g} s")
+
+    async def _round(self, seconds: float) -> tuple[dict[int, Sample], float]:
+        """A sample for each number of clients, and the JIT compilers' share of the cluster's CPU time."""
+        before = self._thread_ticks()
+        samples = {clients: await self._load(clients, seconds) for clients in CLIENTS}
+        spent = {thread: ticks - before.get(thread, 0) for thread, ticks in self._thread_ticks().items()}
+        compiling = sum(ticks for thread, ticks in spent.items() if "CompilerThre" in thread)
+        return samples, compiling / max(1, sum(spent.values()))
+
+    async def _load(self, clients: int, seconds: float) -> Sample:
+        before = await self.system.position(self._leader)
+        sample = await trio.to_thread.run_sync(
+            functools.partial(generate, clients=clients, seconds=seconds),
+            self._leader,
+            self.system.session,
+            self._values,
+        )
+        after = await self.system.position(self._leader)
+        self._check_alive()
+        if before is None or after is None:
+            raise load.Refused("the leader has changed")
+        if after - before < sample.writes:
+            raise load.Refused(f"{sample.writes} writes were acknowledged, but {after - before} committed")
+        return sample
+
+    def _check_alive(self) -> None:
+        for node in self._nodes:
+            if not node.running:
+                raise load.Refused(f"{node.name} has ended")
+
+    def _thread_ticks(self) -> dict[str, int]:
+        """User and system time, by the id and name of each thread."""
+        found = {}
+        for node in self._nodes:
+            for task in pathlib.Path(f"/proc/{node.pid}/task").iterdir():
+                with contextlib.suppress(OSError):  # the thread has ended
+                    thread, _, fields = (task / "stat").read_text().rpartition(")")
+                    found[thread] = sum(map(int, fields.split()[11:13]))
+        return found

@@ -1,0 +1,250 @@
+"""Three nodes of each system on loopback. All flush a write on a majority before they acknowledge it.
+
+Settings are the defaults, or those of the sample configuration and the start scripts, with these exceptions:
+
+- Kafka, ZooKeeper and etcd log only warnings. Kafka would log every write.
+- Failure detection takes an hour, so that a suspended cluster keeps its leader, whose JVM is the warm one. etcd counts
+  ticks and needs no such setting.
+- ZooKeeper accepts any number of connections from one host, and has no admin server.
+- `kafka-no-linger` has controller.quorum.append.linger.ms=0. Kafka's default delays each batch by 25 ms.
+"""
+
+import abc
+import contextlib
+import http.client
+import importlib.metadata
+import json
+import pathlib
+import platform
+import random
+import re
+import shutil
+import socket
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+from kazoo.client import KazooClient
+
+from benchmarks import load
+from benchmarks.kafka_sides import WITHIN_S, kafka_controllers
+from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.node_client import RequestOptions, ask, failed
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.clusters.child_process import ChildProcess
+from quorate.admin.clusters.cluster import NodeProcess
+from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.kafka_distribution import from_maven, java
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+
+_IDS: Final = (1, 2, 3)
+_TIMEOUT_S: Final = 10
+_KEEP_LEADER: Final = {"controller.quorum.fetch.timeout.ms": "3600000"}
+_NO_LINGER: Final = {"controller.quorum.append.linger.ms": "0"}
+_LAST_KAFKA_WITH_ZOOKEEPER: Final = "3.9.2"
+
+
+@attrs.frozen(kw_only=True)
+class Programs:
+    """The releases to measure."""
+
+    kafka: str
+    etcd: str
+    """A path, or a name in PATH."""
+
+
+class System(abc.ABC):
+    """The constructor writes a cluster's files and starts nothing. It raises Refused if a program is missing."""
+
+    version: str
+    nodes: Mapping[int, ChildProcess[Any]]
+    """By client port."""
+    session: Callable[[], Session]
+    is_jvm = False
+
+    @abc.abstractmethod
+    async def position(self, port: int) -> int | None:
+        """The leader's counter of committed changes. None or OSError: this node does not lead."""
+
+    async def prepare(self, port: int) -> None:  # noqa: B027
+        """Returns when the leader can take the writes."""
+
+
+class _Controllers(System):
+    session = KafkaSession
+
+    async def position(self, port: int) -> int | None:
+        response = await ask(
+            Address(LOOPBACK, port), DESCRIBE_QUORUM, RequestOptions(timeout_ms=_TIMEOUT_S * 1000)
+        )
+        if failed(response) is not None or not response.topics:
+            return None
+        log = response.topics[0].partitions[0]
+        leads = log.error_code is ErrorCode.none and log.leader_id == self.nodes[port].files.id
+        return log.high_watermark if leads else None
+
+    async def prepare(self, port: int) -> None:
+        await load.find_writer([Address(LOOPBACK, port)], within_s=WITHIN_S)
+
+
+class Quorate(_Controllers):
+    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+        wanted = Wanted(controllers=len(_IDS), brokers=0, controller_settings=_KEEP_LEADER)
+        with HeldPorts() as held:
+            files = lay_out(directory, held, random.Random(), wanted)
+        self.nodes = {node.port: NodeProcess(node) for node in files.controllers}
+        self.version = f"{importlib.metadata.version('quorate')}, Python {platform.python_version()}"
+
+
+class Kafka(_Controllers):
+    is_jvm = True
+    _settings = _KEEP_LEADER
+
+    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+        self.version = f"{programs.kafka}, {_version(_java())}"
+        cluster_id = uuid_to_text(random_uuid(random.Random()))
+        (ports,) = _ports(1)
+        nodes = kafka_controllers(directory, from_maven(programs.kafka), cluster_id, ports, self._settings)
+        self.nodes = {node.files.port: node for node in nodes}
+
+
+class KafkaWithoutLinger(Kafka):
+    _settings = _KEEP_LEADER | _NO_LINGER
+
+
+class Etcd(System):
+    session = EtcdSession
+
+    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+        program = shutil.which(programs.etcd)
+        if program is None:
+            raise Refused(
+                f"The program {programs.etcd} was not found.",
+                remedy="install it (on Debian: etcd-server; from conda-forge: etcd), or name it with --etcd PATH",
+            )
+        self.version = _version(program).removeprefix("etcd Version: ")
+        clients, peers = _ports(2)
+        members = ",".join(f"{id}=http://{LOOPBACK}:{port}" for id, port in peers.items())
+        self.nodes = {}
+        for id in _IDS:
+            home = directory / f"etcd-{id}"
+            home.mkdir(parents=True)
+            client, peer = f"http://{LOOPBACK}:{clients[id]}", f"http://{LOOPBACK}:{peers[id]}"
+            command = [program, f"--name={id}", f"--data-dir={home / 'data'}", f"--initial-cluster={members}"]
+            command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
+            self.nodes[clients[id]] = _Server(home, [*command, "--logger=zap", "--log-level=warn"])
+
+    async def position(self, port: int) -> int | None:
+        status = await trio.to_thread.run_sync(self._status, port)
+        leads = "leader" in status and status["leader"] == status["header"]["member_id"]
+        return int(status["header"]["revision"]) if leads else None
+
+    @staticmethod
+    def _status(port: int) -> Any:
+        with contextlib.closing(http.client.HTTPConnection(LOOPBACK, port, timeout=_TIMEOUT_S)) as connection:
+            connection.request("POST", "/v3/maintenance/status", "{}")
+            return json.load(connection.getresponse())
+
+
+class ZooKeeper(System):
+    session = ZooKeeperSession
+    is_jvm = True
+
+    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+        command = [_java(), "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+        class_path = from_maven(_LAST_KAFKA_WITH_ZOOKEEPER)
+        command += ["-cp", class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
+        (release,) = re.findall(r"zookeeper-([\d.]+)\.jar", class_path)
+        self.version = f"{release}, {_version(_java())}"
+        clients, peers, elections = _ports(3)
+        common = [
+            "tickTime=2000",
+            "initLimit=10",
+            "syncLimit=1800",
+            "maxClientCnxns=0",
+            "admin.enableServer=false",
+        ]
+        common += [f"server.{id}={LOOPBACK}:{peers[id]}:{elections[id]}" for id in _IDS]
+        self.nodes = {}
+        for id in _IDS:
+            home = directory / f"zookeeper-{id}"
+            home.mkdir(parents=True)
+            own = [f"dataDir={home}", f"clientPortAddress={LOOPBACK}", f"clientPort={clients[id]}"]
+            (home / "myid").write_text(f"{id}\n")
+            (home / "zoo.cfg").write_text("\n".join([*common, *own, ""]))
+            self.nodes[clients[id]] = _Server(home, [*command, str(home / "zoo.cfg")])
+
+    async def position(self, port: int) -> int | None:
+        found = re.search(r"Zxid: (\w+)\nMode: leader", await trio.to_thread.run_sync(self._status, port))
+        return int(found[1], 16) if found else None
+
+    async def prepare(self, port: int) -> None:
+        await trio.to_thread.run_sync(self._create, port)
+
+    @staticmethod
+    def _status(port: int) -> str:
+        with (
+            socket.create_connection((LOOPBACK, port), _TIMEOUT_S) as connection,
+            connection.makefile() as text,
+        ):
+            connection.sendall(b"srvr")
+            return text.read()
+
+    @staticmethod
+    def _create(port: int) -> None:
+        with contextlib.closing(KazooClient(hosts=f"{LOOPBACK}:{port}")) as client:
+            client.start()
+            client.create(KEY.decode())
+            client.stop()
+
+
+SYSTEMS: Final[Mapping[str, Callable[[pathlib.Path, Programs], System]]] = {
+    "quorate": Quorate,
+    "etcd": Etcd,
+    "zookeeper": ZooKeeper,
+    "kafka": Kafka,
+    "kafka-no-linger": KafkaWithoutLinger,
+}
+DEFAULT: Final = ("quorate", "etcd", "zookeeper", "kafka")
+
+
+@attrs.frozen
+class _Files:
+    name: str
+    log: pathlib.Path
+
+
+class _Server(ChildProcess[_Files]):
+    stop_within_s = _TIMEOUT_S
+
+    def __init__(self, home: pathlib.Path, command: Sequence[str]) -> None:
+        super().__init__(_Files(home.name, home / "server.log"))
+        self._words = command
+
+    def _command(self) -> list[str]:
+        return list(self._words)
+
+
+def _ports(per_node: int) -> list[dict[int, int]]:
+    with HeldPorts() as held:
+        return [{id: held.claim(random.Random()) for id in _IDS} for _ in range(per_node)]
+
+
+def _version(program: str) -> str:
+    done = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
+    return done.stdout.partition("\n")[0]
+
+
+def _java() -> str:
+    try:
+        return java()
+    except Refused as error:
+        remedy = "install Java 17 or newer and Maven (on Debian: default-jre-headless, maven)"
+        raise Refused("Java was not found.", why=error.why, remedy=remedy) from error

@@ -1,0 +1,215 @@
+"""The operations of a controller's turn: requests and tasks, each run on the image that the one before it left.
+
+A KRaft controller and a controller in ZooKeeper mode share this. They differ in where the records go: into batches of
+the log, or into writes to znodes.
+"""
+
+import abc
+import random
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+import attrs
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.engine.counters import Counters
+from quorate.controller.engine.events import (
+    Fault,
+)
+from quorate.controller.engine.faults import Situation
+from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.sessions import BrokerSessions
+from quorate.controller.engine.tasks import Task, Tasks
+from quorate.controller.handlers import isr
+from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
+from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
+from quorate.controller.handlers.policy_checks import Policies
+from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.table import STRICT_SINCE
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
+from quorate.metadata.raft.core.voters import NO_VOTERS
+from quorate.metadata.records import AnyDataRecord
+
+_OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
+"""Stands for the request in the context of the controller's own tasks; it has all permissions."""
+
+
+class Uncommitted(Protocol):
+    """The records of operations that are not durable yet, and the image after them."""
+
+    @property
+    def image(self) -> MetadataImage: ...
+
+    @property
+    def next_offset(self) -> Offset: ...
+
+    def add(self, records: Sequence[AnyDataRecord], *, atomic: bool, wall_ms: int) -> Sequence[MetadataDelta]:
+        """Replays an operation's records. An error leaves the state unchanged."""
+        ...
+
+
+U = TypeVar("U", bound=Uncommitted)
+Handled = tuple[ControllerResult[Any], Sequence[MetadataDelta]]
+
+
+@attrs.define
+class Outcome:
+    """The results of a turn so far."""
+
+    now_ms: int
+    wall_ms: int
+    answers: list[Answer] = attrs.Factory(list)
+    faults: list[Fault] = attrs.Factory(list)
+    notes: list[str] = attrs.Factory(list)
+    warnings: list[str] = attrs.Factory(list)
+    operations: int = 0
+    records: int = 0
+
+
+class Operations(abc.ABC, Generic[U]):
+    """Runs the operations of one leadership."""
+
+    def __init__(
+        self,
+        uncommitted: U,
+        sessions: BrokerSessions,
+        *,
+        epoch: Epoch,
+        config: ControllerConfig,
+        cluster_id: str,
+        rng: random.Random,
+        policies: Policies,
+        counters: Counters,
+        now_ms: int,
+    ) -> None:
+        self.epoch = epoch
+        self.uncommitted = uncommitted
+        self.sessions = sessions
+        sessions.restart(uncommitted.image.cluster.brokers.values(), now_ms)
+        self.tasks = Tasks(config, sessions, now_ms)
+        self.queue: deque[PendingRequest] = deque()
+        self.voters = NO_VOTERS
+        self.counters = counters
+        self._config = config
+        self._cluster_id = cluster_id
+        self._rng = rng
+        self._policies = policies
+        self._quotas = MutationQuotas(config)
+        self._check_partitions(uncommitted.image)
+        counters.times_active += 1
+
+    @abc.abstractmethod
+    def _handle(self, context: Context, request: Any) -> Handled:
+        """Runs the request's handler and adds its records."""
+
+    def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
+        """The request's records were added."""
+
+    def _on_rejected(self, request: Any, refusal: RequestRejected, outcome: Outcome) -> None:
+        """The request changed nothing."""
+
+    def run_request(self, pending: PendingRequest, outcome: Outcome) -> Answer:
+        """The response depends on all uncommitted records."""
+        context = self.context(outcome.now_ms, outcome.wall_ms, pending)
+        try:
+            result, deltas = self._handle(context, pending.request)
+        except RequestRejected as refusal:
+            self.counters.requests_rejected += 1
+            self._on_rejected(pending.request, refusal, outcome)
+            answer = pending.refuse(refusal)
+        except Exception as error:  # noqa: BLE001  a bug in a handler must not end the leadership
+            self.record_fault(Fault(str(pending), error), outcome)
+            answer = pending.refuse_for(Situation.FAULT)
+        else:
+            self._follow(result, deltas, outcome)
+            self._on_accepted(pending, result.response, outcome)
+            answer = pending.answer(result.response)
+        self._quotas.keep(context.allowance)
+        outcome.operations += 1
+        self.counters.operations_started += 1
+        return answer
+
+    def expire(self, pending: PendingRequest) -> Answer:
+        """Rejects a request whose deadline passed in the queue."""
+        self.counters.operations_timed_out += 1
+        self.counters.heartbeats_timed_out += isinstance(pending.request, BrokerHeartbeatRequest)
+        return pending.refuse_for(Situation.EXPIRED)
+
+    def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
+        """Runs tasks that the operator's log names."""
+        for task in tasks:
+            outcome.notes.append(task.name)
+            self.run_task(task, outcome)
+
+    def run_task(self, task: Task, outcome: Outcome) -> None:
+        try:
+            result = task.run(self.context(outcome.now_ms, outcome.wall_ms))
+            deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
+        except Exception as error:  # noqa: BLE001  as for requests; the task is retried later
+            self.record_fault(Fault(task.name, error), outcome)
+            self.tasks.failed(outcome.now_ms)
+        else:
+            self._follow(result, deltas, outcome)
+            self.counters.sessions_expired += task.ends_session
+        outcome.operations += 1
+        self.counters.operations_started += 1
+
+    def record_fault(self, fault: Fault, outcome: Outcome) -> None:
+        self.counters.faults += 1
+        outcome.faults.append(fault)
+
+    def context(self, now_ms: int, wall_ms: int, pending: PendingRequest = _OWN_TASK) -> Context:
+        image = self.uncommitted.image
+        strict_since = STRICT_SINCE.get(type(pending.request))
+        if strict_since is None:
+            budget = PartitionBudget()
+        else:
+            strict = pending.api_version >= strict_since
+            budget = self._quotas.allowance(
+                image.quotas, pending.principal, pending.client_id, now_ms, strict=strict
+            )
+        return Context(
+            image=image,
+            next_offset=self.uncommitted.next_offset,
+            now_ms=now_ms,
+            wall_ms=wall_ms,
+            rng=self._rng,
+            config=self._config,
+            cluster_id=self._cluster_id,
+            sessions=self.sessions,
+            api_version=pending.api_version,
+            permits=pending.permits,
+            principal=pending.principal,
+            by_token=pending.by_token,
+            direct=pending.direct,
+            voters=self.voters,
+            observers=pending.observers,
+            policies=self._policies,
+            allowance=budget,
+        )
+
+    def _follow(
+        self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
+    ) -> None:
+        """Updates sessions and tasks with the changes of the records."""
+        outcome.records += len(result.records)
+        if result.warning is not None:
+            outcome.warnings.append(result.warning)
+        for delta in deltas:
+            for broker_id, broker in delta.changed_brokers.items():
+                self.sessions.follow(broker_id, broker, outcome.now_ms)
+            changed_configs = delta.changed_configs
+            if changed_configs:
+                self.tasks.configs_changed(changed_configs, outcome.now_ms)
+        if result.more_partitions_of is not None:
+            self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
+
+    def _check_partitions(self, image: MetadataImage) -> None:
+        """Schedules the partitions that do not match the state of their brokers."""
+        for broker_id in isr.brokers_to_settle(image):
+            self.tasks.add_remaining_partitions(broker_id, image)

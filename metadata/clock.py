@@ -1,0 +1,15 @@
+"""The two clocks of the shell, in milliseconds. Pure code gets their readings as arguments."""
+
+import time
+
+import trio
+
+
+def now_ms() -> int:
+    """The node's clock: trio's, in whole milliseconds."""
+    return int(trio.current_time() * 1000)
+
+
+def wall_ms() -> int:
+    """The wall clock, in whole milliseconds since 1970: for times that operators and other hosts read."""
+    return time.time_ns() // 1_000_000

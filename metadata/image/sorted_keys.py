@@ -1,0 +1,60 @@
+"""The keys of a large map in their order, immutable (pure).
+
+Snapshots and paged responses list topics by name. Sorting 100,000 names for each would stop the event loop.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+from operator import itemgetter
+from typing import Final, Generic, TypeVar
+
+import attrs
+
+K = TypeVar("K", bound=str | tuple[int, str])
+
+_PAGE_KEYS: Final = 128
+"""A page is split when it has twice as many."""
+
+
+@attrs.frozen(eq=False)
+class SortedKeys(Generic[K]):
+    """Pages of keys, none of them empty. A change copies one page and shares the others."""
+
+    _pages: tuple[tuple[K, ...], ...] = ()
+
+    def __iter__(self) -> Iterator[K]:
+        return chain.from_iterable(self._pages)
+
+    def starting_at(self, key: K) -> Iterator[K]:
+        """The keys that are not below this one."""
+        for page in self._pages[_page_of(self._pages, key) :]:
+            yield from page[bisect_left(page, key) :]
+
+    def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":
+        """Removes keys that are present, then adds keys that are absent."""
+        pages = list(self._pages)
+        for key in removed:
+            place = _page_of(pages, key)
+            page = pages[place]
+            at = bisect_left(page, key)
+            pages[place : place + 1] = [page[:at] + page[at + 1 :]] if len(page) > 1 else []
+        for key in added:
+            place = _page_of(pages, key)
+            page = pages[place] if pages else ()
+            at = bisect_left(page, key)
+            page = (*page[:at], key, *page[at:])
+            pages[place : place + 1] = [page] if len(page) < 2 * _PAGE_KEYS else _in_pages(page)
+        return SortedKeys(tuple(pages))
+
+    def extended(self, keys: Iterable[K]) -> "SortedKeys[K]":
+        """Adds sorted keys that are above all present ones."""
+        return SortedKeys((*self._pages, *_in_pages(tuple(keys))))
+
+
+def _page_of(pages: Sequence[tuple[K, ...]], key: K) -> int:
+    return max(bisect_right(pages, key, key=itemgetter(0)) - 1, 0)
+
+
+def _in_pages(keys: tuple[K, ...]) -> list[tuple[K, ...]]:
+    return [keys[at : at + _PAGE_KEYS] for at in range(0, len(keys), _PAGE_KEYS)]

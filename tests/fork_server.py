@@ -1,0 +1,200 @@
+"""Starts `python -m quorate.admin` as a fork of a process that has already imported the package.
+
+The tests start hundreds of nodes and commands, and imports are most of what a start costs. `Popen` gets a real child
+with its own pid, files, environment and signals: the server forks twice, and the caller adopts the orphan (Linux).
+
+A fork cannot show a mistake in the order of imports, and all forks have one hash seed. So one test of the demo,
+most client commands, and everything with TESTS_FULL=1 start a new interpreter.
+"""
+
+import contextlib
+import ctypes
+import functools
+import gc
+import importlib
+import inspect
+import io
+import json
+import os
+import runpy
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final
+
+NEW_INTERPRETER: Final = {"PYTHONHASHSEED": "random"}
+"""A command with this in its environment is not forked."""
+
+_PRELOADED: Final = (
+    "admin.cli.explain",
+    "admin.commands.broker",
+    "admin.commands.controller",
+    "admin.commands.dev",
+    "admin.commands.quorum",
+    "broker.main",
+    "controller.main",
+    "zookeeper_mode.node",
+)
+_LAUNCHERS: Final = frozenset({"demo", "dev", "migrate"})
+_FORKED: Final = _LAUNCHERS | {"broker", "console", "controller", "storage", "zookeeper"}
+_VOTER_CHANGES: Final = frozenset(f"{verb}-controller" for verb in ("add", "remove", "replace", "unregister"))
+_READ_AT_START: Final = ("PYTHON", "LD_", "LC_", "LANG", "TZ", "COVERAGE", "QUORATE_FROZEN_VALUES")
+"""Prefixes of the variables that come too late for a fork."""
+_PIPE_ENDS: Final = ("p2cread", "p2cwrite", "c2pread", "c2pwrite", "errread", "errwrite")
+_PR_SET_CHILD_SUBREAPER: Final = 36
+_REQUEST_BYTES: Final = 1 << 20
+_execute_child: Final = subprocess.Popen._execute_child
+
+
+@contextlib.contextmanager
+def forking() -> Iterator[None]:
+    """Within the block `subprocess` and trio use a server, which starts at its first use."""
+    from tests.sizes import FULL  # the server runs this file outside of its package
+
+    environment = dict(os.environ)
+    with contextlib.ExitStack() as stack:
+
+        @functools.cache
+        def connection() -> socket.socket:
+            ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+            command = [sys.executable, "-P", __file__, str(theirs.fileno())]
+            pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+            with theirs:
+                server = subprocess.Popen(command, env=environment, pass_fds=[theirs.fileno()], **pipes)
+            stack.enter_context(server)
+            stack.enter_context(ours)
+            assert server.stdout.readline(), server.stderr.read().decode()
+            return ours
+
+        if sys.platform == "linux" and not FULL:
+            stack.callback(setattr, subprocess.Popen, "_execute_child", subprocess.Popen._execute_child)
+            _redirect_popen(connection)
+        yield
+
+
+def _redirect_popen(connection: Callable[[], socket.socket]) -> None:
+    at_start, lock = _read_at_start(os.environ), threading.Lock()
+
+    def execute_child(popen: Any, *arguments: Any) -> None:
+        call = inspect.signature(_execute_child).bind(popen, *arguments).arguments
+        environment = os.environ if call["env"] is None else call["env"]
+        ends = (call["p2cread"], call["c2pwrite"], call["errwrite"])
+        files = [own if end == -1 else end for own, end in enumerate(ends)]
+        if not _can_fork(call, files) or _read_at_start(environment) != at_start:
+            _execute_child(popen, *arguments)
+            return
+        request = {
+            "command": [os.fsdecode(word) for word in call["args"]],
+            "environment": {name: os.fsdecode(value) for name, value in environment.items()},
+            "directory": os.path.abspath(call["cwd"] or "."),
+            "new_session": call["start_new_session"],
+        }
+        with lock:
+            popen.pid = _adopt(connection(), request, files)
+        popen._child_created = True
+        popen._close_pipe_fds(*(call[name] for name in _PIPE_ENDS))
+
+    subprocess.Popen._execute_child = execute_child
+
+
+def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in environment.items() if name.startswith(_READ_AT_START)}
+
+
+def _can_fork(call: Mapping[str, Any], files: list[int]) -> bool:
+    words = [word for word in call["args"] if word != "-P"] if isinstance(call["args"], list) else []
+    return (
+        words[:3] == [sys.executable, "-m", "quorate.admin"]
+        and (not _FORKED.isdisjoint(words[3:4]) or not _VOTER_CHANGES.isdisjoint(words[4:5]))
+        and not any(call[name] for name in ("executable", "preexec_fn", "pass_fds", "shell", "uid", "gid"))
+        and call["umask"] == call["process_group"] == -1
+        and not any(map(os.isatty, files))
+    )
+
+
+def _adopt(connection: socket.socket, request: Mapping[str, Any], files: list[int]) -> int:
+    """The pid of a new child of this process."""
+    prctl = ctypes.CDLL(None).prctl
+    assert prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
+    try:
+        socket.send_fds(connection, [json.dumps(request).encode()], files)
+        # In any order: the child sends its pid, and the server sends 0 when the child is an orphan.
+        return int(connection.recv(32)) + int(connection.recv(32))
+    finally:
+        prctl(_PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+
+
+def _preload() -> None:
+    sys.modules["hypothesis"] = None  # as the command does
+    gc.disable()
+    for name in _PRELOADED:
+        importlib.import_module(f"quorate.{name}")
+    from quorate.admin import app
+    from quorate.metadata.protocol import schemas, table
+
+    with contextlib.redirect_stdout(io.StringIO()):
+        app.run(["storage", "random-uuid"])  # typer imports most of what it needs when it first parses
+    for api in table.APIS.values():
+        schemas.load_request_schema(api.key, api.last)
+        schemas.load_response_schema(api.key, api.last)
+    gc.freeze()
+    gc.enable()
+
+
+def _serve(connection: socket.socket) -> None:
+    """Returns in each child. The server exits when the connection closes."""
+    while True:
+        message, files, _, _ = socket.recv_fds(connection, _REQUEST_BYTES, 3)
+        if not message:
+            os._exit(0)
+        if os.fork() == 0:
+            break
+        os.wait()
+        for file in files:
+            os.close(file)
+        connection.send(b"0")
+    if os.fork() != 0:
+        os._exit(0)
+    request = json.loads(message)
+    if request.pop("new_session"):
+        os.setsid()
+    with connection:
+        connection.send(b"%d" % os.getpid())
+    _become_child(files, **request)
+    if sys.argv[1] in _LAUNCHERS:
+        _fork_own_server()
+
+
+def _fork_own_server() -> None:
+    """A process can only adopt its own descendants."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    if os.fork() != 0:
+        theirs.close()
+        _redirect_popen(lambda: ours)
+        return
+    ours.close()
+    with open(os.devnull, "r+b") as null:
+        for number in range(3):
+            os.dup2(null.fileno(), number)
+    _serve(theirs)
+
+
+def _become_child(files: list[int], command: list[str], environment: dict[str, str], directory: str) -> None:
+    for number, file in enumerate(files):
+        os.dup2(file, number)
+        os.close(file)
+    os.chdir(directory)
+    os.environ.clear()
+    os.environ.update(environment)
+    if command[1] != "-P":
+        sys.path.insert(0, directory)
+    sys.argv[1:] = command[command.index("quorate.admin") + 1 :]
+
+
+if __name__ == "__main__":
+    _preload()
+    os.write(1, b"ready\n")
+    _serve(socket.socket(fileno=int(sys.argv[1])))
+    runpy.run_module("quorate.admin", run_name="__main__", alter_sys=True)

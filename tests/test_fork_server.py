@@ -1,0 +1,36 @@
+"""A forked command behaves as one in a new interpreter."""
+
+import pathlib
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from tests.admin.command import environment, quorate
+from tests.fork_server import NEW_INTERPRETER
+from tests.sizes import FULL
+
+
+def test_output_and_exit_code_are_those_of_a_new_interpreter(tmp_path):
+    (tmp_path / "café.toml").write_text("node.id = [")
+    words = ("controller", "start", "café.toml")
+
+    forked = quorate(*words, cwd=tmp_path)
+
+    assert forked.code != 0
+    assert forked == quorate(*words, cwd=tmp_path, env=NEW_INTERPRETER)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the fork server")
+def test_the_caller_is_the_parent(tmp_path):
+    words = ["dev", "--dir", tmp_path, "--in-process", "--controllers=1", "--brokers=0", "--output=json"]
+    command = [sys.executable, "-m", "quorate.admin", *words]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) as process:
+        try:
+            assert process.stdout.readline()
+            assert ("fork_server.py" in pathlib.Path(f"/proc/{process.pid}/cmdline").read_text()) != FULL
+        finally:
+            process.kill()
+
+    assert process.returncode == -signal.SIGKILL
