@@ -6,14 +6,17 @@ standbys are killed and restarted, one after the other, and the leader is killed
 All the while a client asks a broker for the metadata of one topic, every 10 ms.
 """
 
+import gc
+import os
 import pathlib
+import socket
 import statistics
 import sys
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
-from typing import Any
+from typing import Any, TextIO
 
 import attrs
 import trio
@@ -40,11 +43,13 @@ async def run(directory: pathlib.Path, *, partitions: int, times: int) -> dict[s
     found: dict[str, Any] = {"machine": attrs.asdict(await machine.measure(directory))}
     topics = range(1, partitions // PARTITIONS_PER_TOPIC + 1)
     early = len(topics) * 2 // 3
-    async with fresh_cluster(directory, controllers=3, brokers=4) as cluster:
-        phase, fourth = partial(_phase, found, cluster), cluster.brokers[-1]
+    async with fresh_cluster(directory, controllers=3, brokers=4) as cluster, AsyncExitStack() as stack:
+        fourth = cluster.brokers[-1]
         await fourth.stop(30)
         await create_topics(cluster, range(1))
         await until_caught_up(cluster, cluster.brokers[:1])
+        answered = await stack.enter_async_context(_metadata_times(cluster, directory / "metadata-ms"))
+        phase = partial(_phase, found, cluster, answered)
         async with phase("create two thirds"):
             await create_topics(cluster, topics[:early])
         async with phase("the fourth broker joins"):
@@ -68,6 +73,7 @@ async def run(directory: pathlib.Path, *, partitions: int, times: int) -> dict[s
             await delete_topics(cluster, topics)
         fences = sum("fence broker" in line for node in cluster.controllers for line in node.lines())
         found["sessions expired (one broker was killed)"] = fences
+        await stack.aclose()
         cluster.kill_all()
     return found
 
@@ -102,24 +108,42 @@ class _MetadataReader(load.Asker):
         return len(answer.topics[0].partitions) == PARTITIONS_PER_TOPIC
 
 
-@asynccontextmanager
-async def _phase(found: dict[str, Any], cluster: Processes, name: str) -> AsyncIterator[dict[str, Any]]:
-    times_ms: list[float] = []
-
-    async def read(reader: load.Asker) -> None:
+async def _read_metadata(port: int) -> None:
+    """Prints the time of each response. It has a process of its own, so that it does not wait for the other clients."""
+    stream = await trio.open_tcp_stream("127.0.0.1", port)
+    reader = _MetadataReader(stream, _metadata_of(0))
+    await reader.ask()  # builds the codecs
+    gc.freeze()
+    with socket.socket(fileno=os.dup(stream.socket.fileno())) as plain:
+        plain.setblocking(True)
         while True:
             asked = time.perf_counter()
-            await reader.ask()
-            times_ms.append((time.perf_counter() - asked) * 1000)
-            await trio.sleep(0.01)
+            reader.ask_alone(plain)
+            os.write(sys.stdout.fileno(), b"%f\n" % ((time.perf_counter() - asked) * 1000))
+            time.sleep(0.01)  # noqa: ASYNC251  it is the only task
 
+
+@asynccontextmanager
+async def _metadata_times(cluster: Processes, path: pathlib.Path) -> AsyncIterator[TextIO]:
+    """A file that grows by a line for each response."""
+    command = [sys.executable, "-m", "benchmarks.scale", str(cluster.brokers[0].files.port)]
+    with path.open("w") as output, path.open() as times:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(partial(trio.run_process, command, stdout=output))
+            while not times.read():  # noqa: ASYNC110  another process
+                await trio.sleep(0.1)
+            yield times
+            nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def _phase(
+    found: dict[str, Any], cluster: Processes, times: TextIO, name: str
+) -> AsyncIterator[dict[str, Any]]:
     row = found[name] = {}
-    began, broker = time.perf_counter(), address_of(cluster.brokers[0])
-    async with await trio.open_tcp_stream(broker.host, broker.port) as stream, trio.open_nursery() as nursery:
-        nursery.start_soon(read, _MetadataReader(stream, _metadata_of(0)))
-        yield row
-        nursery.cancel_scope.cancel()
-    times_ms.sort()
+    began = time.perf_counter()
+    yield row
+    times_ms = sorted(map(float, times.read().split()))
     row |= {
         "seconds": time.perf_counter() - began,
         "metadata_p50_ms": statistics.median(times_ms),
@@ -128,3 +152,7 @@ async def _phase(found: dict[str, Any], cluster: Processes, name: str) -> AsyncI
         "controller_peak_mb": max(resident_mb(one.pid, "VmHWM") for one in cluster.controllers if one.pid),
     }
     print(f"{name}: {row}", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    trio.run(_read_metadata, int(sys.argv[1]))
