@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-STEP_MS: Final = 35
+STEP_MS: Final = 40
 """The longest delay of committed records on their way to an observer."""
 PROMPT_FOR_MS: Final = 1000
 """How long an observer fetches without that delay after `CommitAwaited`."""

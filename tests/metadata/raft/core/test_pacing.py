@@ -47,14 +47,14 @@ def responses(bench: Bench, commits: int, every_ms: int, max_wait_ms: int = 500)
 
 
 @pytest.mark.parametrize(
-    ("every_ms", "max_wait_ms", "expected"), [(20, 500, 350), (1, 500, 10), (1, STEP_MS, 350)]
+    ("every_ms", "max_wait_ms", "expected"), [(20, 500, 400), (1, 500, 10), (1, STEP_MS, 400)]
 )
 def test_only_frequent_commits_reach_a_patient_observer_in_steps(
     every_ms: int, max_wait_ms: int, expected: int
 ) -> None:
     bench = leading()
     responses(bench, 30, every_ms, max_wait_ms)
-    assert responses(bench, 350, every_ms, max_wait_ms) == expected
+    assert responses(bench, 400, every_ms, max_wait_ms) == expected
 
 
 @pytest.fixture
