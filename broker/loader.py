@@ -11,7 +11,7 @@ process: the node's metadata would be incomplete for ever (Kafka's broker counts
 """
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 import attrs
@@ -79,6 +79,10 @@ class MetadataLoader:
         self._committed.load(image, end)
         # At startup the node's latest snapshot is loaded before the log after it: too early to publish.
         return None if self._published is None else self._publish(Cause.SNAPSHOT, None)
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        """See `CommittedImage.prepare`."""
+        return self._committed.prepare(batch)
 
     def take(self, batches: Iterable[RecordBatch], high_watermark: Offset) -> Publication | None:
         """Loads the next committed batches; `high_watermark` is the latest known one.

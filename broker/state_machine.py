@@ -16,7 +16,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 class BrokerMachine:
-    """Implements `node.StateMachine`."""
+    """Implements `applier.StateMachine`."""
 
     def __init__(
         self, *, publish: Callable[[Publication], None], leader_changed: Callable[[LeaderAndEpoch], None]
@@ -29,6 +29,9 @@ class BrokerMachine:
     def image(self) -> MetadataImage:
         """The last published image; the empty image before the first."""
         return self.loader.published or MetadataImage.EMPTY
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        return self.loader.prepare(batch)
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         self._hand_on(self.loader.take(batches, high_watermark))

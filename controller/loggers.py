@@ -27,6 +27,7 @@ def is_about_loggers(request: object) -> bool:
     return (
         isinstance(request, IncrementalAlterConfigsRequest)
         and len(request.resources) > 0
+        and request.resources[0].resource_type == ResourceType.BROKER_LOGGER  # decides most, quickly
         and all(one.resource_type == ResourceType.BROKER_LOGGER for one in request.resources)
     )
 

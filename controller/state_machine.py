@@ -83,7 +83,10 @@ class ControllerMachine:
         self._step(Submitted(pending), self.node.now_ms())
         self.node.request_turn()
 
-    # ---- node.StateMachine ---------------------------------------------------------------------------
+    # ---- applier.StateMachine ------------------------------------------------------------------------
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        return self.active.prepare(batch)
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         self._step(Committed(tuple(batches)), self.node.now_ms())

@@ -4,6 +4,7 @@ The first signal starts a controlled shutdown: a leader resigns, a broker moves 
 process at once, which a node must survive anyway.
 """
 
+import gc
 import os
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -45,6 +46,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
                 await run(stop)
                 nursery.cancel_scope.cancel()
 
+    gc.freeze()  # the modules stay; a collection that visits them takes a tenth of a second
     try:
         trio.run(main)
     except BaseException as error:

@@ -15,7 +15,7 @@ leader commits or replaces these (`purgatory`). `faults` has the table of errors
 """
 
 import random
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final, assert_never
 
@@ -400,6 +400,10 @@ class ActiveController:
         )
 
     # ---- the log -------------------------------------------------------------------------------------------
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        """See `CommittedImage.prepare`. The active controller has replayed its batches before it appended them."""
+        return self._committed.prepare(batch) if self._leadership is None else iter(())
 
     def _on_committed(self, event: Committed) -> ControllerEffects:
         answers: list[Answer] = []

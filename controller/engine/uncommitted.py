@@ -21,12 +21,8 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.records import (
-    AbortTransactionRecord,
-    AnyDataRecord,
-    BeginTransactionRecord,
-    EndTransactionRecord,
-)
+from quorate.metadata.image.transactions import is_marker
+from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import HEADER_BYTES, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.codec import encode_records, join_payload
 from quorate.metadata.values import value_class
@@ -36,8 +32,6 @@ _ROOM: Final = MAX_BATCH_BYTES - max(HEADER_BYTES, _KAFKA_HEADER_BYTES) - 3
 """Maximum size of a batch's records, in either form; 3 bytes are the head of the CBOR array."""
 _GROUP_RECORDS: Final = 1_000
 """The records of a non-atomic operation are split into groups of this size, which fill open batches well."""
-_TRANSACTIONS: Final = (BeginTransactionRecord, EndTransactionRecord, AbortTransactionRecord)
-"""They delimit transactions in the log and change no image."""
 
 
 @value_class
@@ -177,7 +171,7 @@ class UncommittedState:
             delta = MetadataDelta(image)
             transactional = False
             for record in part:
-                if isinstance(record, _TRANSACTIONS):
+                if is_marker(record):
                     transactional = True
                 else:
                     delta.replay(record)

@@ -222,13 +222,11 @@ class _Alteration:
         eligible_leaders.check_config(self.context, type_, name, changes)
         _validate(self.context, type_, name, current, changes)
         always = type_ == ResourceType.BROKER
-        self.context.policies.check_configs(
-            ConfigsToAlter(
-                resource_type=type_,
-                resource_name=name,
-                configs={key: value for key, value in named.items() if always or current.get(key) != value},
+        if self.context.policies.alter_config is not None:
+            shown = {key: value for key, value in named.items() if always or current.get(key) != value}
+            self.context.policies.check_configs(
+                ConfigsToAlter(resource_type=type_, resource_name=name, configs=shown)
             )
-        )
         self.context.require_room(self.records, len(changes), "this change of configs")
         for key, value in changes.items():
             if always or current.get(key) != value:

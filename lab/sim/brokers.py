@@ -84,6 +84,9 @@ class SimBroker:
         self._images.on_image(self._node.name, self.loader.image, self.loader.end)
 
     def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        if batches[0].base_offset % 2:  # nodes prepare large batches, which are rare here
+            for _ in self.loader.prepare(batches[0]):
+                pass
         self._published(self.loader.take(batches, high_watermark))
         if self.loader.published is None:
             self._images.on_image(self._node.name, self.loader.image, self.loader.end)

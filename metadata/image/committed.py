@@ -1,10 +1,12 @@
 """The image of the committed records, on controllers and brokers and in offline tools.
 
 Standbys and brokers replay committed batches. The active controller has replayed its own batches before it appended
-them, so it takes their images. All produce steps, one for each own batch or run of replayed batches.
+them, so it takes their images. All produce steps, one for each own batch or run of replayed batches. A node replays a
+large batch ahead (`prepare`), with pauses for its clients and peers.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
@@ -14,12 +16,10 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import packed_records
+from quorate.metadata.image.row_codec import packed_records, read_in_steps
 from quorate.metadata.image.topics import PartitionRows
-from quorate.metadata.image.transactions import TransactionReader
-from quorate.metadata.records import (
-    AnyRecord,
-)
+from quorate.metadata.image.transactions import TransactionReader, is_marker
+from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.values import value_class
@@ -40,7 +40,7 @@ class CommittedStep:
 
 @value_class
 class PendingBatch:
-    """A sealed batch that waits for its commit."""
+    """A batch that is replayed, but not visible yet."""
 
     batch: RecordBatch
     image: MetadataImage
@@ -67,12 +67,13 @@ class CommittedImage:
         self.end = Offset(0)
         """The offset after the last loaded batch."""
         self.has_data = False
-        """Whether a snapshot or a replayed data record is visible."""
+        """Whether a snapshot or a data record is visible."""
         self._reader = TransactionReader()
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None
         self._reached: tuple[Batch, int] | None = None
         """The last visible offset that is not in the image yet, and its batch."""
+        self._prepared: PendingBatch | None = None
 
     @property
     def transaction_open(self) -> bool:
@@ -84,7 +85,25 @@ class CommittedImage:
         self.end = end
         self.has_data = True
         self._reader = TransactionReader()
-        self._transaction = self._delta = self._reached = None
+        self._transaction = self._delta = self._reached = self._prepared = None
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        """Replays the next batch in steps, without a visible change; `take` then has no work with it.
+
+        `take` still replays a batch that begins or ends a transaction, and reports one that cannot be replayed.
+        """
+        with suppress(ReplayError, MalformedRecord):
+            records = yield from read_in_steps(batch)
+            if batch.is_control or any(map(is_marker, records)):
+                return
+            delta = MetadataDelta(self.image if self._transaction is None else self._transaction.image)
+            for record in records:
+                delta.replay(record)
+                yield
+            yield from delta.prepare()
+            self._prepared = PendingBatch(
+                batch, delta.apply(_provenance(batch, batch.end_offset - 1)), (delta,)
+            )
 
     def take(
         self,
@@ -102,7 +121,8 @@ class CommittedImage:
                     f"a batch at {batch.base_offset} is committed after one that ends at {self.end}"
                 )
             self.end = batch.end_offset
-            link = own_link(batch)
+            prepared, self._prepared = self._prepared, None
+            link = prepared if prepared is not None and prepared.batch is batch else own_link(batch)
             if link is not None and not link.transactional:
                 yield from self._take_own(link)
             else:
@@ -110,10 +130,10 @@ class CommittedImage:
         yield from self.flush()
 
     def _take_own(self, link: PendingBatch) -> Iterator[CommittedStep]:
-        """Takes the image of a batch that was replayed before it was appended."""
+        """Takes the image of a batch that is replayed already."""
         if self._transaction is None:
             yield from self.flush()
-            self.image = link.image
+            self.image, self.has_data = link.image, True
             yield CommittedStep(link.image, link.deltas)
         else:
             self._transaction.image = link.image

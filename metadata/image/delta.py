@@ -10,7 +10,7 @@ Control records and transaction records never come here: the first belong to the
 """
 
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from quorate.metadata.ids import NodeId
@@ -120,6 +120,11 @@ class MetadataDelta:
             self.replay(record, offset)
             if offset is not None:
                 offset += len(record.rows) if type(record) is PartitionRows else 1
+
+    def prepare(self) -> Iterator[None]:
+        """Does most of the work of `apply`, in steps. No record may follow."""
+        if self._topics is not None:
+            yield from self._topics.prepare()
 
     def apply(self, provenance: Provenance) -> MetadataImage:
         """The next image; shares everything that no record touched."""

@@ -10,7 +10,7 @@ reader must know that the blocks are intact and of this `FORM`. The first byte o
 """
 
 import uuid
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -23,6 +23,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replica_index import ReplicaIndex
 from quorate.metadata.image.rows import chunk_number
 from quorate.metadata.image.sorted_keys import SortedKeys
+from quorate.metadata.image.steps import Steps
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.records.codec import decode_payload, encode_payload
@@ -55,10 +56,10 @@ def pack_image(image: MetadataImage) -> Iterator[bytes]:
         yield b"R" + encode_payload(part)
 
 
-def unpack_image(blocks: Iterable[bytes], provenance: Provenance) -> Generator[None, None, MetadataImage]:
+def unpack_image(blocks: Iterable[bytes], provenance: Provenance) -> Steps[MetadataImage]:
     """Reads one block per step, and returns the image."""
     image, count = attrs.evolve(MetadataImage.EMPTY, provenance=provenance), 0
-    topics = Map[uuid.UUID, TopicImage]().mutate()
+    topics = Map[int, TopicImage]().mutate()
     ids = Map[str, uuid.UUID]().mutate()
     owners = Map[int, uuid.UUID]().mutate()
     names = SortedKeys[str]()
@@ -70,7 +71,7 @@ def unpack_image(blocks: Iterable[bytes], provenance: Provenance) -> Generator[N
                 topic_ids = [uuid.UUID(bytes=raw) for raw in raw_ids]
                 names, count = names.extended(named), count + sum(counts)
                 for topic in map(TopicImage, named, topic_ids, counts, chunks):
-                    topics[topic.id], ids[topic.name] = topic, topic.id
+                    topics[topic.id.int], ids[topic.name] = topic, topic.id
                     for chunk in filter(None, topic.chunks):
                         owners[chunk_number(chunk)] = topic.id
             case b"I":

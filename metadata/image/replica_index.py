@@ -82,10 +82,9 @@ class ReplicaIndexEdit:
         self._new[number] = topic_id
         return number
 
-    def forget_chunk(self, number: int, keys: Iterable[int]) -> None:
-        """The chunk is gone; it had these keys."""
+    def forget_chunk(self, number: int) -> None:
+        """The chunk is gone. Its rows are not read: `finish` clears its bit under every key."""
         self._forgotten.append(number)
-        self.drop(number, keys)
 
     def add(self, number: int, keys: Iterable[int]) -> None:
         """The chunk has these keys now."""
@@ -101,7 +100,19 @@ class ReplicaIndexEdit:
         for key in keys:
             marks[key, page] = marks.get((key, page), 0) | 1 << bit
 
+    def _drop_forgotten(self) -> None:
+        gone: dict[int, int] = {}
+        for number in self._forgotten:
+            page, bit = divmod(number, _PAGE_BITS)
+            gone[page] = gone.get(page, 0) | 1 << bit
+        for key, pages in self._base.pages.items():
+            for page, bits in gone.items():
+                if pages.get(page, 0) & bits:
+                    self._drop[key, page] = self._drop.get((key, page), 0) | bits
+
     def finish(self) -> ReplicaIndex:
+        if self._forgotten:
+            self._drop_forgotten()
         return ReplicaIndex(self._pages(), self._topics(), self._next_number)
 
     def _pages(self) -> Map[int, Map[int, int]]:

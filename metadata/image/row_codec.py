@@ -1,8 +1,8 @@
 """Partition records straight from packed rows to CBOR and back, without objects in between.
 
-Most records of a large snapshot or log are Partition records or changes of an ISR. Both have a head, a partition id,
-a topic id and a tail. Tails repeat often, so they are cached. A pattern reads a tail. A template writes it: there
-is one for each shape, which is a record version and the lengths of the six lists of brokers.
+Most records of a large snapshot or log are Partition records, or changes of an ISR or a leader. Both have a head, a
+partition id, a topic id and a tail. Tails repeat often, so they are cached. A pattern checks a new tail. A template
+writes it: there is one for each shape, which is a record version and the lengths of the six lists of brokers.
 
 `records.codec` defines the format. The bytes here are the same. It gets every record that matches no pattern,
 so it alone refuses malformed records.
@@ -12,6 +12,7 @@ import re
 import struct
 import uuid
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from operator import itemgetter
@@ -22,7 +23,8 @@ from cbor2 import CBORDecodeError, dumps, loads
 
 from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.memo import Memo
-from quorate.metadata.image.rows import LISTS, row_layout, split_chunk
+from quorate.metadata.image.rows import CHUNK_SLOTS, LISTS, row_layout, split_chunk
+from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, IsrChange, PartitionRows
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -55,30 +57,30 @@ _UUID: Final = rb"\x50.{16}"
 _NULL: Final = b"\xf6"
 _BROKERS: Final = _list_of(_INTEGER)
 _TAIL: Final = _BROKERS * 4 + _INTEGER + b"[%c%c]" % (RECOVERED, RECOVERING) + _INTEGER * 2 + _list_of(_UUID)
-_CHANGE_TAIL: Final = _BROKERS + b"(?:%b|%b)" % (_NULL, _INTEGER) + _NULL * 5
+_CHANGE_TAIL: Final = b"(?:%b|%b)(?:%b|%b)" % (_NULL, _BROKERS, _NULL, _INTEGER) + _NULL * 5
 _TAILS: Final = {
     _HEADS[1]: _TAIL,
     _HEADS[2]: _TAIL + _BROKERS * 2,
     _CHANGE_HEADS[1]: _CHANGE_TAIL,
     _CHANGE_HEADS[2]: _CHANGE_TAIL + _NULL * 2,
 }
-_HEAD_BYTES: Final = 3
-_ANY_HEAD: Final = re.compile(b"|".join(_TAILS))
+_BEFORE_TAIL: Final = re.compile(b"(%b)(%b)(%b)" % (b"|".join(_TAILS), _INTEGER, _UUID), re.DOTALL)
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the patterns."""
 
 
-def _pattern(head: bytes) -> re.Pattern[bytes] | None:
-    if head not in _TAILS:
-        return None
-    return re.compile(b"%b(%b)(%b)(%b)" % (head, _INTEGER, _UUID, _TAILS[head]), re.DOTALL)
+def _partition_id(encoded: bytes) -> int:
+    index: int = loads(encoded)
+    if not 0 <= index < MAX_PARTITIONS_PER_TOPIC:
+        raise ValueError("no partition id")
+    return index
 
 
 def _decode_tail(tail: bytes) -> bytes | IsrChange:
     """The pattern has checked all types and ranges."""
     fields = loads(b"\x9f%b\xff" % tail)  # an array of indefinite length
     if fields[-1] is None:
-        return IsrChange(tuple(fields[0]), fields[1])
+        return IsrChange(None if fields[0] is None else tuple(fields[0]), fields[1])
     replicas, isr, removing, adding, leader, recovery, leader_epoch, partition_epoch, directories, *more = (
         fields
     )
@@ -122,11 +124,12 @@ def _shape(version: int, counts: bytes) -> _Shape:
     )
 
 
-_PATTERNS: Final = Memo(_pattern)
+_PATTERNS: Final = Memo[bytes, re.Pattern[bytes]](lambda head: re.compile(_TAILS[head], re.DOTALL))
 _ENCODED: Final = Memo(dumps)
-_DECODED: Final = Memo[bytes, int](loads)
+_PARTITION_IDS: Final = Memo(_partition_id)
 _LAYOUTS: Final = Memo(row_layout)
-_DECODED_TAILS: Final = Memo(_decode_tail)
+_DECODED_TAILS: Final = {head: Memo(_decode_tail) for head in _TAILS}
+"""Only tails that the pattern of their head has matched."""
 _ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version)) for version in _HEADS}
 _SHAPES: Final = {version: Memo(partial(_shape, version)) for version in _HEADS}
 
@@ -151,44 +154,62 @@ def packed_records(batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows]:
     Raises:
         MalformedRecord: as `RecordBatch.records`.
     """
-    if batch.is_control or batch.record_count < _FEW_RECORDS or not _ANY_HEAD.search(batch.data):
-        return batch.records()
-    try:
-        return _read(bytes(batch.payload), batch.record_count)
-    except (ValueError, LookupError, TypeError, struct.error, CBORDecodeError):
-        return batch.records()
+    return batch.records() if batch.record_count < _FEW_RECORDS else at_once(read_in_steps(batch))
 
 
-def _read(payload: bytes, count: int) -> list[AnyRecord | PartitionRows]:
-    found: list[PartitionRows | None] = []
-    others: list[bytes] = []
+def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | PartitionRows]]:
+    """As `packed_records`, with a step for each run."""
+    if not batch.is_control and _BEFORE_TAIL.search(batch.data):
+        with suppress(ValueError, LookupError, TypeError, struct.error, CBORDecodeError):
+            return (yield from _read(bytes(batch.payload), batch.record_count))
+    return batch.records()
+
+
+def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
+    """Cuts the payload before each tail. A cut inside another record leaves a piece that `_split` refuses."""
+    if not payload.startswith(array_head(count)):
+        raise ValueError("another number of records")
+    pieces = iter(_BEFORE_TAIL.split(payload))
+    others = _split(next(pieces), len(array_head(count)))
+    found: list[PartitionRows | None] = [None] * len(others)
     rows: dict[int, bytes | IsrChange] = {}
-    at, last_topic = len(array_head(count)), b""
-    for _ in range(count):
-        pattern = _PATTERNS[payload[at : at + _HEAD_BYTES]]
-        match = None if pattern is None else pattern.match(payload, at)
-        if match is None:
-            others.append(payload[at : _end_of_item(payload, at)])
-            found.append(None)
-            at, last_topic = at + len(others[-1]), b""
-            continue
-        number, topic, tail = match.groups()
-        index, at = _DECODED[number], match.end()
-        if not 0 <= index < MAX_PARTITIONS_PER_TOPIC:
-            raise ValueError("no partition id")
-        if topic != last_topic or index in rows:
-            last_topic, rows = topic, {}
-            found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows))
-        rows[index] = _DECODED_TAILS[tail]
+    last_topic = b""
+    for head, number, topic, rest in zip(pieces, pieces, pieces, pieces, strict=True):
+        row, following = _DECODED_TAILS[head].get(rest), None
+        if row is None:
+            match = _PATTERNS[head].match(rest)
+            if match is None:
+                following = _split(head + number + topic + rest, 0)
+            else:
+                row, following = _DECODED_TAILS[head][match[0]], _split(rest, match.end())
+        if row is not None:
+            index = _PARTITION_IDS[number]
+            if topic != last_topic or index in rows or len(rows) == CHUNK_SLOTS:
+                yield
+                last_topic, rows = topic, {}
+                found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows))
+            rows[index] = row
+        if following:
+            others += following
+            found += [None] * len(following)
+            last_topic = b""
     records = decode_payload(join_payload(len(others), others))
-    if (
-        at != len(payload)
-        or not payload.startswith(array_head(count))
-        or any(one.type_number < 0 for one in records)
-    ):
+    read = sum([1 if one is None else len(one.rows) for one in found])
+    if read != count or any(one.type_number < 0 for one in records):
         raise ValueError("not the payload of a data batch")
-    following = iter(records)
-    return [next(following) if one is None else one for one in found]
+    decoded = iter(records)
+    return [next(decoded) if one is None else one for one in found]
+
+
+def _split(data: bytes, at: int) -> list[bytes]:
+    """The CBOR items from there on; the last one must be whole."""
+    items = []
+    while at < len(data):
+        begin, at = at, _end_of_item(data, at)
+        items.append(data[begin:at])
+    if at > len(data):
+        raise ValueError("a part of a record")
+    return items
 
 
 def _end_of_item(payload: bytes, at: int) -> int:

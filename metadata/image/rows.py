@@ -176,15 +176,18 @@ def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
     return _ints(_WIDE_HEAD.unpack_from(buffer, at)[1]).unpack_from(buffer, at + _WIDE_HEAD.size)
 
 
-def with_isr(row: bytes, isr: tuple[int, ...], leader: int | None) -> bytes | None:
-    """The row after a change of its ISR, and of its leader if one is named. None: the row is too wide for this."""
+def with_isr(row: bytes, isr: tuple[int, ...] | None, leader: int | None) -> bytes | None:
+    """The row after a change of its ISR and its leader, where they are named. None: the row is too wide for this."""
     a, b, c, d, e, f, recovery, old_leader, leader_epoch, partition_epoch = _HEAD.unpack_from(row)
-    if a == _WIDE or len(isr) >= _WIDE:
+    if a == _WIDE or (isr is not None and len(isr) >= _WIDE):
         return None
     if leader is None:
         leader = old_leader
     else:
         leader_epoch += 1
+    if isr is None:
+        head = _HEAD.pack(a, b, c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
+        return head + row[_HEAD.size :]
     head = _HEAD.pack(a, len(isr), c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
     at = _HEAD.size + a * _INT_BYTES
     return head + row[_HEAD.size : at] + _ints(len(isr)).pack(*isr) + row[at + b * _INT_BYTES :]

@@ -6,12 +6,13 @@ Partitions lie in packed chunks (`rows`), found by topic; `partitions_with_repli
 
 import uuid
 from collections.abc import Iterator, Mapping
+from operator import attrgetter
 from typing import Any, ClassVar, Final
 
 import attrs
 from immutables import Map
 
-from quorate.metadata.ids import MIGRATING_DIRECTORY
+from quorate.metadata.ids import MIGRATING_DIRECTORY, ZERO_UUID
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.replica_index import ChunkSet, ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
@@ -36,6 +37,7 @@ from quorate.metadata.image.rows import (
     with_isr,
 )
 from quorate.metadata.image.sorted_keys import SortedKeys
+from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.records import (
     RECOVERED,
     RECOVERING,
@@ -51,12 +53,21 @@ from quorate.metadata.values import value_class
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """A partition number at or above this is refused: the rows of a topic are found by number."""
 
+_other_fields: Final = attrgetter(
+    *[
+        field.name
+        for field in PartitionChangeRecord.fields()
+        if field.may_be_unchanged and field.name not in ("isr", "leader")
+    ]
+)
+_ALL_UNCHANGED: Final = _other_fields(PartitionChangeRecord(partition_id=0, topic_id=ZERO_UUID))
+
 
 @attrs.frozen
 class IsrChange:
-    """A PartitionChange record that sets the ISR, perhaps the leader, and nothing else."""
+    """A PartitionChange record that sets the ISR, the leader or both, and nothing else."""
 
-    isr: tuple[int, ...]
+    isr: tuple[int, ...] | None
     leader: int | None
 
 
@@ -68,7 +79,7 @@ class PartitionRows:
     rows: Mapping[int, bytes | IsrChange] = attrs.field(repr=False)
 
 
-@attrs.frozen(eq=False)
+@value_class(eq=False, unsafe_hash=False)
 class TopicImage:
     """One topic."""
 
@@ -138,7 +149,8 @@ class TopicsImage:
 
     EMPTY: ClassVar["TopicsImage"]
 
-    _topics: Map[uuid.UUID, TopicImage] = attrs.field(repr=False)
+    _topics: Map[int, TopicImage] = attrs.field(repr=False)
+    """By the id as a number: a UUID is hashed and compared by Python code."""
     _ids: Map[str, uuid.UUID] = attrs.field(repr=False, eq=False)
     _names: SortedKeys[str] = attrs.field(repr=False, eq=False)
     index: ReplicaIndex = attrs.field(repr=False, eq=False)
@@ -149,11 +161,11 @@ class TopicsImage:
         return len(self._topics)
 
     def by_id(self, topic_id: uuid.UUID) -> TopicImage | None:
-        return self._topics.get(topic_id)
+        return self._topics.get(topic_id.int)
 
     def by_name(self, name: str) -> TopicImage | None:
         topic_id = self._ids.get(name)
-        return None if topic_id is None else self._topics[topic_id]
+        return None if topic_id is None else self._topics[topic_id.int]
 
     def names(self) -> list[str]:
         """All names, sorted."""
@@ -165,7 +177,7 @@ class TopicsImage:
 
     def __iter__(self) -> Iterator[TopicImage]:
         """All topics, by name."""
-        return (self._topics[self._ids[name]] for name in self._names)
+        return (self._topics[self._ids[name].int] for name in self._names)
 
     def unordered(self) -> Iterator[TopicImage]:
         """All topics, in an order that differs between processes: for sums, never for decisions."""
@@ -198,7 +210,7 @@ class TopicsImage:
             topic_id = self.index.topics[number]
             if topic_id not in seen:
                 seen.add(topic_id)
-                topic = self._topics[topic_id]
+                topic = self._topics[topic_id.int]
                 for place, chunk in enumerate(topic.chunks):
                     if chunk and chunk_number(chunk) in numbers:
                         yield topic, place * CHUNK_SLOTS, chunk
@@ -223,10 +235,11 @@ TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 
 class TopicsDelta:
     """Changes to topics, replayed in order; the image it starts from is never touched."""
 
-    __slots__ = ("_base", "_created", "_deleted", "_names", "_rows")
+    __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rows")
 
     def __init__(self, base: TopicsImage) -> None:
         self._base = base
+        self._applied: TopicsImage | None = None
         self._created: dict[str, uuid.UUID] = {}
         self._names: dict[uuid.UUID, str] = {}
         self._deleted: dict[uuid.UUID, TopicImage] = {}
@@ -267,7 +280,7 @@ class TopicsDelta:
         if record.topic_id in self._names:
             del self._names[record.topic_id], self._created[name]
         else:
-            self._deleted[record.topic_id] = self._base._topics[record.topic_id]
+            self._deleted[record.topic_id] = self._base._topics[record.topic_id.int]
         return name
 
     def replay_partition(self, record: PartitionRecord) -> None:
@@ -292,18 +305,22 @@ class TopicsDelta:
             if before and (after := with_isr(before, new.isr, new.leader)):
                 rows[index] = after
             else:
+                isr = UNCHANGED if new.isr is None else new.isr
                 leader = UNCHANGED if new.leader is None else new.leader
                 self.replay_change(
-                    PartitionChangeRecord(
-                        partition_id=index, topic_id=run.topic_id, isr=new.isr, leader=leader
-                    )
+                    PartitionChangeRecord(partition_id=index, topic_id=run.topic_id, isr=isr, leader=leader)
                 )
 
     def replay_change(self, record: PartitionChangeRecord) -> None:
-        before = self._partition(record.topic_id, record.partition_id)
-        if before is None:
+        before = self._row(record.topic_id, record.partition_id)
+        if not before:
             raise ReplayError(f"{record} changes a partition that does not exist")
-        self._write(record.topic_id, record.partition_id, pack_row(merge(before, record)))
+        after = None
+        if _other_fields(record) == _ALL_UNCHANGED:
+            after = with_isr(before, _new(record.isr, None), _new(record.leader, None))
+        self._write(
+            record.topic_id, record.partition_id, after or pack_row(merge(unpack_row(before), record))
+        )
 
     def replay_clear_elr(self, record: ClearElrRecord) -> None:
         if record.topic_name:
@@ -341,7 +358,7 @@ class TopicsDelta:
 
     def _base_topic(self, topic_id: uuid.UUID) -> TopicImage | None:
         """The previous topic, unless it was deleted; a topic that has its id now is a new one."""
-        return None if topic_id in self._deleted else self._base._topics.get(topic_id)
+        return None if self._deleted and topic_id in self._deleted else self._base._topics.get(topic_id.int)
 
     def _name_of(self, topic_id: uuid.UUID) -> str | None:
         name = self._names.get(topic_id)
@@ -357,57 +374,72 @@ class TopicsDelta:
         before = self._base._ids.get(name)
         return None if before is None or before in self._deleted else before
 
-    def _partition(self, topic_id: uuid.UUID, index: int) -> PartitionRegistration | None:
+    def _row(self, topic_id: uuid.UUID, index: int) -> bytes:
         row = self._rows.get(topic_id, {}).get(index)
         if row is not None:
-            return unpack_row(row)
+            return row
         topic = self._base_topic(topic_id)
-        return None if topic is None else topic.partition(index)
+        return b"" if topic is None else topic.row(index)
 
     def apply(self) -> TopicsImage:
         """The next image: only what changed is rewritten."""
+        return self._applied or at_once(self._steps())
+
+    def prepare(self) -> Iterator[None]:
+        """Does the work of `apply`, a chunk per step. No record may follow."""
+        self._applied = yield from self._steps()
+
+    def _steps(self) -> Steps[TopicsImage]:
         base = self._base
         index = ReplicaIndexEdit(base.index)
         count = base.partition_count
-        ids, names = base._ids, base._names
-        topics = base._topics.mutate()
-        for topic_id, topic in self._deleted.items():
+        ids, names, topics = base._ids, base._names, base._topics
+        for topic in self._deleted.values():
             for chunk in filter(None, topic.chunks):
-                index.forget_chunk(chunk_number(chunk), index_keys_of(split_chunk(chunk)))
+                index.forget_chunk(chunk_number(chunk))
             count -= topic.partition_count
-            ids = ids.delete(topic.name)
-            del topics[topic_id]
+            ids, topics = ids.delete(topic.name), topics.delete(topic.id.int)
+            yield
+        changed = topics.mutate()
         for topic_id, rows in self._rows.items():
-            before = topics.get(topic_id) or TopicImage(self._names[topic_id], topic_id, 0, ())
-            after = _with_rows(before, rows, index)
-            count += after.partition_count - before.partition_count
-            topics[topic_id] = after
+            before = changed.get(topic_id.int) or TopicImage(self._names[topic_id], topic_id, 0, ())
+            chunks, new_partitions = list(before.chunks), 0
+            for place, slots in _by_chunk(rows).items():
+                chunks += [b""] * (place + 1 - len(chunks))
+                chunks[place], added = _rewrite(topic_id, chunks[place], slots, index)
+                new_partitions += added
+                yield
+            count += new_partitions
+            changed[topic_id.int] = TopicImage(
+                before.name, before.id, before.partition_count + new_partitions, tuple(chunks)
+            )
         if self._created:
             ids = ids.update(self._created)
         if self._created or self._deleted:
             names = names.changed([topic.name for topic in self._deleted.values()], self._created)
-        return TopicsImage(topics.finish(), ids, names, index.finish(), count)
+        return TopicsImage(changed.finish(), ids, names, index.finish(), count)
 
 
-def _with_rows(topic: TopicImage, rows: Mapping[int, bytes], index: ReplicaIndexEdit) -> TopicImage:
-    """The topic with these rows written, and the index updated."""
+def _by_chunk(rows: dict[int, bytes]) -> dict[int, dict[int, bytes]]:
+    """place of the chunk -> slot -> row"""
+    if rows and max(rows) < CHUNK_SLOTS:
+        return {0: rows}
     by_place: dict[int, dict[int, bytes]] = {}
     for partition, row in rows.items():
         place, slot = divmod(partition, CHUNK_SLOTS)
         by_place.setdefault(place, {})[slot] = row
-    chunks = list(topic.chunks)
-    chunks += [b""] * (max(by_place, default=-1) + 1 - len(chunks))
-    count = topic.partition_count
-    for place, slots in by_place.items():
-        chunks[place], added = _rewrite(topic.id, chunks[place], slots, index)
-        count += added
-    return TopicImage(topic.name, topic.id, count, tuple(chunks))
+    return by_place
 
 
 def _rewrite(
     topic_id: uuid.UUID, chunk: bytes, slots: dict[int, bytes], index: ReplicaIndexEdit
 ) -> tuple[bytes, int]:
-    number = chunk_number(chunk) if chunk else index.new_chunk(topic_id)
+    """The chunk with these rows written, and how many of them are new. Updates the index."""
+    if not chunk:
+        number = index.new_chunk(topic_id)
+        index.add(number, index_keys_of(slots.values()))
+        return join_chunk(number, [slots.get(slot, b"") for slot in range(max(slots) + 1)]), len(slots)
+    number = chunk_number(chunk)
     rows = split_chunk(chunk)
     rows += [b""] * (max(slots) + 1 - len(rows))
     replaced = [rows[slot] for slot in slots]

@@ -22,6 +22,11 @@ _MARKERS: Final[dict[type, Part]] = {
 }
 
 
+def is_marker(record: object) -> bool:
+    """Whether it begins, ends or aborts a transaction."""
+    return type(record) in _MARKERS
+
+
 class TransactionReader:
     """Follows one log from its start or from a snapshot."""
 

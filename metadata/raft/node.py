@@ -4,15 +4,14 @@ One task steps the core; all others put events into its inbox and wake it. A tur
 what was committed, and lets the state machine propose. So requests that arrive together are appended together and
 flushed once (group commit, without a linger timer).
 
-`StateMachine` (the controller, or a broker's metadata loader) is notified of commits, snapshots and leaders. Long work
-(loading a snapshot, applying a long log, writing a snapshot) is done in slices.
+The `StateMachine` (the controller, or a broker's metadata loader) is notified of commits, snapshots and leaders. Long
+work is done in slices: applying the log (`applier`), writing a snapshot (`snapshot_writer`).
 """
 
-import gc
 import math
 import uuid
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
@@ -21,8 +20,9 @@ import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import check
-from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.ids import Epoch, Offset, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.applier import Applier, StateMachine
 from quorate.metadata.raft.core import pacing, replication, retention, snapshots, takeover
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
@@ -55,13 +55,9 @@ from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.image_cache import Cached, ImageCache
-from quorate.metadata.raft.old_objects import freeze_as_topics_grow
+from quorate.metadata.raft.old_objects import freeze_as_topics_change
 from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
-from quorate.metadata.records.batch import RecordBatch
 
-_APPLY_BYTES_PER_READ: Final = 32 * 1024
-_SLICE_MS: Final = 5
-"""How long a turn may apply committed records before the inbox is checked again."""
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
 """Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
@@ -82,43 +78,6 @@ class Superseded(Exception):
     def __init__(self, recovery_id: uuid.UUID) -> None:
         self.recovery_id = recovery_id
         super().__init__(f"the log was replaced by recovery {uuid_to_text(recovery_id)}")
-
-
-class StateMachine(Protocol):
-    """The user of the log. The node's task calls all methods; they must not block."""
-
-    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        """These batches, contiguous with the previous ones, are committed."""
-        ...
-
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Replaces the whole state; yields between slices. Until it is exhausted, `on_committed` and `on_claimed` are
-        not called; all other methods may be."""
-        ...
-
-    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
-        """Replaces the whole state by a committed image that ends there."""
-        ...
-
-    def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """The leader or epoch changed. Only `on_claimed` announces this node's own leadership."""
-        ...
-
-    def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        """This node is the leader, a record of its epoch is committed, and all committed records are applied."""
-        ...
-
-    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        """Batches to append, sealed for `log_end`. Called at the end of each turn; only the leader returns any."""
-        ...
-
-    def next_deadline(self) -> int | None:
-        """When it needs a turn, even without events."""
-        ...
-
-    def snapshot_source(self) -> SnapshotSource | None:
-        """The current state; None if there is none yet, or inside a transaction."""
-        ...
 
 
 class ElectionStore(Protocol):
@@ -154,8 +113,6 @@ class RaftNode:
     ) -> None:
         self.core = core
         self.log = log
-        self.applied = FIRST_OFFSET
-        """The offset after the last applied record."""
         self._elections = elections
         self._transport = transport
         self._machine = machine
@@ -184,10 +141,8 @@ class RaftNode:
         self._reads: dict[ReadId, Callable[[bool], None]] = {}
         self._last_read_id = 0
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
-        self._committed: Offset | None = None
         self.free_bytes: int | None = None  # at the last check
-        self._loading: Iterator[None] | None = None
-        self._loading_end = FIRST_OFFSET
+        self._applier = Applier(core, log, machine, schedule, cache, self.now_ms)
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
         self._claimed: Epoch | None = None
         self._flushes = FlushThread(log.flush, self._on_flushed, speed=disk_speed)
@@ -220,6 +175,11 @@ class RaftNode:
         self.submit(LogFlushed(flush.end_offset, flush.generation))
 
     @property
+    def applied(self) -> Offset:
+        """The offset after the last applied record."""
+        return self._applier.applied
+
+    @property
     def voters(self) -> VoterHistory:
         """The voters and the kraft.version, including uncommitted records."""
         return self.core.log.voters
@@ -232,7 +192,7 @@ class RaftNode:
         """The state machine has something to propose. The turn is delayed to batch other requests, unless this one
         would be alone in its batch anyway."""
         self._wanted += 1
-        if self._single_client and self._wanted == 1 and self._committed == self.core.log.end.offset:
+        if self._single_client and self._wanted == 1 and self._applier.committed == self.core.log.end.offset:
             self._run_turn_if_idle()
         else:
             self._run_turn_later()
@@ -298,15 +258,13 @@ class RaftNode:
             nursery.start_soon(self._snapshotter)
             self._clock = trio.lowlevel.current_clock().current_time
             self._schedule.begin(now_ms())
-            self._loading = self._load_at_start()
-            self._loading_end = self._snapshot_end()
             self._step(Started())
             self._check_space()
             nursery.start_soon(self._watch_space)
             nursery.start_soon(self._watch_retention)
             if self._cache is not None:
                 nursery.start_soon(self._cache.keep_current, self._to_cache)
-                nursery.start_soon(freeze_as_topics_grow, self._topic_count)
+                nursery.start_soon(freeze_as_topics_change, self._image)
             task_status.started()
             while not self._stopped.is_set():
                 until, began = self._sleeps_until_ms, self.now_ms()
@@ -396,7 +354,7 @@ class RaftNode:
             deadline = self._core_deadline()
             if deadline is not None and deadline <= now:
                 self._step(TimePassed())
-        busy = self._apply()
+        busy = self._applier.run_slice()
         if self._confirmed:
             self._answer_confirmed()
         self._report_leader()
@@ -407,7 +365,7 @@ class RaftNode:
             self._single_client = wanted <= 1
             self._step(Proposed(batches[0].epoch, tuple(batches)))
             self._take_events()  # its flush may have ended
-            busy = self._apply()
+            busy = self._applier.run_slice()
             if self._confirmed:
                 self._answer_confirmed()
         self._maybe_snapshot(now)
@@ -454,7 +412,7 @@ class RaftNode:
             self._inbox.append(LogFlushed(flush.end_offset, flush.generation))
 
     def committed(self, high_watermark: Offset) -> None:
-        self._committed = high_watermark
+        self._applier.committed = high_watermark
 
     def answer_read(self, answer: ReadAnswer) -> None:
         tell = self._reads.pop(answer.read_id)
@@ -509,69 +467,21 @@ class RaftNode:
 
     # ---- applying ------------------------------------------------------------------------------------
 
-    def _load_at_start(self) -> Iterator[None]:
-        cached = None if self._cache is None else (yield from self._cache.load(self.core.log))
-        if cached is not None:
-            self._loading_end = Offset(cached.image.offset + 1)
-            end = OffsetAndEpoch(self._loading_end, Epoch(cached.image.provenance.epoch))
-            self._machine.load_image(end, cached.image)
-            self._schedule.applied(cached.bytes_since(self._snapshot_end()))
-            self.note(f"has loaded its image cache, which ends at {end}")
-        elif (newest := self.core.log.newest_snapshot) is not None:
-            yield from self._load(newest)
-
-    def _load(self, snapshot_id: OffsetAndEpoch) -> Iterator[None]:
-        self._claimed = None
-        self._loading_end = snapshot_id.offset
-        return self._machine.load_snapshot(snapshot_id, self.log.snapshot_records(snapshot_id))
-
-    def _snapshot_end(self) -> Offset:
-        return (self.core.log.newest_snapshot or LOG_START).offset
-
-    def _topic_count(self) -> int:
-        current = self._to_cache()
-        return 0 if current is None else current.image.topics.topic_count
+    def _image(self) -> MetadataImage | None:
+        source = self._machine.snapshot_source()
+        return None if source is None else source.image
 
     def _is_catching_up(self) -> bool:
         """Then a snapshot or a cache would be old before it is written."""
-        return self._loading is not None or self.core.replaying
+        return self._applier.is_loading or self.core.replaying
 
     def _to_cache(self) -> Cached | None:
         source = None if self._is_catching_up() else self._machine.snapshot_source()
         return (
             None
             if source is None or source.image is None
-            else Cached(source.image, self._schedule.bytes_since, self._snapshot_end())
+            else Cached(source.image, self._schedule.bytes_since, self._applier.snapshot_end)
         )
-
-    def _apply(self) -> bool:
-        """Applies committed records to the state machine, for one slice; True if more is left."""
-        if self.applied == self._committed and self._loading is None:
-            return False
-        until = self.now_ms() + _SLICE_MS
-        if self.applied < self.core.log.start and self._loading_end < self.core.log.start:
-            newest = self.core.log.newest_snapshot
-            check(newest is not None, "the log starts after the applied offset, and there is no snapshot")
-            if newest is not None:
-                self._loading = self._load(newest)
-        if self._loading is not None:
-            for _ in self._loading:
-                if now_ms() >= until:
-                    gc.freeze()
-                    return True
-            self._loading = None
-            self.applied = self._loading_end
-            if self.applied:  # the loaded state is permanent: full garbage collections must not traverse it
-                gc.freeze()
-        target = self._committed
-        while target is not None and self.applied < target:
-            batches = self.log.read(self.applied, target, _APPLY_BYTES_PER_READ)
-            self.applied = batches[-1].end_offset
-            self._machine.on_committed(batches, target)  # first, because requests wait for it
-            self._schedule.applied(sum([len(batch.data) for batch in batches]))
-            if self.applied < target and self.now_ms() >= until:
-                return True
-        return False
 
     def _answer_confirmed(self) -> None:
         """Answers confirmed reads in order, for a limited time; the rest wait for the next turn."""
@@ -589,7 +499,7 @@ class RaftNode:
 
     def _report_replay(self) -> None:
         behind = self._claimed is None and (
-            self._loading is not None or self.core.log.end.offset - self.applied > takeover.FAR_BEHIND_RECORDS
+            self._applier.is_loading or self.core.log.end.offset - self.applied > takeover.FAR_BEHIND_RECORDS
         )
         if behind != self.core.replaying:
             self._inbox.append(ReplayChanged(behind))
@@ -609,8 +519,7 @@ class RaftNode:
             isinstance(role, Leader)
             and self._claimed is None
             and role.high_watermark_known
-            and self._loading is None
-            and self.applied == self._committed
+            and self._applier.is_current
         ):
             # Only now has it applied every record that an earlier leader may have committed.
             self._claimed = self.core.election.epoch
@@ -642,7 +551,7 @@ class RaftNode:
     async def _write_snapshot(self, source: SnapshotSource) -> None:
         before_finish = None
         if self._cache is not None and source.image is not None:
-            cached = Cached(source.image, self._schedule.bytes_since, self._snapshot_end())
+            cached = Cached(source.image, self._schedule.bytes_since, self._applier.snapshot_end)
             before_finish = partial(self._cache.catch_up, cached)
         await write_snapshot(self.core, self.log, source, before_finish)
         self.submit(SnapshotCreated(source.snapshot_id))

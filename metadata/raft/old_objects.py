@@ -1,8 +1,8 @@
-"""Keeps a growing image out of full garbage collections (shell).
+"""Keeps a large image out of garbage collections (shell).
 
-A full collection visits every object: with 100,000 topics it stops the event loop for hundreds of milliseconds. Frozen
-objects are not visited. An image has no cycles, so its objects are still freed. Other frozen objects leak if they later
-become cyclic garbage, so objects are frozen only when the number of topics reaches a new maximum.
+A collection visits every object that is not frozen: with 100,000 new or changed topics it stops the event loop for
+hundreds of milliseconds. So objects are frozen while topics change. An image has no cycles, and its frozen objects are
+still freed. Other frozen objects leak if they later become cyclic garbage; a rare collection of everything frees them.
 """
 
 import gc
@@ -11,16 +11,32 @@ from typing import Final
 
 import trio
 
-_TOPICS: Final = 2_000
+from quorate.metadata.image.image import MetadataImage
+
+_LARGE_TOPICS: Final = 2_000
+_RECORDS: Final = 5_000
+"""Between two freezes."""
+_FREEZES: Final = 1_000
+"""Between two collections of everything."""
 _CHECK_S: Final = 1.0
+_CHECK_LARGE_S: Final = 0.2
 
 
-async def freeze_as_topics_grow(topic_count: Callable[[], int]) -> None:
+async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
     """Runs until cancelled."""
-    frozen_at = 0
+    seen, due_offset, freezes = MetadataImage.EMPTY, 0, 0
     while True:
-        await trio.sleep(_CHECK_S)
-        if (count := topic_count()) >= frozen_at + _TOPICS:
-            frozen_at = count
+        await trio.sleep(_CHECK_LARGE_S if _is_large(seen) else _CHECK_S)
+        before, seen = seen.topics, current() or MetadataImage.EMPTY
+        has_changed = seen.topics is not before
+        del before  # an old image must not stay in memory
+        if has_changed and _is_large(seen) and seen.offset >= due_offset:
+            due_offset, freezes = seen.offset + _RECORDS, freezes + 1
+            if freezes % _FREEZES == 0:
+                gc.unfreeze()
             gc.collect()
             gc.freeze()
+
+
+def _is_large(image: MetadataImage) -> bool:
+    return image.topics.topic_count >= _LARGE_TOPICS

@@ -170,7 +170,7 @@ class RecordBatch:
         if size > len(view):
             raise CorruptBatch(f"the batch has {size} bytes, only {len(view)} are left")
         data = bytes(view[:size])
-        actual = crc32c(data[_LENGTH_AND_CRC.size :])
+        actual = crc32c(view[_LENGTH_AND_CRC.size : size])
         if actual != crc:
             raise CorruptBatch(f"crc is {actual:#010x}, the header says {crc:#010x}")
         if (

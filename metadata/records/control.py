@@ -7,7 +7,7 @@ version is the one that every record has, and the type numbers are negative.
 import uuid
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId
 from quorate.metadata.records.declare import (
@@ -24,9 +24,10 @@ from quorate.metadata.records.declare import (
     ours,
     struct_of,
 )
+from quorate.metadata.values import value_class
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class LeaderChangeVoter:
     """A voter as a LeaderChange record names it."""
 
@@ -39,7 +40,7 @@ class LeaderChangeVoter:
 _LEADER_CHANGE_VOTERS = ArrayOf(struct_of(LeaderChangeVoter))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class LeaderChangeRecord(ControlRecord):
     """The first record of every epoch, written by its leader. Version 1: directory ids."""
 
@@ -55,7 +56,7 @@ class LeaderChangeRecord(ControlRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class SnapshotHeaderRecord(ControlRecord):
     """The first record of a snapshot."""
 
@@ -73,7 +74,7 @@ class SnapshotHeaderRecord(ControlRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class SnapshotFooterRecord(ControlRecord):
     """The last record of a snapshot; without it a snapshot is incomplete."""
 
@@ -84,7 +85,7 @@ class SnapshotFooterRecord(ControlRecord):
     digest: bytes = field(default=b"", metadata=ours(BYTES, "The digest of the image that they describe."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class KRaftVersionRecord(ControlRecord):
     """Finalizes kraft.version: 0 static voters, 1 voters in the log."""
 
@@ -94,7 +95,7 @@ class KRaftVersionRecord(ControlRecord):
     k_raft_version: int = field(metadata=kafka(INT16, "The level of kraft.version."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class VersionRange:
     """The levels of kraft.version that a voter can work at."""
 
@@ -110,7 +111,7 @@ _ENDPOINT = struct_of(
 )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class Voter:
     """A voter as a Voters record names it."""
 
@@ -122,7 +123,7 @@ class Voter:
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class VotersRecord(ControlRecord):
     """The whole set of voters from here on (KIP-853)."""
 

@@ -1,6 +1,6 @@
 """The vocabulary of record declarations: field types, versions and tags.
 
-A record is declared once, as a frozen attrs class; what attrs does not know about a field (Kafka's type, the
+A record is declared once, as a value class; what attrs does not know about a field (Kafka's type, the
 first record version that has it, its tag, a sentence) stands in the field's metadata as a `Declared`.
 Both forms are derived from there: rows for CBOR (`cbor_rows`), Kafka's form (`kafka_format`). This module has no
 records and no encoding.
@@ -14,6 +14,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final, TypeAlias
 
 import attrs
+
+from quorate.metadata.values import value_class
 
 
 class Unchanged(enum.Enum):
@@ -180,7 +182,7 @@ def struct_of(struct: type[Any], **foreign: dict[str, Declared]) -> StructOf:
     return StructOf(struct, fields_of(struct))
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class Record:
     """What every record has: a type, a range of versions, and the version of this one.
 
@@ -206,7 +208,7 @@ class Record:
         return (f for f in cls.fields() if f.declared.since <= version)
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class DataRecord(Record):
     """A record that changes the metadata image (or, like NoOp, could have)."""
 
@@ -219,7 +221,7 @@ class DataRecord(Record):
         cls.type_number = cls.api_key
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class ControlRecord(Record):
     """A record of the quorum itself; it stands in control batches only and never reaches the image."""
 

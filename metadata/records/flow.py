@@ -3,9 +3,10 @@
 import enum
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.records.declare import INT8, STRING, DataRecord, kafka
+from quorate.metadata.values import value_class
 
 
 class MigrationState(enum.IntEnum):
@@ -23,7 +24,7 @@ class MigrationState(enum.IntEnum):
     """Never written. A node reports it if its log has no such record."""
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class NoOpRecord(DataRecord):
     """Changes nothing: advances the high watermark without requests (KIP-835)."""
 
@@ -31,7 +32,7 @@ class NoOpRecord(DataRecord):
     versions: ClassVar = (0, 0)
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class BeginTransactionRecord(DataRecord):
     """Begins a transaction. Its records become visible together, at the End record."""
 
@@ -43,7 +44,7 @@ class BeginTransactionRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class EndTransactionRecord(DataRecord):
     """Makes the transaction's records visible."""
 
@@ -51,7 +52,7 @@ class EndTransactionRecord(DataRecord):
     versions: ClassVar = (0, 0)
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class AbortTransactionRecord(DataRecord):
     """Throws the transaction's records away."""
 
@@ -63,7 +64,7 @@ class AbortTransactionRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class ZkMigrationStateRecord(DataRecord):
     """Moves the migration from ZooKeeper to its next state."""
 

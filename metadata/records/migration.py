@@ -9,9 +9,10 @@ import enum
 import uuid
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.records.declare import BOOL, INT8, INT64, STRING, UUID, DataRecord, ours
+from quorate.metadata.values import value_class
 
 
 class MigrationOrder(enum.IntEnum):
@@ -29,7 +30,7 @@ class MigrationOrder(enum.IntEnum):
     """ZooKeeper has the cluster again. This quorum's log is of no use any more."""
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class MigrationOrderRecord(DataRecord):
     """An operator's order, or a step that the driver takes to carry one out.
 

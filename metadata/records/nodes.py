@@ -3,7 +3,7 @@
 import uuid
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.records.declare import (
@@ -21,9 +21,10 @@ from quorate.metadata.records.declare import (
     kafka,
     struct_of,
 )
+from quorate.metadata.values import value_class
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class BrokerEndpoint:
     """A listener of a broker or controller, as its registration names it."""
 
@@ -33,7 +34,7 @@ class BrokerEndpoint:
     security_protocol: int = field(metadata=kafka(INT16, "0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class FeatureRange:
     """The levels of one feature that a node can work at."""
 
@@ -46,7 +47,7 @@ _END_POINTS = ArrayOf(struct_of(BrokerEndpoint))
 _FEATURES = ArrayOf(struct_of(FeatureRange))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RegisterBrokerRecord(DataRecord):
     """A broker's whole registration; replaces the one before it.
 
@@ -91,7 +92,7 @@ class RegisterBrokerRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class UnregisterBrokerRecord(DataRecord):
     """Removes a broker's registration."""
 
@@ -102,7 +103,7 @@ class UnregisterBrokerRecord(DataRecord):
     broker_epoch: int = field(metadata=kafka(INT64, "The epoch of the registration that ends."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class FenceBrokerRecord(DataRecord):
     """Fences a broker. Only below metadata.version 6, where BrokerRegistrationChange took over."""
 
@@ -113,7 +114,7 @@ class FenceBrokerRecord(DataRecord):
     epoch: int = field(metadata=kafka(INT64, "The epoch of its registration."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class UnfenceBrokerRecord(DataRecord):
     """Unfences a broker. Only below metadata.version 6, where BrokerRegistrationChange took over."""
 
@@ -124,7 +125,7 @@ class UnfenceBrokerRecord(DataRecord):
     epoch: int = field(metadata=kafka(INT64, "The epoch of its registration."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class BrokerRegistrationChangeRecord(DataRecord):
     """Changes parts of a broker's registration.
 
@@ -167,7 +168,7 @@ class BrokerRegistrationChangeRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class UnregisterControllerRecord(DataRecord):
     """Ends a controller's registration (KIP-1312)."""
 
@@ -177,7 +178,7 @@ class UnregisterControllerRecord(DataRecord):
     controller_id: NodeId = field(metadata=kafka(INT32, "The controller."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RegisterControllerRecord(DataRecord):
     """A controller's whole registration; replaces the one before it (KIP-919)."""
 

@@ -6,12 +6,13 @@ Kafka knows no such thing: in Kafka's form a NoOp stands at its offset (`DataRec
 import uuid
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.records.declare import BYTES, INT32, INT64, STRING, UUID, ArrayOf, DataRecord, ours
+from quorate.metadata.values import value_class
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class QuorumRecoveryRecord(DataRecord):
     """An operator recovered the log: who, when, from which log, and which other logs were compared.
 

@@ -3,7 +3,7 @@
 import uuid
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.records.declare import (
     BYTES,
@@ -16,9 +16,10 @@ from quorate.metadata.records.declare import (
     DataRecord,
     kafka,
 )
+from quorate.metadata.values import value_class
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class AccessControlEntryRecord(DataRecord):
     """Adds an ACL. The numbers are those of Kafka's enums (KIP-140, KIP-290)."""
 
@@ -39,7 +40,7 @@ class AccessControlEntryRecord(DataRecord):
     permission_type: int = field(metadata=kafka(INT8, "2 deny, 3 allow."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RemoveAccessControlEntryRecord(DataRecord):
     """Removes an ACL."""
 
@@ -49,7 +50,7 @@ class RemoveAccessControlEntryRecord(DataRecord):
     id: uuid.UUID = field(metadata=kafka(UUID, "The ACL to remove."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class UserScramCredentialRecord(DataRecord):
     """Sets a user's SCRAM credential for one mechanism (KIP-900)."""
 
@@ -64,7 +65,7 @@ class UserScramCredentialRecord(DataRecord):
     iterations: int = field(metadata=kafka(INT32, "How often the password was hashed."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RemoveUserScramCredentialRecord(DataRecord):
     """Removes a user's SCRAM credential for one mechanism."""
 
@@ -75,7 +76,7 @@ class RemoveUserScramCredentialRecord(DataRecord):
     mechanism: int = field(metadata=kafka(INT8, "1 SCRAM-SHA-256, 2 SCRAM-SHA-512."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class DelegationTokenRecord(DataRecord):
     """Creates or renews a delegation token.
 
@@ -94,7 +95,7 @@ class DelegationTokenRecord(DataRecord):
     token_id: str = field(metadata=kafka(STRING, "The token's id."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RemoveDelegationTokenRecord(DataRecord):
     """Removes a delegation token."""
 

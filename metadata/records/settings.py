@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.records.declare import (
@@ -18,9 +18,10 @@ from quorate.metadata.records.declare import (
     kafka,
     struct_of,
 )
+from quorate.metadata.values import value_class
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class ConfigRecord(DataRecord):
     """Sets one configuration key of a resource, or deletes it."""
 
@@ -33,7 +34,7 @@ class ConfigRecord(DataRecord):
     value: str | None = field(metadata=kafka(STRING, "The value; none deletes the key.", nullable=True))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class QuotaEntity:
     """One part of the entity that a client quota applies to."""
 
@@ -43,7 +44,7 @@ class QuotaEntity:
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class ClientQuotaRecord(DataRecord):
     """Sets one quota of an entity, or removes it."""
 
@@ -58,7 +59,7 @@ class ClientQuotaRecord(DataRecord):
     remove: bool = field(metadata=kafka(BOOL, "The quota is removed rather than set."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class FeatureLevelRecord(DataRecord):
     """Finalizes a feature at a level. The first record of every log and snapshot sets metadata.version."""
 
@@ -71,7 +72,7 @@ class FeatureLevelRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class ProducerIdsRecord(DataRecord):
     """Advances the producer id allocator: all ids below the next one are allocated."""
 

@@ -3,7 +3,7 @@
 import uuid
 from typing import ClassVar, Final
 
-from attrs import field, frozen
+from attrs import field
 
 from quorate.metadata.records.declare import (
     INT8,
@@ -16,6 +16,7 @@ from quorate.metadata.records.declare import (
     Unchanged,
     kafka,
 )
+from quorate.metadata.values import value_class
 
 NO_LEADER: Final = -1
 """The leader of a partition that has none."""
@@ -26,7 +27,7 @@ RECOVERING: Final = 1
 """Leader recovery state: the leader was elected uncleanly and has not recovered yet."""
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class TopicRecord(DataRecord):
     """Creates a topic. Its partitions follow in Partition records."""
 
@@ -39,7 +40,7 @@ class TopicRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class RemoveTopicRecord(DataRecord):
     """Deletes a topic with all its partitions and its configuration."""
 
@@ -49,7 +50,7 @@ class RemoveTopicRecord(DataRecord):
     topic_id: uuid.UUID = field(metadata=kafka(UUID, "The topic to remove."))
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class PartitionRecord(DataRecord):
     """The whole state of one partition. Version 1: directories; version 2: eligible leader replicas."""
 
@@ -105,7 +106,7 @@ class PartitionRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class PartitionChangeRecord(DataRecord):
     """Changes parts of a partition. Each raises the partition epoch; one with a leader the leader epoch too.
 
@@ -164,7 +165,7 @@ class PartitionChangeRecord(DataRecord):
     )
 
 
-@frozen(kw_only=True)
+@value_class(kw_only=True)
 class ClearElrRecord(DataRecord):
     """Forgets eligible and last known leader replicas, of one topic or of all (KIP-966)."""
 

@@ -13,6 +13,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.rows import CHUNK_SLOTS
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyDataRecord,
@@ -26,6 +27,7 @@ from quorate.metadata.records import (
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import format_records
 from tests.broker.logs import leader_change, sealed
+from tests.metadata.records.building import partition
 from tests.properties.strategies import histories, pieces
 
 BEGIN, END, ABORT = (
@@ -116,6 +118,40 @@ def test_publications_lead_from_one_to_the_next(
         assert publication.image.offset > known.offset
         known = publication.image
         check_changes(publication)
+
+
+@given(logs())
+def test_a_prepared_batch_shows_nothing_before_it_is_taken_and_the_same_afterwards(
+    log: tuple[list[AnyDataRecord], list[RecordBatch]],
+) -> None:
+    loader, plain = MetadataLoader(), MetadataLoader()
+    for batch in log[1]:
+        for _ in loader.prepare(batch):
+            assert (loader.image, loader.end) == (plain.image, plain.end)
+        assert loader.image == plain.image
+        publication = loader.take([batch], batch.end_offset)
+        expected = plain.take([batch], batch.end_offset)
+        assert (loader.image, loader.published) == (plain.image, plain.published)
+        assert (publication and publication.changes) == (expected and expected.changes)
+
+
+def test_a_large_topic_is_prepared_in_steps_and_not_replayed_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    created = TopicRecord(name="a", topic_id=partition().topic_id)
+    first, large = sealed([FIRST, [created, *[partition(index) for index in range(10 * CHUNK_SLOTS)]]])
+    loader = loaded([first])
+    assert sum(1 for _ in loader.prepare(large)) >= 3 * 10  # each chunk is read, replayed and applied
+    monkeypatch.delattr(MetadataDelta, "replay")
+    publication = loader.take([large], large.end_offset)
+    assert publication is not None
+    assert publication.image.topics.partition_count == 10 * CHUNK_SLOTS
+
+
+def test_a_batch_that_cannot_be_prepared_is_reported_when_it_is_taken() -> None:
+    first, wrong = sealed([FIRST, [topic("a"), topic("a")]])
+    loader = loaded([first])
+    list(loader.prepare(wrong))
+    with pytest.raises(InvariantViolated, match="second topic"):
+        loader.take([wrong], wrong.end_offset)
 
 
 def check_changes(publication: Publication) -> None:

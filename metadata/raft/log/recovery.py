@@ -160,7 +160,7 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
     """
     with failing_storage("Reading the log", directory):
         names = files.names(directory)
-        snapshots = held_snapshots(files, directory, names)
+        snapshots = held_snapshots(files, directory, names, mode)
         newest = snapshots[-1].id if snapshots else None
         mark = (unpack_mark(read_whole(files, directory / FLUSHED)) if FLUSHED in names else None) or Offset(
             0

@@ -17,6 +17,7 @@ from quorate.metadata.raft.log.files import (
     MAX_UNFLUSHED_BYTES,
     File,
     Files,
+    Mode,
     failing_storage,
     read_fully,
     write_fully,
@@ -33,6 +34,9 @@ from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotCheck
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
 
 _LENGTH_BYTES: Final = 4
+_HASHED_AT_START: Final = 16 * 1024 * 1024
+"""Of a larger snapshot a starting node checks CRCs, offsets and the footer's count. The SHA-256 would take four times
+as long. It is checked whenever the snapshot is loaded or fetched, and by `quorate log verify`."""
 
 Failing = Callable[[str, Path], AbstractContextManager[None]]
 """(doing what, where): converts a system error like `failing_storage`, and marks the whole log as failed."""
@@ -58,20 +62,20 @@ def read_batches(file: File) -> Iterator[tuple[int, RecordBatch]]:
         position += len(batch.data)
 
 
-def check_snapshot_file(file: File, snapshot_id: OffsetAndEpoch) -> HeldSnapshot:
+def _check_snapshot_file(file: File, snapshot_id: OffsetAndEpoch, mode: Mode) -> HeldSnapshot:
     """Reads and validates the whole file.
 
     Raises:
         CorruptBatch, BadSnapshot: it is not a complete snapshot with that id.
     """
-    checker = SnapshotChecker(snapshot_id)
+    checker = SnapshotChecker(snapshot_id, with_digest=mode == "read" or file.size() <= _HASHED_AT_START)
     for _, batch in read_batches(file):
         checker.add(batch)
     return HeldSnapshot.of(checker.finish(), file.size())
 
 
-def held_snapshots(files: Files, directory: Path, names: Sequence[str]) -> list[HeldSnapshot]:
-    """Validates every snapshot of the directory.
+def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mode) -> list[HeldSnapshot]:
+    """Validates every snapshot of the directory. `mode`: that of the survey.
 
     Raises:
         SnapshotRefused: one is corrupt; the others cannot replace it.
@@ -83,7 +87,7 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str]) -> list[
             continue
         file = files.open(directory / name, "read")
         try:
-            found.append(check_snapshot_file(file, snapshot_id))
+            found.append(_check_snapshot_file(file, snapshot_id, mode))
         except (CorruptBatch, BadSnapshot) as error:
             raise SnapshotRefused(
                 f"Snapshot {snapshot_id} is damaged",

@@ -104,11 +104,11 @@ class CheckedSnapshot:
 class SnapshotChecker:
     """Takes a snapshot's batches one by one; `finish` checks that it is complete."""
 
-    def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
+    def __init__(self, snapshot_id: OffsetAndEpoch, *, with_digest: bool = True) -> None:
         self._id = snapshot_id
         self._next = Offset(0)
         self._data_records = 0
-        self._digest = hashlib.sha256()
+        self._digest = hashlib.sha256() if with_digest else None
         self._header: SnapshotHeaderRecord | None = None
         self._control: tuple[AnyRecord, ...] = ()
         self._finished = False
@@ -128,7 +128,8 @@ class SnapshotChecker:
         else:
             self._data_records += batch.record_count
         self._next = batch.end_offset
-        self._digest.update(batch.data)
+        if self._digest is not None:
+            self._digest.update(batch.data)
 
     def finish(self) -> CheckedSnapshot:
         """Raises: BadSnapshot."""
@@ -164,7 +165,7 @@ class SnapshotChecker:
             raise BadSnapshot(
                 f"the footer says {footer.record_count} records, {self._data_records} stand before it"
             )
-        if footer.digest != self._digest.digest():
+        if self._digest is not None and footer.digest != self._digest.digest():
             raise BadSnapshot("the footer's SHA-256 does not fit the bytes before it")
         self._finished = True
 

@@ -12,15 +12,18 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.row_codec import packed_records
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.rows import pack_row, unpack_row
+from quorate.metadata.image.topics import PartitionRows, merge
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
+    UNCHANGED,
     AnyDataRecord,
     ConfigRecord,
     FeatureLevelRecord,
     PartitionChangeRecord,
     PartitionRecord,
     TopicRecord,
+    UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
@@ -112,6 +115,41 @@ def test_partitions_become_runs_with_one_row_for_each_offset() -> None:
     assert [[*run.rows] for run in runs if isinstance(run, PartitionRows)] == [[0, 1], [1, 0], [0]]
 
 
+@pytest.mark.parametrize("leader", [UNCHANGED, -1, 300])
+@pytest.mark.parametrize("isr", [UNCHANGED, (), (70_000, 1)])
+@pytest.mark.parametrize("more", [{}, {"last_known_elr": ()}, {"leader_recovery_state": 0}])
+def test_a_change_of_a_packed_row_is_that_of_the_partition(
+    isr: Any, leader: Any, more: dict[str, Any]
+) -> None:
+    changed = change(0, isr, leader=leader, **more)
+    records = [TOPIC, varied(0), varied(1), changed]
+    batch = sealed(encode_payload(records), len(records))
+    assert isinstance(packed_records(batch)[-1], PartitionRows) == (not more)
+    for read in (packed_records, RecordBatch.records):
+        image = outcome(read, batch)
+        assert isinstance(image, MetadataImage)
+        (topic,) = image.topics
+        assert topic.partition(0) == merge(unpack_row(pack_row(varied(0))), changed)
+
+
+@pytest.mark.parametrize("cut", [0, 1, 30])
+def test_a_record_inside_the_bytes_of_another_is_no_record(cut: int) -> None:
+    hidden = encode_records([varied(2)])
+    credential = UserScramCredentialRecord(
+        name="u",
+        mechanism=1,
+        salt=hidden[: len(hidden) - cut],
+        stored_key=b"k",
+        server_key=b"k",
+        iterations=4096,
+    )
+    records = [TOPIC, varied(0), credential, varied(1)]
+    batch = sealed(encode_payload(records), len(records))
+    image = outcome(packed_records, batch)
+    assert isinstance(image, MetadataImage)
+    assert image == outcome(RecordBatch.records, batch)
+
+
 def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
     records = [
         TOPIC,
@@ -119,6 +157,7 @@ def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
         varied(30),
         change(0, (1, 300), leader=300),
         change(30, (70_000,), version=1),
+        PartitionChangeRecord(version=2, partition_id=30, topic_id=TOPIC.topic_id, leader=1),
         ConfigRecord(resource_type=2, resource_name="t", name="k", value=None),
     ]
     payload = encode_payload(records)

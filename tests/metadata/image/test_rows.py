@@ -96,7 +96,7 @@ def test_the_index_forgets_and_never_reuses_numbers() -> None:
 
     edit = ReplicaIndexEdit(index)
     for number in numbers[1:]:
-        edit.forget_chunk(number, (1, 2))
+        edit.forget_chunk(number)
     edit.drop(0, (2,))
     assert edit.new_chunk(B) == 1500
     edit.add(1500, (2,))

@@ -110,8 +110,15 @@ class Machine:
         self.turns = 0
         self.when_shown: Callable[[Sequence[RecordBatch]], None] = lambda batches: None
         self.source: SnapshotSource | None = None
+        self.when_preparing: Callable[[], None] = lambda: None
         self.load_slices = 0
         self.when_loading: Callable[[], None] = lambda: None
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        for _ in range(2):
+            self._hear(f"prepares {batch.base_offset}..{batch.end_offset}")
+            self.when_preparing()
+            yield
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         self._hear(f"committed {batches[0].base_offset}..{batches[-1].end_offset}")

@@ -1,6 +1,7 @@
 """The shell around one core: what it makes of events, of disks that are slow or fail, of much to do."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
 import pytest
@@ -264,6 +265,32 @@ async def test_a_request_is_answered_while_much_is_applied(mock_clock: Clock) ->
 
     assert "committed 0..20" in answered_after
     assert "committed 20..40" not in answered_after
+
+
+async def test_small_batches_are_applied_in_groups_and_a_large_one_in_steps(mock_clock: Clock) -> None:
+    written = [
+        RecordBatch.seal(
+            [NoOpRecord()] * (end - base), base_offset=Offset(base), epoch=Epoch(1), append_time_ms=0
+        )
+        for base, end in pairwise((0, 30, 64, 70, 170))
+    ]
+
+    def asked_while_preparing(bench: Bench) -> None:
+        def preparing() -> None:
+            bench.clock.jump(0.03)
+            bench.node.receive(vote_request(2, epoch=1), "c", lambda _: bench.machine.told.append("voted"))
+
+        bench.machine.when_preparing = preparing
+
+    async with running(mock_clock, written=written, prepare=asked_while_preparing) as bench:
+        await bench.until_leader()
+
+    assert [one for one in bench.machine.told if not one.startswith("leader")][:7] == [
+        "committed 0..64",
+        "committed 64..70",
+        *["prepares 70..170", "voted"] * 2,
+        "committed 70..170",
+    ]
 
 
 async def test_a_snapshot_is_loaded_before_what_follows_it(mock_clock: Clock) -> None:

@@ -1,19 +1,46 @@
-"""Objects are frozen a bounded number of times."""
+"""Objects are frozen while the topics of a large image change, and now and then all are collected."""
 
 import contextlib
 import gc
 
+import attrs
 import pytest
 import trio
+from immutables import Map
 
-from quorate.metadata.raft.old_objects import freeze_as_topics_grow
+from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.image.topics import TopicsImage
+from quorate.metadata.raft import old_objects
 
 
-async def test_only_a_new_maximum_freezes(
+def topics(count: int) -> TopicsImage:
+    return attrs.evolve(TopicsImage.EMPTY, topics=Map(dict.fromkeys(range(count))))
+
+
+async def test_only_many_records_with_changed_topics_freeze(
     autojump_clock: trio.abc.Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    counts, left = [1999, 2500, 0, 2500, 4499, 4500], []
-    monkeypatch.setattr(gc, "freeze", lambda: left.append(len(counts)))
+    same = topics(2000)
+    steps = [
+        (topics(1999), 9000, []),
+        (topics(2000), 10_000, ["collect", "freeze"]),
+        (topics(2000), 14_999, []),
+        (same, 15_000, ["collect", "freeze"]),
+        (same, 90_000, []),
+        (topics(2000), 90_001, ["unfreeze", "collect", "freeze"]),
+    ]
+    calls: list[list[str]] = []
+
+    def current() -> MetadataImage:
+        shown, offset, _ = steps[len(calls)]
+        calls.append([])
+        return attrs.evolve(
+            MetadataImage.EMPTY, provenance=attrs.evolve(NOWHERE, offset=offset), topics=shown
+        )
+
+    monkeypatch.setattr(old_objects, "_FREEZES", 3)
+    for name in ("collect", "freeze", "unfreeze"):
+        monkeypatch.setattr(gc, name, lambda name=name: calls[-1].append(name))
     with contextlib.suppress(IndexError):
-        await freeze_as_topics_grow(lambda: counts.pop(0))
-    assert left == [4, 0]
+        await old_objects.freeze_as_topics_change(current)
+    assert calls == [expected for _, _, expected in steps]

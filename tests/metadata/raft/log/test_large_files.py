@@ -15,11 +15,14 @@ from quorate.metadata.raft import snapshot_writer
 from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log import snapshot_files
+from quorate.metadata.raft.log.errors import SnapshotRefused
 from quorate.metadata.raft.log.files import RealFile, RealFiles
+from quorate.metadata.raft.log.layout import snapshot_name
+from quorate.metadata.raft.log.recovery import survey
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import CorruptBatch
-from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_bytes
+from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_batches, snapshot_bytes
 
 ID = point(100, 3)
 
@@ -116,3 +119,21 @@ def test_a_hard_link_keeps_all_of_a_removed_file(large: Path) -> None:
     RealFiles().remove(large)
     until_freed()
     assert large.with_name("backup").stat().st_size == LARGE
+
+
+def test_a_start_checks_a_large_snapshot_without_its_digest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot_files, "_HASHED_AT_START", 0)
+    batches = snapshot_batches(ID)
+    batches[2] = snapshot_batches(ID, fill=21)[2]
+    content, path = b"".join(one.data for one in batches), tmp_path / snapshot_name(ID)
+    path.write_bytes(content)
+    with pytest.raises(SnapshotRefused, match="SHA-256"):
+        survey(RealFiles(), tmp_path, "read")
+    log, _ = SegmentedLog.open(RealFiles(), tmp_path)
+    with closing(log), pytest.raises(CorruptBatch, match="SHA-256"):
+        list(log.snapshot_records(ID))
+    path.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
+    with pytest.raises(SnapshotRefused, match="crc"):
+        SegmentedLog.open(RealFiles(), tmp_path)
