@@ -553,6 +553,9 @@ class RaftNode:
         if self._cache is not None and source.image is not None:
             cached = Cached(source.image, self._schedule.bytes_since, self._applier.snapshot_end)
             before_finish = partial(self._cache.catch_up, cached)
-        await write_snapshot(self.core, self.log, source, before_finish)
+        schedule, late_bytes = self._schedule, self._schedule.bytes_since + self._schedule.max_bytes
+        await write_snapshot(
+            self.core, self.log, source, before_finish, lambda: schedule.bytes_since >= late_bytes
+        )
         self.submit(SnapshotCreated(source.snapshot_id))
         self._delete_old_snapshots()

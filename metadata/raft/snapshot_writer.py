@@ -18,8 +18,9 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, encode_records, join_payload
 
 _SNAPSHOT_SLICE_MS: Final = 2
-_SNAPSHOT_SHARE: Final = 14
-"""After each slice, writing a snapshot pauses this many times as long: a fifteenth of the event loop at most."""
+_REST: Final = 24
+_REST_IF_LATE: Final = 9
+"""After each slice, writing a snapshot pauses this many times as long: it takes 4 % of the event loop, or 10 %."""
 _SNAPSHOT_BATCH_RECORDS: Final = 256
 
 
@@ -52,8 +53,12 @@ async def write_snapshot(
     log: Log,
     source: SnapshotSource,
     before_finish: Callable[[], Awaitable[None]] | None = None,
+    is_late: Callable[[], bool] = lambda: False,
 ) -> None:
-    """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread."""
+    """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread.
+
+    `is_late`: whether the log has grown so much meanwhile that the next snapshot is due.
+    """
     writer = log.new_snapshot(source.snapshot_id)
     try:
         began, unflushed = trio.current_time(), 0
@@ -63,9 +68,9 @@ async def write_snapshot(
             unflushed += len(batch.data)
             if unflushed >= MAX_UNFLUSHED_BYTES:
                 await trio.to_thread.run_sync(writer.flush)
-                began, unflushed = trio.current_time(), 0
-            elif spent * 1000 >= _SNAPSHOT_SLICE_MS:
-                await trio.sleep(spent * _SNAPSHOT_SHARE)
+                began, unflushed = trio.current_time() - spent, 0
+            if spent * 1000 >= _SNAPSHOT_SLICE_MS:
+                await trio.sleep(spent * (_REST_IF_LATE if is_late() else _REST))
                 began = trio.current_time()
         if before_finish is not None:
             await before_finish()

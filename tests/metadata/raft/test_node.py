@@ -517,23 +517,30 @@ async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
         await until_held(bench, snapshot_id)
 
 
-async def test_a_snapshot_is_written_in_slices_and_rests_between_them(mock_clock: Clock) -> None:
+@pytest.mark.parametrize(
+    ("log_bytes", "slowdown"), [(0, 25), (1, 10)], ids=["in time", "the next one is due"]
+)
+async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
+    mock_clock: Clock, log_bytes: int, slowdown: int
+) -> None:
     async with running(mock_clock, snapshot_bytes=1) as bench:
         await bench.until_leader()
-        works_ms = 4 * 256
+        batch_ms = 256
+        times: list[int] = []
 
         def records() -> Iterator[AnyRecord]:
-            for _ in range(works_ms):
+            bench.node.snapshot_schedule.applied(log_bytes)
+            for _ in range(4 * batch_ms):
+                times.append(now_ms())
                 bench.clock.jump(0.001)
                 yield NoOpRecord()
 
         snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records())
         await bench.pass_ms(1_000)  # it had been asked before there was anything to write
-        began = now_ms()
         turns = await until_held(bench, snapshot_id)
 
-        assert now_ms() - began >= 5 * works_ms
-        assert turns >= 4 * works_ms // 20
+        assert times[3 * batch_ms] - times[0] == pytest.approx(3 * batch_ms * slowdown, rel=0.02)
+        assert turns >= 3 * batch_ms * (slowdown - 2) // 20
 
 
 async def test_what_is_not_committed_and_flushed_goes_into_no_snapshot(mock_clock: Clock) -> None:
