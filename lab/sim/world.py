@@ -372,6 +372,7 @@ class World:
         took = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
         if self.options.move_every_ms is not None:
             self._restart_lost_observers()
+        self._format_stranded_observers()
         if self.sessions is None:
             self._write_once()
         else:
@@ -393,6 +394,19 @@ class World:
                 if not any(one in self.nodes for one in there):
                     node.crash()
                     node.start()
+
+    def _format_stranded_observers(self) -> None:
+        """Follows the advice of an observer whose log names only voters that exist no more: it trusts no server."""
+        leader = self.leader()
+        for node in self.nodes:
+            if leader is None or not node.up or leader.core.voters.contains(node.key):
+                continue
+            voters = node.core.voters
+            if voters.ids and not any(voters.contains(one.key) for one in self.nodes):
+                self.trace.fault(node.name, "knows no voter that still exists, and gets a new directory")
+                node.crash()
+                self._wipe(node)
+                node.start()
 
     def _write_once(self) -> None:
         before = len(self.clients.acknowledged)
