@@ -146,6 +146,16 @@ def test_a_large_topic_is_prepared_in_steps_and_not_replayed_again(monkeypatch: 
     assert publication.image.topics.partition_count == 10 * CHUNK_SLOTS
 
 
+def test_a_batch_inside_a_transaction_is_prepared_on_the_records_before_it() -> None:
+    *before, inside, end = sealed([FIRST, [BEGIN, topic("a")], [topic("b")], [END]])
+    loader = loaded(before)
+    list(loader.prepare(inside))
+    loader.take([inside], inside.end_offset)
+    assert names(loader) == []
+    loader.take([end], end.end_offset)
+    assert names(loader) == ["a", "b"]
+
+
 def test_a_batch_that_cannot_be_prepared_is_reported_when_it_is_taken() -> None:
     first, wrong = sealed([FIRST, [topic("a"), topic("a")]])
     loader = loaded([first])

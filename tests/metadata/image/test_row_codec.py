@@ -8,6 +8,7 @@ from hypothesis import given, settings
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
+from quorate.metadata.image import row_codec
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
@@ -26,7 +27,13 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
+from quorate.metadata.records.codec import (
+    EncodedRecords,
+    MalformedRecord,
+    encode_payload,
+    encode_records,
+    join_payload,
+)
 from tests.metadata.records.building import image_of, partition
 from tests.properties.strategies import histories
 from tests.sizes import size
@@ -148,6 +155,17 @@ def test_a_record_inside_the_bytes_of_another_is_no_record(cut: int) -> None:
     image = outcome(packed_records, batch)
     assert isinstance(image, MetadataImage)
     assert image == outcome(RecordBatch.records, batch)
+
+
+@pytest.mark.parametrize("count", [4, 6])
+def test_a_payload_with_another_number_of_records_than_its_head_is_refused(count: int) -> None:
+    payload = join_payload(count, [encode_records([TOPIC, *map(varied, range(4))])])
+    assert outcome(packed_records, sealed(payload, count)) is MalformedRecord
+
+
+def test_an_item_that_ends_behind_its_piece_is_refused() -> None:
+    with pytest.raises(ValueError, match="a part of a record"):
+        row_codec._split(b"\x45four", 0)
 
 
 def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
