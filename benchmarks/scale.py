@@ -3,7 +3,7 @@ three replicas.
 
 The fourth broker joins late, so it has a quarter of the partitions; it is killed and returns. Before each failover both
 standbys are killed and restarted, one after the other, and the leader is killed as soon as the second has caught up.
-All the while a client asks a broker for the metadata of one topic, every 10 ms.
+All the while another process asks a broker for the metadata of one topic, every 10 ms.
 """
 
 import gc
