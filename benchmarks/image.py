@@ -15,6 +15,7 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.core import LogState, QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -80,14 +81,10 @@ async def _cache(directory: pathlib.Path, log: SegmentedLog, image: MetadataImag
     cache, began = ImageCache(RealFiles(), directory, "benchmark"), time.process_time()
     await cache.write(Cached(image, 0))
     write_cpu_s, began = time.process_time() - began, time.perf_counter()
-    steps = cache.load(LogState.of(log.summary()))
-    try:
-        while True:
-            next(steps)
-    except StopIteration as end:
-        load_s = time.perf_counter() - began
-        if end.value != Cached(image, 0):
-            raise RuntimeError("the cached image is not the one that was written") from None
+    loaded = at_once(cache.load(LogState.of(log.summary())))
+    load_s = time.perf_counter() - began
+    if loaded != Cached(image, 0):
+        raise RuntimeError("the cached image is not the one that was written")
     return {"cache_write_cpu_s": write_cpu_s, "cache_load_s": load_s}
 
 
