@@ -28,6 +28,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.raft.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_snapshot, first_voters
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
@@ -106,7 +107,7 @@ def export_dynamic(
     snapshot = None
     if source.snapshot_id is not None:
         reader = SnapshotReader(_FILES, directory)
-        snapshot = (source.snapshot_id, map(in_kafkas_form, reader.batches(source.snapshot_id)))
+        snapshot = (source.snapshot_id, snapshot_in_kafkas_form(reader.batches(source.snapshot_id)))
     make_kraft_directory(
         KraftPlan(
             directory=into,

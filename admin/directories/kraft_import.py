@@ -34,7 +34,7 @@ from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter
-from quorate.metadata.raft.log.snapshot_format import MAX_RECORDS_PER_BATCH, SnapshotComposer
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyRecord,
@@ -44,6 +44,7 @@ from quorate.metadata.records import (
     features,
 )
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batching import sealed, whole_or_cut
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.records.kafka_format import KafkaBatch
 
@@ -229,7 +230,7 @@ def import_kraft(
         _write_snapshot(files, directory, source.chosen)
         log, _ = SegmentedLog.open(files, directory)
         try:
-            for group in _grouped(itertools.chain(map(_sealed, source.chosen.log_batches()), opening)):
+            for group in _grouped(itertools.chain(_sealed(source.chosen.log_batches()), opening)):
                 log.append(group, log.summary().start)
             log.flush()
             end = log.summary().end
@@ -273,14 +274,13 @@ def opening_batches(
         )
 
 
-def _sealed(batch: KafkaBatch) -> RecordBatch:
-    return RecordBatch.seal(
-        batch.records,
-        base_offset=batch.base_offset,
-        epoch=batch.epoch,
-        append_time_ms=batch.append_time_ms,
-        is_control=batch.is_control,
-    )
+def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
+    """The batches at the same offsets. One that has too many records, or is too large in our form, is cut."""
+    for batch in batches:
+        parts = whole_or_cut(batch.records)
+        yield from sealed(
+            parts, batch.base_offset, batch.epoch, batch.append_time_ms, is_control=batch.is_control
+        )
 
 
 def _grouped(batches: Iterable[RecordBatch]) -> Iterator[list[RecordBatch]]:
@@ -301,9 +301,8 @@ def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDire
             composer = SnapshotComposer(source.snapshot_id, wall_ms=time_ms)
             writer.append(_header(composer, time_ms, batch.records))
         elif composer is not None and not batch.is_control:
-            records = iter(batch.records)
-            while group := list(itertools.islice(records, MAX_RECORDS_PER_BATCH)):
-                writer.append(composer.data(group))
+            for part in composer.data(batch.records):
+                writer.append(part)
     if composer is None:
         raise Refused(
             "The snapshot cannot be imported.",

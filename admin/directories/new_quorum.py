@@ -9,7 +9,6 @@ start far above the backup's, so they never collide with what the old cluster wr
 """
 
 import contextlib
-import itertools
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -19,7 +18,7 @@ import attrs
 from quorate.metadata.ids import Epoch, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.writer import image_records
+from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.recovery_ids import first_batches
 from quorate.metadata.raft.log.directory import first_snapshot
@@ -44,7 +43,7 @@ from quorate.metadata.raft.log.layout import (
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter
-from quorate.metadata.raft.log.snapshot_format import MAX_RECORDS_PER_BATCH, SnapshotComposer
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import KRaftVersionRecord, QuorumRecoveryRecord, Voter, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch
 
@@ -154,9 +153,7 @@ def sealed(
         kraft_version=None if voters is None else KRaftVersionRecord(k_raft_version=1),
         voters=voters,
     )
-    records = image_records(image)
-    while group := list(itertools.islice(records, MAX_RECORDS_PER_BATCH)):
-        yield composer.data(group)
+    yield from composer.data(snapshot_records(image))
     yield composer.footer()
 
 

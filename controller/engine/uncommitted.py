@@ -9,12 +9,10 @@ operation does not fit. A loss of leadership drops this object.
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Sequence
 
 import attrs
 
-from quorate.controller.engine.record_size import kafka_size
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Epoch, Offset
@@ -23,15 +21,10 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
-from quorate.metadata.records.batch import HEADER_BYTES, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batching import LOG_BATCH, ROOM, cut_into_batches, fits_one_batch, kafka_size
 from quorate.metadata.records.codec import encode_records, join_payload
 from quorate.metadata.values import value_class
-
-_KAFKA_HEADER_BYTES: Final = 61
-_ROOM: Final = MAX_BATCH_BYTES - max(HEADER_BYTES, _KAFKA_HEADER_BYTES) - 3
-"""Maximum size of a batch's records, in either form; 3 bytes are the head of the CBOR array."""
-_GROUP_RECORDS: Final = 1_000
-"""The records of a non-atomic operation are split into groups of this size, which fill open batches well."""
 
 
 @value_class
@@ -58,10 +51,10 @@ class _OpenBatch:
 
     def takes(self, group: RecordGroup) -> bool:
         """Whether the group fits; an empty batch takes any."""
-        return not self.groups or (
-            self.count + group.count <= MAX_BATCH_RECORDS
-            and self.cbor_bytes + len(group.encoded) <= _ROOM
-            and self.kafka_bytes + group.kafka_bytes <= _ROOM
+        return not self.groups or fits_one_batch(
+            self.count + group.count,
+            self.cbor_bytes + len(group.encoded),
+            self.kafka_bytes + group.kafka_bytes,
         )
 
     def add(self, group: RecordGroup) -> None:
@@ -151,22 +144,7 @@ class UncommittedState:
     ) -> list[RecordGroup]:
         image, end = self.image, self.next_offset
         groups: list[RecordGroup] = []
-        waiting = [records] if atomic or len(records) <= _GROUP_RECORDS else [*_cut(records, _GROUP_RECORDS)]
-        waiting.reverse()
-        while waiting:
-            part = waiting.pop()
-            encoded = encode_records(part)
-            size = kafka_size(part, len(encoded))
-            if len(part) > MAX_BATCH_RECORDS or max(size, len(encoded)) > _ROOM:
-                if atomic or len(part) == 1:
-                    reject(
-                        ErrorCode.policy_violation,
-                        f"Unable to perform excessively large batch operation: its {len(part)} metadata records have "
-                        f"{max(size, len(encoded))} bytes, one batch holds {_ROOM}. Nothing was changed. Split the "
-                        "request.",
-                    )
-                waiting += reversed([*_cut(part, (len(part) + 1) // 2)])
-                continue
+        for part, encoded, size in _parts(records, atomic):
             end = Offset(end + len(part))
             delta = MetadataDelta(image)
             transactional = False
@@ -187,6 +165,27 @@ class UncommittedState:
         self.next_offset = Offset(self.next_offset + group.count)
 
 
-def _cut(records: Sequence[AnyDataRecord], size: int) -> Iterator[Sequence[AnyDataRecord]]:
-    for start in range(0, len(records), size):
-        yield records[start : start + size]
+_Part = tuple[Sequence[AnyDataRecord], bytes, int]
+"""Records, their bytes, and their size in Kafka's form."""
+
+
+def _parts(records: Sequence[AnyDataRecord], atomic: bool) -> list[_Part]:
+    """The records of an operation in parts of which each fits a batch."""
+    if atomic or len(records) == 1:
+        return [_fitting(records, encode_records(records))]
+    parts, start = [], 0
+    for count, encoded in cut_into_batches(records, LOG_BATCH):
+        parts.append(_fitting(records[start : start + count], encoded))
+        start += count
+    return parts
+
+
+def _fitting(records: Sequence[AnyDataRecord], encoded: bytes) -> _Part:
+    size = kafka_size(records, len(encoded))
+    if not fits_one_batch(len(records), len(encoded), size):
+        reject(
+            ErrorCode.policy_violation,
+            f"Unable to perform excessively large batch operation: its {len(records)} metadata records have "
+            f"{max(size, len(encoded))} bytes, one batch holds {ROOM}. Nothing was changed. Split the request.",
+        )
+    return records, encoded, size

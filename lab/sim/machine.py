@@ -143,8 +143,9 @@ class Machine:
             kraft_version=KRaftVersionRecord(k_raft_version=version),
             voters=voters.record(),
         )
-        data = [
-            composer.data([ConfigRecord(resource_type=2, resource_name="sim", name=name, value=value)])
+        records = [
+            ConfigRecord(resource_type=2, resource_name="sim", name=name, value=value)
             for name, value in self.digest
         ]
+        data = [batch for record in records for batch in composer.data([record])]
         return [header, *data, composer.footer()]

@@ -11,7 +11,6 @@ reader must know that the blocks are intact and of this `FORM`. The first byte o
 
 import uuid
 from collections.abc import Iterable, Iterator
-from itertools import islice
 from typing import Final
 
 import attrs
@@ -26,13 +25,14 @@ from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.image.steps import Steps
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.image.writer import image_records
-from quorate.metadata.records.codec import decode_payload, encode_payload
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
+from quorate.metadata.records.codec import decode_payload
 
 FORM: Final = 2
 """Rises with each change of the blocks, of the layout of rows, or of the keys of the index."""
 
 _BLOCK_BYTES: Final = 256 * 1024
-_BLOCK_RECORDS: Final = 128
+_BLOCK_TOPICS: Final = 128
 
 
 def pack_image(image: MetadataImage) -> Iterator[bytes]:
@@ -42,7 +42,7 @@ def pack_image(image: MetadataImage) -> Iterator[bytes]:
     for topic in image.topics:
         topics.append(topic)
         size += sum(map(len, topic.chunks))
-        if size >= _BLOCK_BYTES or len(topics) == _BLOCK_RECORDS:
+        if size >= _BLOCK_BYTES or len(topics) == _BLOCK_TOPICS:
             yield _pack_topics(topics)
             topics, size = [], 0
     if topics:
@@ -52,8 +52,8 @@ def pack_image(image: MetadataImage) -> Iterator[bytes]:
         yield b"I" + dumps((key, dict(index.pages[key])))
     yield b"N" + dumps(index.next_number)
     records = image_records(attrs.evolve(image, topics=TopicsImage.EMPTY))
-    while part := [*islice(records, _BLOCK_RECORDS)]:
-        yield b"R" + encode_payload(part)
+    for part in cut_into_batches(records, SNAPSHOT_BATCH):
+        yield b"R" + part.payload
 
 
 def unpack_image(blocks: Iterable[bytes], provenance: Provenance) -> Steps[MetadataImage]:

@@ -15,13 +15,12 @@ from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import AnyRecord, KRaftVersionRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import EncodedRecords, encode_records, join_payload
+from quorate.metadata.records.codec import EncodedRecords
 
 _SNAPSHOT_SLICE_MS: Final = 2
 _REST: Final = 24
 _REST_IF_LATE: Final = 9
 """After each slice, writing a snapshot pauses this many times as long: it takes 4 % of the event loop, or 10 %."""
-_SNAPSHOT_BATCH_RECORDS: Final = 256
 
 
 @attrs.frozen
@@ -90,14 +89,5 @@ def snapshot_batches(core: RaftCore, source: SnapshotSource) -> Iterator[RecordB
         kraft_version=KRaftVersionRecord(k_raft_version=version) if dynamic else None,
         voters=voters.record() if dynamic else None,
     )
-    count, pieces = 0, []
-    for record in source.records:
-        piece = record if isinstance(record, EncodedRecords) else EncodedRecords(1, encode_records([record]))
-        count += piece.record_count
-        pieces.append(piece.data)
-        if count >= _SNAPSHOT_BATCH_RECORDS:
-            yield composer.encoded_data(count, join_payload(count, pieces))
-            count, pieces = 0, []
-    if count:
-        yield composer.encoded_data(count, join_payload(count, pieces))
+    yield from composer.data(source.records)
     yield composer.footer()

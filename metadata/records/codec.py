@@ -38,6 +38,11 @@ class EncodedRecords(NamedTuple):
     record_count: int
     data: bytes
 
+    @property
+    def payload(self) -> bytes:
+        """The payload of a batch of just these records."""
+        return array_head(self.record_count) + self.data
+
 
 def encode_payload(records: Sequence[AnyRecord]) -> bytes:
     """The payload of a batch.

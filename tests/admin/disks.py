@@ -87,7 +87,8 @@ class Disk:
         composer = SnapshotComposer(snapshot_id, wall_ms=WALL_MS)
         writer = log.new_snapshot(snapshot_id)
         writer.append(composer.header(last_contained_log_timestamp=WALL_MS + end - 1))
-        writer.append(composer.data(records))
+        for batch in composer.data(records):
+            writer.append(batch)
         writer.append(composer.footer())
         writer.finish()
 

@@ -408,7 +408,7 @@ class World:
                 voters=voters.record(),
             )
         )
-        writer.append(composer.data([NoOpRecord(version=0)]))
+        writer.append(*composer.data([NoOpRecord(version=0)]))
         writer.append(composer.footer())
         writer.finish()
         node.deliver(SnapshotCreated(snapshot_id))

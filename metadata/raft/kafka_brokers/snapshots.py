@@ -9,7 +9,7 @@ returns later continues at its position.
 import os
 import tempfile
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Final
 
@@ -19,6 +19,8 @@ import trio
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batching import cut_snapshot_batch
 
 _SLICE_MS: Final = 4
 _SHARE: Final = 4
@@ -116,7 +118,12 @@ class KafkaSnapshots:
 
     def _parts(self, snapshot_id: OffsetAndEpoch) -> Iterator[bytes]:
         batches = self._log.snapshot_records(snapshot_id)
-        return (in_kafkas_form(batch) for batch in batches)
+        return snapshot_in_kafkas_form(batches)
+
+
+def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
+    """The batches of a snapshot in Kafka's format."""
+    return (in_kafkas_form(part) for batch in batches for part in cut_snapshot_batch(batch))
 
 
 def _answer(request: _ChunkRequest, made: _Made) -> None:

@@ -225,8 +225,7 @@ def first_snapshot(voters: VotersRecord | None, records: Sequence[AnyDataRecord]
     composer = SnapshotComposer(LOG_START, wall_ms=0)
     kraft_version = None if voters is None else KRaftVersionRecord(k_raft_version=1)
     batches = [composer.header(last_contained_log_timestamp=0, kraft_version=kraft_version, voters=voters)]
-    if records:
-        batches.append(composer.data(records))
+    batches += composer.data(records)
     batches.append(composer.footer())
     return b"".join(batch.data for batch in batches)
 

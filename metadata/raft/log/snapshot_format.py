@@ -11,8 +11,7 @@ snapshot is complete.
 """
 
 import hashlib
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Iterator
 
 import attrs
 
@@ -26,10 +25,8 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import MalformedRecord, encode_payload
-
-MAX_RECORDS_PER_BATCH: Final = 1024
-"""As in Kafka's snapshot emitter."""
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
+from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
 
 
 class BadSnapshot(ValueError):
@@ -64,13 +61,12 @@ class SnapshotComposer:
         records.extend(record for record in (kraft_version, voters) if record is not None)
         return self._seal(len(records), encode_payload(records), is_control=True)
 
-    def data(self, records: Sequence[AnyRecord]) -> RecordBatch:
-        return self.encoded_data(len(records), encode_payload(records))
-
-    def encoded_data(self, count: int, payload: bytes) -> RecordBatch:
+    def data(self, records: Iterable[AnyRecord | EncodedRecords]) -> Iterator[RecordBatch]:
+        """Cuts the records into batches, and seals each when it is taken."""
         check(self._next > 0, "a snapshot begins with its header")
-        self._data_records += count
-        return self._seal(count, payload, is_control=False)
+        for part in cut_into_batches(records, SNAPSHOT_BATCH):
+            self._data_records += part.record_count
+            yield self._seal(part.record_count, part.payload, is_control=False)
 
     def footer(self) -> RecordBatch:
         check(self._next > 0, "a snapshot begins with its header")

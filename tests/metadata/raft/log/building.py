@@ -71,7 +71,7 @@ def snapshot_batches(
     ]
     for index in range(data):
         record = ConfigRecord(resource_type=2, resource_name=f"s{index}", name="n", value="w" * fill)
-        batches.append(composer.data([record]))
+        batches += composer.data([record])
     return [*batches, composer.footer()]
 
 

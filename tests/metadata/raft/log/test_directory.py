@@ -352,7 +352,7 @@ def test_a_vote_older_than_a_log_that_a_snapshot_replaces_is_refused_too(tmp_pat
     found.log.append(row(2, epoch=5), Offset(0))
     found.log.flush()
     composer = SnapshotComposer(point(20, 6), wall_ms=0)
-    batches = [composer.header(last_contained_log_timestamp=0), composer.data((VERSION,)), composer.footer()]
+    batches = [composer.header(last_contained_log_timestamp=0), *composer.data((VERSION,)), composer.footer()]
     found.close()
     (tmp_path / snapshot_name(point(20, 6))).write_bytes(b"".join(batch.data for batch in batches))
     QuorumStateFile(RealFiles(), tmp_path).write(ElectionState(Epoch(5)))

@@ -1,0 +1,153 @@
+"""Cuts records into batches, by count and by bytes (pure). Every writer of snapshots and logs uses it.
+
+A batch must fit `MAX_BATCH_BYTES` in two forms, because Kafka's brokers get each batch converted as a whole. The size
+in Kafka's form is an upper bound. It follows from the CBOR size; only large batches and large records are measured.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+import attrs
+
+from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.records import AnyRecord
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
+from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
+
+ROOM: Final = MAX_BATCH_BYTES - 64
+"""For the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
+
+_SMALL_BATCH: Final = 512 * 1024
+_SMALL_RECORD: Final = 4 * 1024
+_FRAME_BYTES: Final = 32
+"""Per record: varints of the record and the metadata frame, version, tagged sections."""
+_WORST_GROWTH: Final = 4
+"""An int32 has 4 bytes in Kafka's form and at least 1 in CBOR; strings and ids are not longer in Kafka's form."""
+_PER_WIDE_FIELD: Final = 16
+"""Added per record for its few int64 and float64 fields."""
+
+
+class BatchLimit(NamedTuple):
+    """The largest batch that a writer wants."""
+
+    max_records: int
+    max_bytes: int
+    """In either form."""
+
+    def admits(self, count: int, cbor_bytes: int) -> bool:
+        return count <= self.max_records and _rough_size(count, cbor_bytes) <= self.max_bytes
+
+
+SNAPSHOT_BATCH: Final = BatchLimit(max_records=320, max_bytes=512 * 1024)
+"""Writing, converting or loading such a batch is a short slice. It holds five chunks of partitions."""
+LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
+"""For records that need not be in one batch of the log. Several of these fill a batch well."""
+
+
+def cut_into_batches(
+    records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit
+) -> Iterator[EncodedRecords]:
+    """The records in their order, encoded, in as few batches as the limit allows. It reads one record ahead.
+
+    A record above the limit is a batch of its own. Encoded records stay together, unless they are above the limit.
+
+    Raises:
+        MalformedRecord: see `encode_payload`.
+    """
+    count = size = 0
+    pieces: list[bytes] = []
+    for more, data in _pieces(records, limit):
+        if count and not limit.admits(count + more, size + len(data)):
+            yield EncodedRecords(count, b"".join(pieces))
+            count, size, pieces = 0, 0, []
+        count += more
+        size += len(data)
+        pieces.append(data)
+    if count:
+        yield EncodedRecords(count, b"".join(pieces))
+
+
+def _pieces(records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit) -> Iterator[tuple[int, bytes]]:
+    for record in records:
+        if not isinstance(record, EncodedRecords):
+            yield 1, encode_records((record,))
+        elif limit.admits(record.record_count, len(record.data)):
+            yield record
+        else:
+            yield from _pieces(decode_payload(record.payload), limit)
+
+
+def whole_or_cut(records: Sequence[AnyRecord]) -> Iterable[EncodedRecords]:
+    """One batch if the records fit one, else several."""
+    if len(records) <= MAX_BATCH_RECORDS:
+        data = encode_records(records)
+        if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
+            return (EncodedRecords(len(records), data),)
+    return cut_into_batches(records, LOG_BATCH)
+
+
+def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
+    """A stored batch as batches that fit Kafka's form, at the same offsets. Earlier releases cut by count only."""
+    if batch.is_control or _rough_size(batch.record_count, len(batch.payload)) <= SNAPSHOT_BATCH.max_bytes:
+        return (batch,)
+    parts = cut_into_batches(batch.records(), SNAPSHOT_BATCH)
+    return sealed(parts, batch.base_offset, batch.epoch, batch.append_time_ms)
+
+
+def sealed(
+    parts: Iterable[EncodedRecords],
+    offset: Offset,
+    epoch: Epoch,
+    append_time_ms: int,
+    *,
+    is_control: bool = False,
+) -> Iterator[RecordBatch]:
+    """The parts as consecutive batches, from that offset on."""
+    for part in parts:
+        batch = RecordBatch.seal_payload(
+            part.payload,
+            record_count=part.record_count,
+            base_offset=offset,
+            epoch=epoch,
+            append_time_ms=append_time_ms,
+            is_control=is_control,
+        )
+        offset = batch.end_offset
+        yield batch
+
+
+def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
+    """Whether both forms allow such a batch. `kafka_bytes`: see `kafka_size`."""
+    return count <= MAX_BATCH_RECORDS and cbor_bytes <= ROOM and kafka_bytes <= ROOM
+
+
+def kafka_size(records: Sequence[AnyRecord], cbor_bytes: int) -> int:
+    """An upper bound for the size of these records in a batch of Kafka's form."""
+    bound = _rough_size(len(records), cbor_bytes)
+    if cbor_bytes <= _SMALL_BATCH and cbor_bytes <= _SMALL_RECORD * len(records):
+        return bound
+    return min(bound, sum([_FRAME_BYTES + _value_size(record) for record in records]))
+
+
+def _rough_size(count: int, cbor_bytes: int) -> int:
+    return _WORST_GROWTH * cbor_bytes + (_FRAME_BYTES + _PER_WIDE_FIELD) * count
+
+
+def _value_size(value: Any) -> int:
+    match value:
+        case str():
+            return len(value.encode()) + 5
+        case bytes():
+            return len(value) + 5
+        case UUID():
+            return 16
+        case tuple():
+            if value and isinstance(value[0], int):
+                return 5 + 4 * len(value)
+            return 5 + sum([_value_size(item) for item in value])
+        case _ if attrs.has(type(value)):
+            # A tag and a length for each field that may be tagged.
+            return sum([_value_size(getattr(value, a.name)) + 6 for a in attrs.fields(type(value))])
+        case _:
+            return 8
