@@ -37,7 +37,7 @@ from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest, Feature
 from quorate.metadata.protocol.migration import REPLACE, ROLL_BACK, RUN, STATUS, SteerMigrationRequest
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
-from quorate.metadata.records.features import METADATA_VERSION
+from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION
 from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -84,7 +84,7 @@ class Rehearsal:
     removed: tuple[str, ...]
     """Deleted znodes, as announced by `plan`: completed topic deletions, and configs without a topic."""
     led: tuple[str, ...]
-    """Partition states that changed because brokers are not registered: these lose leaderships and ISR membership."""
+    """Partition states that changed because unregistered brokers leave the ISR, and live ones rejoin it."""
 
     @property
     def went_well(self) -> bool:
@@ -205,7 +205,7 @@ class _Rehearsing:
         if removed:
             words += f", except {plural(len(removed), 'znode')} deleted as announced by `plan`"
         if led:
-            words += f"; {plural(len(led), 'partition')} changed because brokers are not registered"
+            words += f"; {plural(len(led), 'partition')} changed because brokers left or rejoined the ISR"
         self._done("compare", time.monotonic(), words)
         return Rehearsal(
             steps=tuple(self._steps),
@@ -221,6 +221,7 @@ class _Rehearsing:
         """Registers the tree's live brokers, since unregistered brokers lose their leaderships."""
         features = (
             Feature(name=METADATA_VERSION, min_supported_version=1, max_supported_version=_ANY_LEVEL),
+            Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1),
         )
         for broker_id in self._live:
             directory = uuid.uuid4()

@@ -38,6 +38,14 @@ def is_migrating(image: MetadataImage) -> bool:
     return image.migration in (MigrationState.PRE_MIGRATION, MigrationState.MIGRATION)
 
 
+def is_claiming(image: MetadataImage) -> bool:
+    """Whether the quorum is the controller of the brokers in ZooKeeper mode, or may become it at any moment."""
+    order = image.migration_order
+    return image.migration is MigrationState.MIGRATION or (
+        order is not None and order.order == MigrationOrder.RUN
+    )
+
+
 def why_closed(image: MetadataImage, request: object) -> str | None:
     """Why this request is rejected at the moment; None if it is accepted."""
     if is_handed_back(image):

@@ -21,7 +21,7 @@ from uuid import UUID
 
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.migration_guard import is_migrating
+from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, NodeId, uuid_to_text
@@ -215,6 +215,13 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
             f"Broker {request.broker_id} registers as a ZooKeeper-mode broker in migration, and this cluster is "
             "not migrating. Start it in KRaft mode.",
         )
+    # Before `migrate run` it is accepted and blocks that command: Kafka ends a broker that cannot register.
+    if request.is_migrating_zk_broker and not _is_lightweight(request) and is_claiming(context.image):
+        reject(
+            ErrorCode.broker_id_not_registered,
+            f"Broker {request.broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead: it "
+            "would hear of no change to its partitions. `quorate migrate status` says what to do.",
+        )
     if not request.is_migrating_zk_broker and context.image.migration is MigrationState.PRE_MIGRATION:
         reject(
             ErrorCode.broker_id_not_registered,
@@ -271,9 +278,13 @@ def _check_features(context: Context, request: BrokerRegistrationRequest) -> Non
             )
 
 
+def _is_lightweight(request: BrokerRegistrationRequest) -> bool:
+    return any(feature.name == LIGHTWEIGHT for feature in request.features)
+
+
 def _left_its_replicas_whole(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> bool:
     """Whether the previous process shut down cleanly and all its directories are still there; True without data."""
-    if any(feature.name == LIGHTWEIGHT for feature in request.features):
+    if _is_lightweight(request):
         return True
     return (
         known is not None

@@ -26,6 +26,7 @@ from quorate.controller.migration import operations, readiness
 from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
 from quorate.controller.migration.foresight import Foresight
+from quorate.controller.migration.live_brokers import LiveBrokers
 from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.sides import Sides, Stopped
 from quorate.controller.migration.states import DriverState
@@ -42,7 +43,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, Reading
 from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MOST_BYTES, MOST_OPS, Write
-from quorate.metadata.zookeeper.znodes import ErrorCode, Op, Tree, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import Op, Tree, ZooKeeperError
 
 _S = DriverState
 
@@ -116,6 +117,7 @@ class MigrationDriver:
         self._written = MetadataImage.EMPTY
         self._finalizing: _FinalizeRequest | None = None
         self._moved = trio.Event()
+        self._brokers: Final = LiveBrokers(self.status, now_ms)
         self._sides: Final = Sides(
             status=self.status,
             cluster_id=settings.cluster_id,
@@ -133,8 +135,10 @@ class MigrationDriver:
         return self.status.document(self._controller.image, self._wall_ms(), sorted(self._controller.voters))
 
     def status_text(self) -> str:
-        """The status as text."""
         return json.dumps(self.document(), indent=2)
+
+    def has_kafka_brokers(self) -> bool:
+        return bool(self.status.kafka_brokers(self._controller.image))
 
     async def order_applied(self) -> None:
         """Returns when the driver's state matches the current order."""
@@ -234,7 +238,7 @@ class MigrationDriver:
         if order_of(self._controller.image) is MigrationOrder.WAIT:
             await self._release_unused_claim(epoch, zk)
         while True:
-            order = await self._wait_for_order(zk)
+            order = await self._wait_for_order(epoch, zk)
             if order is not MigrationOrder.RUN:
                 return None
             self._move(_S.CHECK_TREE, "reading what is to be copied")
@@ -245,13 +249,17 @@ class MigrationDriver:
             if held is not None:
                 return held, await self._copy(epoch, zk, held, checked, reading)
 
-    async def _wait_for_order(self, zk: ZooKeeper) -> MigrationOrder:
+    async def _wait_for_order(self, epoch: Epoch, zk: ZooKeeper) -> MigrationOrder:
         while True:
             image = self._controller.image
             order = order_of(image)
             if order in (MigrationOrder.ROLL_BACK, MigrationOrder.HAND_BACK):
                 return order
             await self._judge(zk)
+            live = await self._brokers.read(zk, image)
+            if order is MigrationOrder.RUN and self.has_kafka_brokers():
+                await self._withdraw(epoch)
+                continue
             forced = image.migration_order is not None and image.migration_order.forced
             lacking = readiness.missing_controllers(image, self._controller.voters)
             if lacking:
@@ -259,11 +267,11 @@ class MigrationDriver:
             else:
                 if self.status.state in (_S.INACTIVE, _S.CHECK_TREE, _S.BECOME_CONTROLLER, _S.ZK_MIGRATION):
                     self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "checking controllers and brokers")
-                lacking = readiness.missing_brokers(image, await self._live_brokers(zk))
+                lacking, why = readiness.awaited_brokers(image, live, self.status.kafka_znodes)
                 if lacking and not (forced and order is MigrationOrder.RUN):
                     if self.status.state is _S.WAIT_FOR_ORDER:
                         self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "another broker started")
-                    self._move(_S.WAIT_FOR_BROKERS, "not every broker of ZooKeeper has registered", lacking)
+                    self._move(_S.WAIT_FOR_BROKERS, why, lacking)
                 elif order is MigrationOrder.RUN:
                     if self.status.state is _S.WAIT_FOR_CONTROLLER_QUORUM:
                         self._move(_S.WAIT_FOR_BROKERS, "every broker has registered")
@@ -279,16 +287,17 @@ class MigrationDriver:
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
         _, unfit = await self._settings.apart(trial)
         found = readiness.blockers(reading, self._settings.cluster_id, (*unfit, *verdict.issues))
+        await self._brokers.read(zk, self._controller.image)
         self.status.blockers = found
-        if not found:
+        if not found and not self.has_kafka_brokers():
             return False
-        _log.error("the migration is blocked", blockers=len(found), first=found[0])
         if self.status.state is _S.CHECK_TREE:
             self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "metadata in ZooKeeper cannot be copied")
         await self._withdraw(epoch)
         return True
 
     async def _withdraw(self, epoch: Epoch) -> None:
+        _log.error("the migration is blocked", first=self.document()["blockers"][0])
         given = self._controller.image.migration_order
         attempt = ZERO_UUID if given is None else given.attempt
         await self._order(epoch, MigrationOrder.WAIT, attempt, expected=MigrationOrder.RUN)
@@ -336,6 +345,7 @@ class MigrationDriver:
             if order is MigrationOrder.HAND_BACK or (order is MigrationOrder.ROLL_BACK and not lacking):
                 await self._begin_hand_back(epoch)
                 await self._say_rolled_back(epoch)
+            await self._brokers.refresh(zk, self._controller.image)
             self._move(_S.CLAIM_LOST, verdict.words, lacking if order is MigrationOrder.ROLL_BACK else ())
             await wait_for_change(self._controller, _LOOK_AGAIN_S)
 
@@ -363,9 +373,7 @@ class MigrationDriver:
             self._move(
                 _S.WAIT_FOR_CONTROLLER_QUORUM, "metadata written just before the claim cannot be copied"
             )
-            raise Stopped(
-                f"{len(self.status.blockers)} things in ZooKeeper cannot be copied; nothing was copied"
-            )
+            raise Stopped("there are blockers in ZooKeeper; nothing was copied")
         order = self._controller.image.migration_order
         assert order is not None
         counts: Counter[str] = Counter()
@@ -426,6 +434,7 @@ class MigrationDriver:
         """Dual-writes; returns when the rollback can start."""
         self._move(_S.DUAL_WRITE, _LEVEL)
         while True:
+            await self._brokers.refresh(zk, self._controller.image)
             image = self._controller.image
             if image is not self._written:
                 await self._write_changes(held, image)
@@ -522,7 +531,7 @@ class MigrationDriver:
     async def _try_to_end(self, request: _FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
         """Both sides are in sync. After ZooKeeper errors and temporary obstacles the request stays pending."""
         image = self._written
-        live = await self._live_brokers(zk)
+        live = await self._brokers.read(zk, image)
         against = [*self.reasons_against_end(live)]
         if self._now_ms() - request.asked_ms > _ASKED_AGAIN_MS:
             against.append("the request to finalize has expired")
@@ -610,8 +619,7 @@ class MigrationDriver:
 
     async def _rest(self, state: DriverState, why: str) -> NoReturn:
         self._rests(state, why)
-        while True:
-            await trio.sleep_forever()
+        await trio.sleep_forever()
 
     def _rests(self, state: DriverState, why: str) -> None:
         if state is _S.ROLLED_BACK and self.status.state is not _S.ROLLBACK_HAND_BACK:
@@ -623,14 +631,6 @@ class MigrationDriver:
 
     async def _read(self, zk: ZooKeeper) -> tuple[Tree, Reading]:
         return await self._sides.read(zk, self._controller.image.features.metadata_version)
-
-    async def _live_brokers(self, zk: ZooKeeper) -> set[int]:
-        try:
-            return {int(name) for name in await zk.children(paths.BROKER_IDS) if name.isdecimal()}
-        except ZooKeeperError as error:
-            if error.code is ErrorCode.NO_NODE:
-                return set()
-            raise
 
     async def _order(
         self, epoch: Epoch, order: MigrationOrder, attempt: Any, *, expected: MigrationOrder

@@ -12,6 +12,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.controller.migration.operations import gathered, try_copy
+from quorate.controller.migration.readiness import kafka_brokers, kafka_znodes
 from quorate.controller.migration.standstill import Look, standstill
 from quorate.controller.migration.verdict import Found, Known, judge
 from quorate.metadata.configs.codes import ResourceType
@@ -59,6 +60,8 @@ class PlanOptions:
     """The Raft epoch of the quorum, if it is running."""
     replaces: uuid.UUID | None = None
     """The claim of an earlier attempt that `run --replace` will name."""
+    is_live: bool = False
+    """The znodes were read from a running ZooKeeper, so their brokers run now. Those of a dump may be gone."""
     entropy: Entropy
     """For the salts of passwords that are encrypted for the comparison."""
 
@@ -275,6 +278,8 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
         remedy = "Give the controller another node.id: ids are unique over both roles"
         path = f"{paths.BROKER_IDS}/{broker_id}"
         yield _issue(Severity.BLOCKER, Category.BROKERS, "id-taken", path, words, remedy)
+    for issue in kafka_brokers(MetadataImage.EMPTY, kafka_znodes(tree)):
+        yield issue if options.is_live else attrs.evolve(issue, severity=Severity.WARNING)
     sequence = tree.get(paths.BROKER_SEQUENCE)
     if sequence is not None and sequence.stat.version > 0:
         words = f"{sequence.stat.version} broker ids were generated: a quorum's brokers have theirs in a file"

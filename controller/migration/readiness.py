@@ -1,12 +1,26 @@
 """What a migration waits for, as texts for its operator (pure; KIP-866)."""
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import MigrationState
+from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
+from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
+from quorate.metadata.zookeeper.znodes import Tree, Znode
+
+_BEFORE_THE_COPY: Final = (
+    "Migrate to Kafka's own controllers first, then move the cluster with `quorate storage import-kraft` "
+    "(docs/kafka-brokers.md)"
+)
+_AFTER_THE_COPY: Final = (
+    "Restart the broker in KRaft mode, or give the cluster back to ZooKeeper with `quorate migrate rollback`"
+)
 
 
 def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[str, ...]:
@@ -62,6 +76,62 @@ def former_sessions(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[
     )
 
 
+def kafka_znodes(tree: Tree) -> frozenset[int]:
+    """The live brokers of a tree that are Apache Kafka's. Quorate's name a feature in their znodes."""
+    return frozenset(
+        int(name)
+        for path, znode in tree.items()
+        if path.startswith(f"{paths.BROKER_IDS}/")
+        and (name := paths.name(path)).isdecimal()
+        and _is_kafkas(znode)
+    )
+
+
+def _is_kafkas(znode: Znode) -> bool:
+    if not znode.stat.ephemeral_owner:
+        return False  # loaded from a dump: no process has a session
+    try:
+        return LIGHTWEIGHT not in decode_broker(znode.data).features
+    except FormError:
+        return False  # the reader reports it
+
+
+def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[Issue, ...]:
+    """Apache Kafka's brokers in ZooKeeper mode, which would have no controller once the quorum claims the cluster.
+
+    They learn of changes only by LeaderAndIsr, UpdateMetadata and StopReplica, which these controllers do not send.
+    `in_zookeeper`: see `kafka_znodes`. The registration of an active broker overrules its znode.
+    """
+    registered = {
+        broker.id
+        for broker in image.cluster.brokers.values()
+        if broker.is_migrating_zk_broker and not broker.is_lightweight
+    }
+    live = {broker_id for broker_id in in_zookeeper if not image.cluster.is_active(broker_id)}
+    remedy = _AFTER_THE_COPY if image.migration is MigrationState.MIGRATION else _BEFORE_THE_COPY
+    gone = ". If the broker is gone for good: `quorate brokers unregister --id {}`"
+    return tuple(
+        Issue(
+            category=Category.BROKERS,
+            severity=Severity.BLOCKER,
+            code="kafka-broker",
+            path=f"{paths.BROKER_IDS}/{broker_id}",
+            words=f"Broker {broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead",
+            remedy=remedy + (gone.format(broker_id) if broker_id in registered else ""),
+        )
+        for broker_id in sorted(registered | live)
+    )
+
+
+def awaited_brokers(
+    image: MetadataImage, in_zookeeper: Iterable[int], of_kafka: frozenset[int]
+) -> tuple[tuple[str, ...], str]:
+    """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
+    if found := kafka_brokers(image, of_kafka):
+        return tuple(one.words for one in found), "Apache Kafka's brokers cannot take part"
+    return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
+
+
 def blockers(
     reading: Reading, cluster_id: str, others: Iterable[Issue] = ()
 ) -> tuple[Mapping[str, str], ...]:
@@ -76,16 +146,17 @@ def blockers(
                 f"Format new directories for the controllers with --cluster-id {reading.cluster_id}",
             )
         )
-    return tuple(
-        {
-            "code": one.code,
-            "path": one.path,
-            "category": one.category.value,
-            "words": one.words,
-            "remedy": one.remedy,
-        }
-        for one in found
-    )
+    return tuple(map(blocker_document, found))
+
+
+def blocker_document(issue: Issue) -> Mapping[str, str]:
+    return {
+        "code": issue.code,
+        "path": issue.path,
+        "category": issue.category.value,
+        "words": issue.words,
+        "remedy": issue.remedy,
+    }
 
 
 def _of_the_cluster(code: str, path: str, words: str, remedy: str) -> Issue:

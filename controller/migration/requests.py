@@ -16,6 +16,8 @@ from quorate.metadata.ids import Epoch
 from quorate.metadata.network.request import Call
 from quorate.metadata.protocol.migration import (
     FINALIZE,
+    REPLACE,
+    RUN,
     STATUS,
     SteerMigrationRequest,
     SteerMigrationResponse,
@@ -86,6 +88,8 @@ class MigrationRequests:
             match decision:
                 case Refuse():
                     raise RequestRejected(ErrorCode.invalid_request, decision.why)
+                case Give() if request.step in (RUN, REPLACE) and self.driver.has_kafka_brokers():
+                    self.driver.foresight.ask()  # no order is given; the status has the blockers
                 case Give() if not request.validate_only:
                     order = operations.give_order(
                         decision.order,

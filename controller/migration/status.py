@@ -9,12 +9,15 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.controller.handlers.migration_guard import is_handed_back, is_migrating
+from quorate.controller.migration import readiness
 from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.states import DriverState, check_move
 from quorate.controller.migration.verdict import Verdict
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder
+from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
 
 _S = DriverState
 
@@ -88,6 +91,8 @@ class MigrationStatus:
     waiting_for: tuple[str, ...] = ()
     blockers: tuple[Mapping[str, Any], ...] = ()
     """Metadata in ZooKeeper that could not be copied in the last attempt."""
+    kafka_znodes: frozenset[int] = frozenset()
+    """The brokers whose znodes were Apache Kafka's at the last reading."""
     kept: tuple[Mapping[str, str], ...] = ()
     """Metadata in ZooKeeper that no broker uses: it stays there and is not copied."""
     progress: dict[str, Progress] = attrs.Factory(dict)
@@ -126,9 +131,17 @@ class MigrationStatus:
             case _:
                 return self.state in _BACK
 
-    def _what_to_do(self, order: MigrationOrder) -> str:
+    def kafka_brokers(self, image: MetadataImage) -> tuple[Issue, ...]:
+        """See `readiness.kafka_brokers`; none once the migration is over."""
+        if not is_migrating(image) or is_handed_back(image):
+            return ()
+        return readiness.kafka_brokers(image, self.kafka_znodes)
+
+    def _what_to_do(self, order: MigrationOrder, kafka_brokers: Sequence[Issue]) -> str:
         if self.is_disconnected:
             return _DISCONNECTED
+        if kafka_brokers and order is not MigrationOrder.ROLL_BACK:
+            return f"{kafka_brokers[0].words}. {kafka_brokers[0].remedy}."
         if self.state is _S.INACTIVE and self.is_active:
             return _CONNECTS
         if self.state is not _S.INACTIVE and not self.matches(order):
@@ -170,13 +183,14 @@ class MigrationStatus:
         """The status. Keys may be added, and never change their meaning."""
         order = image.migration_order
         behind = max(0, image.offset - self.written_offset) if self.behind_since_wall_ms is not None else 0
+        kafka_brokers = self.kafka_brokers(image)
         return {
             "state": self.state.value,
             "since_ms": self.since_wall_ms,
             "for_seconds": max(0, wall_ms - self.since_wall_ms) // 1000,
             "why": "ZooKeeper cannot be reached" if self.is_disconnected else self.why,
             "waiting_for": list(self.waiting_for),
-            "what_to_do": self._what_to_do(order_of(image)),
+            "what_to_do": self._what_to_do(order_of(image), kafka_brokers),
             "claim": None if self.verdict is None else self.verdict.document(),
             "standstill": self.standstill,
             "log": {
@@ -199,7 +213,9 @@ class MigrationStatus:
             "progress": {name: progress.document() for name, progress in self.progress.items()},
             "copied": self.copied,
             "verified": self.verified,
-            "blockers": [dict(one) for one in self.blockers],
+            "blockers": [
+                dict(one) for one in (*map(readiness.blocker_document, kafka_brokers), *self.blockers)
+            ],
             "kept": [dict(one) for one in self.kept],
             "last_error": None
             if self.last_failure is None

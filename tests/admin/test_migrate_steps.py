@@ -26,6 +26,7 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest, Feature
+from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
@@ -34,7 +35,13 @@ from quorate.metadata.zookeeper.tree_dump import dump_lines
 from tests.admin import command
 from tests.admin.command import Ran, check_golden
 from tests.admin.test_documented_shapes import EXAMPLES, members
-from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, healthy_and, real
+from tests.metadata.zookeeper.kafka_znodes.trees import (
+    ARTEFACTS,
+    SECRET,
+    healthy_and,
+    real,
+    with_lightweight_brokers,
+)
 
 pytestmark = pytest.mark.e2e
 
@@ -59,7 +66,7 @@ class Place:
 
     epochs: dict[int, int] = attrs.Factory(dict)
 
-    def register(self, *broker_ids, migrating=True):
+    def register(self, *broker_ids, migrating=True, lightweight=True):
         """Brokers, one after the other, and none is fenced; each leaves in order if it was there before."""
         for broker_id in broker_ids:
             if broker_id in self.epochs:
@@ -70,6 +77,8 @@ class Place:
                 incarnation_id=uuid.uuid4(),
                 features=(
                     Feature(name="metadata.version", min_supported_version=1, max_supported_version=30),
+                    *[Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1)]
+                    * lightweight,
                 ),
                 log_dirs=(uuid.uuid4(),),
                 is_migrating_zk_broker=migrating,
@@ -139,7 +148,7 @@ def place(tmp_path):
             first_controller_id=3000,
         )
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
-    server = EmbeddedServer(real("small"))
+    server = EmbeddedServer(with_lightweight_brokers(real("small")))
     started, made, stops = threading.Event(), [], []
 
     async def serve():
@@ -287,6 +296,21 @@ def test_run_without_waiting_returns_at_once_and_a_dry_run_orders_nothing(quorat
     assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
     assert quorate("run", "--force").code == 0
     assert _until(quorate, "DUAL_WRITE")["copied"]["records"] == 29
+
+
+def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, place, capsys):
+    place.register(1, 2, 3)
+    place.register(4, lightweight=False)
+
+    for options in ((), ("--force",), ("--force", "--no-wait"), ("--dry-run",)):
+        ran = quorate("run", *options)
+        assert ran.code == 1
+        assert "Broker 4 is Apache Kafka in ZooKeeper mode" in ran.err
+    assert "`quorate brokers unregister --id 4`" in ran.err
+    assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
+
+    assert main(("brokers", "unregister", "--id", "4")) == 0, capsys.readouterr()
+    assert quorate("run").code == 0
 
 
 def test_what_cannot_be_copied_ends_run_with_1_and_once_it_is_mended_run_goes_on(quorate, place):

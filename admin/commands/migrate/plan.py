@@ -52,6 +52,7 @@ def plan(
         controller_ids=tuple(controllers or ()),
         quorum_epoch=quorum_epoch,
         replaces=claim_named(replace),
+        is_live=found.seconds is not None,
         entropy=os.urandom,
     )
     with found.printer.progress("Planning"):

@@ -11,6 +11,7 @@ from quorate.admin.cli.output import Table, plural
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, go_there_and_back
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.admin.directories.zookeeper_trees import GivenTree, reads_tree, unquiet_words
+from quorate.controller.migration.readiness import kafka_znodes
 
 _SHOWN = 20
 
@@ -42,6 +43,9 @@ def rehearse(
     )
     document = {"source": found.source, "changed_while_read": list(found.unquiet), **result.document()}
     found.printer.show(document, *unquiet_words(found), *_for_people(result))
+    if result.went_well and (ids := kafka_znodes(found.tree)):
+        named = ", ".join(map(str, sorted(ids)))
+        found.printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
     if not result.went_well:
         raise _unwell(result)
 

@@ -68,7 +68,8 @@ async def run(
     """Starts the migration and waits for dual-write mode.
 
     You can stop the command and repeat it: the request is in the cluster's log, and the controllers carry it out. Exit
-    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum; then nothing is copied.
+    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, or if a broker is Apache Kafka;
+    then nothing is copied.
     """
     claim = claim_named(replace)
     found = await _foreseen(session, RUN)

@@ -30,6 +30,7 @@ from quorate.metadata.protocol.brokers import (
     Feature,
 )
 from quorate.metadata.records import MigrationOrder
+from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.embedded import Call, EmbeddedServer, EmbeddedZooKeeper, Fault
 from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import load_lines
@@ -37,6 +38,7 @@ from quorate.metadata.zookeeper.znodes import Tree, Znode
 from tests import ROOT
 from tests.controller.desk import Desk
 from tests.controller.world import CLUSTER_ID, config, directory, incarnation
+from tests.metadata.zookeeper.kafka_znodes.trees import with_lightweight_brokers
 
 ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
 SECRETS = (json.loads((ARTEFACTS / "truth-secrets.json").read_text())["password_encoder_secret"],)
@@ -45,7 +47,11 @@ ATTEMPT = uuid.UUID(int=0xA77E << 64)
 
 
 def real_tree(name: str) -> dict[str, Any]:
-    """One of the trees that Kafka 3.9 wrote."""
+    """One of the trees that Kafka 3.9 wrote, with Quorate's brokers in the place of Kafka's."""
+    return with_lightweight_brokers(kafka_tree(name))
+
+
+def kafka_tree(name: str) -> dict[str, Any]:
     raw = (ARTEFACTS / name).read_bytes()
     return load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines())
 
@@ -156,21 +162,29 @@ class Quorum:
         refusal = self.ask(OwnOperation(name="order", epoch=self.epoch, run=operation))
         assert refusal is None, refusal
 
-    def register(self, *broker_ids: int, migrating: bool = True, life: int = 0) -> None:
+    def registration(
+        self, broker_id: int, *, migrating: bool = True, life: int = 0, lightweight: bool = True
+    ) -> BrokerRegistrationRequest:
+        features = [Feature(name="metadata.version", min_supported_version=1, max_supported_version=30)]
+        if lightweight:
+            features.append(Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1))
+        return BrokerRegistrationRequest(
+            broker_id=broker_id,
+            cluster_id=CLUSTER_ID,
+            incarnation_id=incarnation(broker_id, life),
+            features=tuple(features),
+            log_dirs=(directory(broker_id),),
+            is_migrating_zk_broker=migrating,
+        )
+
+    def register(
+        self, *broker_ids: int, migrating: bool = True, life: int = 0, lightweight: bool = True
+    ) -> None:
         for broker_id in broker_ids:
             if broker_id in self.image.cluster.brokers:  # its former self leaves in order
                 self.ask(self.desk.beat(broker_id, want_shut_down=True))
             answer = self.ask(
-                BrokerRegistrationRequest(
-                    broker_id=broker_id,
-                    cluster_id=CLUSTER_ID,
-                    incarnation_id=incarnation(broker_id, life),
-                    features=(
-                        Feature(name="metadata.version", min_supported_version=1, max_supported_version=30),
-                    ),
-                    log_dirs=(directory(broker_id),),
-                    is_migrating_zk_broker=migrating,
-                )
+                self.registration(broker_id, migrating=migrating, life=life, lightweight=lightweight)
             )
             assert answer.error_code.value == 0, answer
             self.ask(self.desk.beat(broker_id))

@@ -22,6 +22,7 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     healthy_and,
     made,
     real,
+    with_lightweight_brokers,
 )
 
 OPTIONS = PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy())
@@ -36,7 +37,7 @@ def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize("name", REAL)
 def test_a_real_tree_can_be_migrated(name: str) -> None:
-    found = plan(real(name), OPTIONS)
+    found = plan(with_lightweight_brokers(real(name)), OPTIONS)
 
     assert found.can_run
     assert found.of(Severity.WARNING) == ()
@@ -99,6 +100,7 @@ def test_everything_in_the_way_is_named() -> None:
         ("blocker", "missing-member"),
         ("warning", "request-dropped"),
         ("warning", "oversized"),
+        *[("warning", "kafka-broker")] * 4,
         ("warning", "missing-broker"),
         ("warning", "generated-ids"),
         ("warning", "leaderless"),

@@ -7,6 +7,10 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any
 
+import attrs
+
+from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker, encode_broker
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from quorate.metadata.zookeeper.znodes import Stat, Znode
 from tests import ROOT
@@ -49,6 +53,18 @@ def secrets() -> dict[str, Any]:
 def copy_records() -> list[dict[str, Any]]:
     """The records that Kafka's own copy of `before-copy` committed."""
     return [json.loads(line) for line in _opened("copy-records.jsonl") if line]
+
+
+def with_lightweight_brokers(tree: dict[str, Znode]) -> dict[str, Znode]:
+    """The tree as it is when its live brokers are Quorate's."""
+
+    def replaced(znode: Znode) -> Znode:
+        data = encode_broker(attrs.evolve(decode_broker(znode.data), features={LIGHTWEIGHT: (1, 1)}))
+        return attrs.evolve(znode, data=data, stat=attrs.evolve(znode.stat, data_length=len(data)))
+
+    return {
+        path: replaced(znode) if path.startswith("/brokers/ids/") else znode for path, znode in tree.items()
+    }
 
 
 def made(content: Content) -> dict[str, Znode]:

@@ -1,0 +1,46 @@
+"""The brokers that are alive in ZooKeeper, as the driver finds them (shell)."""
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from quorate.controller.migration.readiness import kafka_znodes
+from quorate.controller.migration.status import MigrationStatus
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
+
+_REFRESH_MS: Final = 5_000
+_REFRESH_TIMEOUT_S: Final = 1.0
+
+
+class LiveBrokers:
+    """Reads /brokers/ids, and tells the status which of the brokers are Apache Kafka's."""
+
+    def __init__(self, status: MigrationStatus, now_ms: Callable[[], int]) -> None:
+        self._status = status
+        self._now_ms = now_ms
+        self._read_ms = 0
+
+    async def read(self, zk: ZooKeeper, image: MetadataImage) -> set[int]:
+        """The ids. The znode of a broker that sends heartbeats to the quorum is not read: its registration tells."""
+        self._read_ms = self._now_ms()
+        live: set[int] = set()
+        try:
+            live = {int(name) for name in await zk.children(paths.BROKER_IDS) if name.isdecimal()}
+        except ZooKeeperError as error:
+            if error.code is not ErrorCode.NO_NODE:
+                raise
+        unknown = [one for one in sorted(live) if not image.cluster.is_active(one)]
+        znodes = await zk.get_many([f"{paths.BROKER_IDS}/{one}" for one in unknown]) if unknown else []
+        self._status.kafka_znodes = kafka_znodes({one.path: one for one in znodes if one is not None})
+        return live
+
+    async def refresh(self, zk: ZooKeeper, image: MetadataImage) -> None:
+        """Reads again every few seconds, for the status alone: a failure does not disturb the caller."""
+        if self._now_ms() >= self._read_ms + _REFRESH_MS:
+            with trio.move_on_after(_REFRESH_TIMEOUT_S), contextlib.suppress(ZooKeeperError):
+                await self.read(zk, image)
