@@ -5,9 +5,12 @@ leader would be deposed because a client listed topics. An image is immutable, s
 continues; the interpreter switches between the two every few milliseconds.
 
 Tools repeat the same requests while little changes. The last responses are cached as bytes, and sent again for an equal
-request as long as the parts of the image that they depend on are the same objects.
+request as long as the parts of the image that they depend on are the same objects. An entry keeps neither the request
+nor the image alive: it has a digest of the one, and weak references to the other.
 """
 
+import hashlib
+import weakref
 from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Any, Final
@@ -24,7 +27,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, ListConfigResourcesRequest
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.refusals import refusal
-from quorate.metadata.protocol.table import encode_response
+from quorate.metadata.protocol.table import decode_header, encode_response
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 
 SLOW_PARTITIONS: Final = 2_000
@@ -38,7 +41,8 @@ SLOW_NAMES: Final = 2_000
 MAX_WAITING: Final = 100
 """Further slow reads are refused; each answer may be a hundred megabytes."""
 MAX_KEPT_BYTES: Final = 32 * 1024 * 1024
-"""Of cached responses."""
+"""Of cached responses and their keys."""
+MAX_KEPT_ANSWERS: Final = 64
 _LENGTH_BYTES: Final = 4
 _CORRELATION_BYTES: Final = 4
 
@@ -97,51 +101,74 @@ def sources_of(request: Any, image: MetadataImage, asked_from: Hashable) -> Sour
 
 
 @attrs.frozen
+class _Key:
+    """Equal for equal requests from the same place."""
+
+    api_key: int
+    api_version: int
+    body_digest: bytes
+    asked_from: Hashable
+
+    @classmethod
+    def of(cls, call: Call, sources: Sources) -> "_Key":
+        body = memoryview(call.frame)[decode_header(call.frame)[1] :]
+        return cls(call.api_key, call.api_version, hashlib.sha256(body).digest(), sources.asked_from)
+
+
+@attrs.frozen
 class _Question:
     call: Call
     work: Callable[[], Any]
-    sources: Sources | None
+    key: _Key | None
+    """None: the response is never cached."""
+    parts: tuple[object, ...]
 
-    def key(self, sources: Sources) -> Hashable:
-        return self.call.request, self.call.api_version, sources.asked_from
+
+@attrs.frozen
+class _Entry:
+    parts: tuple[weakref.ref[object], ...]
+    rest: bytes
+    """The response after its correlation id."""
+    size_bytes: int
+
+    def is_from(self, parts: tuple[object, ...]) -> bool:
+        return len(parts) == len(self.parts) and all(
+            old() is now for old, now in zip(self.parts, parts, strict=True)
+        )
+
+    @property
+    def is_stale(self) -> bool:
+        return any(part() is None for part in self.parts)
 
 
 class _Kept:
-    """The last answers, oldest first, without their correlation ids."""
+    """The last answers, oldest first."""
 
     def __init__(self) -> None:
-        self._answers: dict[Hashable, tuple[tuple[object, ...], bytes]] = {}
-        self._bytes = 0
+        self._entries: dict[_Key, _Entry] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(entry.size_bytes for entry in self._entries.values())
 
     def find(self, question: _Question) -> bytes | None:
-        sources = question.sources
-        if sources is None:
+        entry = None if question.key is None else self._entries.get(question.key)
+        if entry is None or not entry.is_from(question.parts):
             return None
-        key = question.key(sources)
-        parts, rest = self._answers.get(key, ((), b""))
-        if not rest:
-            return None
-        if len(parts) != len(sources.parts) or any(
-            old is not now for old, now in zip(parts, sources.parts, strict=True)
-        ):
-            self._drop(key)
-            return None
-        return question.call.correlation_id.to_bytes(_CORRELATION_BYTES, "big", signed=True) + rest
+        return question.call.correlation_id.to_bytes(_CORRELATION_BYTES, "big", signed=True) + entry.rest
 
     def keep(self, question: _Question, data: bytes) -> None:
-        sources = question.sources
-        if sources is None or len(data) > MAX_KEPT_BYTES:
+        key = question.key
+        if key is None:
             return
-        key = question.key(sources)
-        self._drop(key)
-        self._answers[key] = sources.parts, data[_CORRELATION_BYTES:]
-        self._bytes += len(data) - _CORRELATION_BYTES
-        while self._bytes > MAX_KEPT_BYTES:
-            self._drop(next(iter(self._answers)))
-
-    def _drop(self, key: Hashable) -> None:
-        _, rest = self._answers.pop(key, ((), b""))
-        self._bytes -= len(rest)
+        self._entries = {old: one for old, one in self._entries.items() if old != key and not one.is_stale}
+        size_bytes = len(data) + len(repr(key))
+        if size_bytes > MAX_KEPT_BYTES:
+            return
+        parts = tuple(map(weakref.ref, question.parts))
+        self._entries[key] = _Entry(parts, data[_CORRELATION_BYTES:], size_bytes)
+        while len(self._entries) > MAX_KEPT_ANSWERS or self.size_bytes > MAX_KEPT_BYTES:
+            del self._entries[next(iter(self._entries))]
 
 
 class SlowReads:
@@ -159,7 +186,10 @@ class SlowReads:
 
         `sources`: all that the response depends on; None: it is never cached.
         """
-        question = _Question(call, work, sources)
+        if sources is None:
+            question = _Question(call, work, None, ())
+        else:
+            question = _Question(call, work, _Key.of(call, sources), sources.parts)
         kept = self._kept.find(question)
         if kept is not None:
             call.answer_frame(kept)
@@ -183,19 +213,22 @@ class SlowReads:
             if not self._waiting:
                 await self._wanted.park()
                 continue
-            question = self._waiting.popleft()
-            call = question.call
-            kept = self._kept.find(question)  # the one before may have asked the same
-            if kept is not None:
-                call.answer_frame(kept)
-                continue
-            worked_out = await trio.to_thread.run_sync(_answer, call, question.work, abandon_on_cancel=True)
-            if worked_out.bug is not None:
-                self.faults += 1
-                _log.error("unexpected error", request=repr(call.request)[:500], exc_info=worked_out.bug)
-            if worked_out.is_answer:
-                self._kept.keep(question, worked_out.data)
-            call.answer_frame(worked_out.data)
+            await self._work_out(self._waiting.popleft())
+
+    async def _work_out(self, question: _Question) -> None:
+        call = question.call
+        call.on_gone = None  # it refers to the call, and the cycle would keep the request alive
+        kept = self._kept.find(question)  # the one before may have asked the same
+        if kept is not None:
+            call.answer_frame(kept)
+            return
+        worked_out = await trio.to_thread.run_sync(_answer, call, question.work, abandon_on_cancel=True)
+        if worked_out.bug is not None:
+            self.faults += 1
+            _log.error("unexpected error", request=repr(call.request)[:500], exc_info=worked_out.bug)
+        if worked_out.is_answer:
+            self._kept.keep(question, worked_out.data)
+        call.answer_frame(worked_out.data)
 
 
 @attrs.frozen

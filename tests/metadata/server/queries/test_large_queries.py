@@ -1,7 +1,9 @@
 """Slow reads: answered from a thread, with the loop free meanwhile; limits, refusals and bugs as anywhere."""
 
+import gc
 import itertools
 import threading
+import weakref
 from collections.abc import Callable
 from typing import Any
 
@@ -27,6 +29,7 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsTopics,
 )
 from quorate.metadata.server.queries.large_queries import (
+    MAX_KEPT_ANSWERS,
     MAX_KEPT_BYTES,
     MAX_WAITING,
     SLOW_PARTITIONS,
@@ -253,6 +256,29 @@ async def test_kept_answers_do_not_grow_without_bound(reads: SlowReads) -> None:
     assert await asker.told(at(4), large) == 4  # the oldest makes room
     assert await asker.told(at(2), large) == 2
     assert await asker.told(at(1), large) == 5
+
+
+async def test_the_cache_keeps_a_limited_number_of_small_answers(reads: SlowReads) -> None:
+    asker, image = Asker(reads), LARGE.image()
+    for place in range(MAX_KEPT_ANSWERS + 1):
+        await asker.told(sources_of(ALL, image, place))
+
+    assert await asker.told(sources_of(ALL, image, 1)) == 2
+    assert await asker.told(sources_of(ALL, image, 0)) == MAX_KEPT_ANSWERS + 2
+
+
+async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: SlowReads) -> None:
+    answers, image = Answers(), LARGE.image()
+    call, arrived = answers.call(asking_for("large")), answers.arrived
+    alive = [weakref.ref(call.request), weakref.ref(image.topics)]
+    reads.answer(call, MetadataResponse, sources_of(call.request, image, "here"))
+    await arrived.wait()
+
+    del call, image
+    await Asker(reads).told(None)  # the worker thread drops its last job
+    gc.collect()
+
+    assert [one() for one in alive] == [None, None]
 
 
 async def test_beyond_the_limit_reads_are_refused_early() -> None:
