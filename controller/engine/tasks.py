@@ -1,9 +1,13 @@
 """The periodic tasks of the active controller: expired sessions, preferred leaders, leaderless partitions, NoOps.
 
 They exist only while a node is the active controller. A failed task is retried.
+
+Work on many partitions is cut into slices. Each turn takes one slice of each of three queues: failures (fenced brokers,
+failed directories), planned changes (brokers that return or shut down), and unclean elections. So a failure never waits
+for other work. The jobs of one queue take turns.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -21,6 +25,7 @@ from quorate.controller.handlers.tokens import MOST_REMOVED_AT_ONCE, remove_expi
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.rows import LEADERLESS
 
 SLICE_PAUSE_MS: Final = 25
 """Pause between two slices of a scan of all partitions; a slice takes some milliseconds."""
@@ -77,6 +82,21 @@ def _elect(
     return elect(context, found)
 
 
+@attrs.frozen
+class _Job:
+    """Work on many partitions."""
+
+    name: str
+    slices: Iterator[Slice]
+    change: Callable[[Context, Slice], ControllerResult[None]]
+    settles: int | None = None
+    """The broker whose partitions match its state when the job ends."""
+
+
+_Jobs = dict[Hashable, _Job]
+"""By subject, in the order of their next slices. A new job replaces the one with the same subject."""
+
+
 class Tasks:
     """The tasks of one leadership and their schedule."""
 
@@ -107,9 +127,9 @@ class Tasks:
         self._tokens_interval_ms = config.delegation_token_expiry_check_interval_ms
         has_tokens = config.delegation_token_secret_key is not None
         self._tokens_due_ms = now_ms + self._tokens_interval_ms if has_tokens else None
-        self._topics_to_elect: list[str] = []
-        self._remaining: dict[int, Iterator[Slice]] = {}
-        self._offline_scans: dict[int, Iterator[Slice]] = {}
+        self._failures: _Jobs = {}
+        self._planned: _Jobs = {}
+        self._unclean: _Jobs = {}
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
@@ -118,19 +138,13 @@ class Tasks:
         """The tasks that are due."""
         if now_ms < self._not_before_ms:
             return
-        remaining = self._next_remaining(image, now_ms) or self._next_offline_scan()
-        if remaining is not None:
-            yield remaining
+        for jobs in (self._failures, self._planned, self._unclean):
+            if jobs and (task := self._next_slice(jobs, image, now_ms)) is not None:
+                yield task
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
             if number == FENCED_PER_TURN:
                 break
             yield Task(f"fence broker {broker_id}", partial(_fence, broker_id), ends_session=True)
-        topics, self._topics_to_elect = self._topics_to_elect, []
-        for topic in topics:
-            yield Task(
-                f"elect leaders for {topic}",
-                partial(_elect, elections.elect_leaderless, elections.leaderless_of(image, topic)),
-            )
         if self._tokens_due_ms is not None and now_ms >= self._tokens_due_ms:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
@@ -142,19 +156,34 @@ class Tasks:
 
     def add_remaining_partitions(self, broker_id: int, image: MetadataImage) -> None:
         """Changes all partitions of a broker for its current state, a slice per turn."""
-        self._remaining[broker_id] = isr.find_partitions(image, broker_id)
+        broker = image.cluster.broker(broker_id)
+        self._failures.pop(broker_id, None)
+        self._planned.pop(broker_id, None)
+        jobs = self._failures if broker is None or broker.fenced else self._planned
+        jobs[broker_id] = _Job(
+            f"change partitions of broker {broker_id}",
+            isr.find_partitions(image, broker_id),
+            partial(_change_partitions, broker_id),
+            settles=broker_id,
+        )
         self._sessions.partitions_pending(broker_id)
 
-    def _next_remaining(self, image: MetadataImage, now_ms: int) -> Task | None:
-        for broker_id in list(self._remaining):
-            found = next(self._remaining[broker_id], None)
+    @property
+    def is_failing_over(self) -> bool:
+        """Whether partitions of a fenced broker or a failed directory are still to be changed."""
+        return bool(self._failures)
+
+    def _next_slice(self, jobs: _Jobs, image: MetadataImage, now_ms: int) -> Task | None:
+        """The next slice of the first job, which then goes to the end of the queue."""
+        while jobs:
+            subject = next(iter(jobs))
+            job = jobs.pop(subject)
+            found = next(job.slices, None)
             if found is not None:
-                return Task(
-                    f"change partitions of broker {broker_id}",
-                    partial(_change_partitions, broker_id, found),
-                )
-            del self._remaining[broker_id]
-            self._sessions.partitions_done(broker_id, image.offset, now_ms)
+                jobs[subject] = job
+                return Task(job.name, partial(_elect, job.change, found))
+            if job.settles is not None:
+                self._sessions.partitions_done(job.settles, image.offset, now_ms)
         return None
 
     def directories_reported(self, broker_id: int, offline: Collection[UUID], image: MetadataImage) -> None:
@@ -167,15 +196,11 @@ class Tasks:
             return
         if self._scanned_for.get(broker_id) != (broker.epoch, failed):
             self._scanned_for[broker_id] = broker.epoch, failed
-            self._offline_scans[broker_id] = isr.find_replicas(image, broker_id)
-
-    def _next_offline_scan(self) -> Task | None:
-        for broker_id, slices in list(self._offline_scans.items()):
-            if found := next(slices, None):
-                name = f"check the replicas of broker {broker_id} for failed directories"
-                return Task(name, partial(isr.remove_offline_replicas, broker_id, found))
-            del self._offline_scans[broker_id]
-        return None
+            self._failures["directories", broker_id] = _Job(
+                f"check the replicas of broker {broker_id} for failed directories",
+                isr.find_replicas(image, broker_id),
+                partial(_remove_offline_replicas, broker_id),
+            )
 
     def _remove_expired_tokens(self, context: Context) -> ControllerResult[None]:
         result = remove_expired_tokens(context)
@@ -196,19 +221,23 @@ class Tasks:
         """Restarts the idle interval."""
         self._last_append_ms = now_ms
 
-    def configs_changed(self, changed: Mapping[Resource, Mapping[str, object]], now_ms: int) -> None:
+    def configs_changed(
+        self, changed: Mapping[Resource, Mapping[str, object]], image: MetadataImage, now_ms: int
+    ) -> None:
         """Elects leaders at once where unclean elections may be enabled now."""
         for (type_, name), keys in changed.items():
             if _UNCLEAN not in keys:
                 continue
-            if type_ == ResourceType.TOPIC:
-                self._topics_to_elect.append(name)
-            else:
+            if type_ != ResourceType.TOPIC:
                 self._leaderless.hurry(now_ms)
+            elif image.topics.has_key(LEADERLESS) and (topic := image.topics.by_name(name)) is not None:
+                self._unclean[name] = _Job(
+                    f"elect leaders for {name}", elections.partitions_of(topic), elections.elect_leaderless
+                )
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
-        has_work = self._topics_to_elect or self._remaining or self._offline_scans
+        has_work = self._failures or self._planned or self._unclean
         next_ms = now_ms if has_work else self._leaderless.due_ms
         dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._walks])
         for due_ms in dues_ms:
@@ -228,5 +257,9 @@ def _fence(broker_id: int, context: Context) -> ControllerResult[None]:
     return ControllerResult(change.records, None, atomic=False, more_partitions_of=change.more_partitions_of)
 
 
-def _change_partitions(broker_id: int, found: Slice, context: Context) -> ControllerResult[None]:
+def _change_partitions(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
     return isr.continue_change(context, broker_id, found)
+
+
+def _remove_offline_replicas(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
+    return isr.remove_offline_replicas(broker_id, found, context)

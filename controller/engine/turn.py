@@ -205,7 +205,7 @@ class Operations(abc.ABC, Generic[U]):
                 self.sessions.follow(broker_id, broker, outcome.now_ms)
             changed_configs = delta.changed_configs
             if changed_configs:
-                self.tasks.configs_changed(changed_configs, outcome.now_ms)
+                self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
 

@@ -15,6 +15,7 @@ from quorate.controller.handlers.result import ControllerResult, TooLarge, rejec
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.rows import LEADERLESS, NOT_PREFERRED, PartitionRegistration
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
     ElectLeadersResponse,
@@ -163,9 +164,6 @@ def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[No
     return ControllerResult([*isr.elect(context, partitions, Electorate(context))], None, atomic=False)
 
 
-def leaderless_of(image: MetadataImage, topic: str) -> Slice:
-    """The leaderless partitions of one topic."""
-    found = image.topics.by_name(topic)
-    if found is None:
-        return []
-    return [(found.id, index) for index, partition in found.partitions() if partition.leader == NO_LEADER]
+def partitions_of(topic: TopicImage) -> Iterator[Slice]:
+    """All partitions of one topic, a slice at a time."""
+    return isr.in_slices((topic.id, index) for index in topic.indexes())

@@ -219,3 +219,69 @@ def test_replicas_of_a_failed_directory_leave_their_isrs_in_slices(
     assert max(batch.record_count for batch in desk.log[1:]) == 5
     desk.submit(desk.beat(1, offline_log_dirs=(failed,)))
     assert desk.turn().notes == ()
+
+
+def one_partition_per_slice(monkeypatch: pytest.MonkeyPatch) -> Desk:
+    """Brokers 1 to 3 each lead the 20 partitions of a topic; broker 4 has the other replicas."""
+    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
+    world = World()
+    for broker_id in (1, 2, 3, 4):
+        world.add_broker(broker_id)
+    for broker_id in (1, 2, 3):
+        world.add_topic(f"t{broker_id}", *[(broker_id, 4)] * 20)
+    return Desk(log=[data_batch(0, 1, [*image_records(world.image)])]).lead()
+
+
+def test_a_fenced_broker_loses_a_slice_in_every_turn_while_others_shut_down(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    desk = one_partition_per_slice(monkeypatch)
+    desk.ask(desk.beat(1, want_shut_down=True))
+    desk.ask(desk.beat(2, want_shut_down=True))
+    desk.ask(desk.beat(3, want_fence=True))
+
+    for _ in range(19):
+        desk.turn()
+
+    assert set(leaders(desk, "t3")) == {4}
+    assert 0 < leaders(desk, "t1").count(1) < 15
+    assert 0 < leaders(desk, "t2").count(2) < 15
+
+
+def test_a_fenced_broker_does_not_wait_for_a_returning_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    desk = one_partition_per_slice(monkeypatch)
+    for broker_id in (4, 1, 2, 3):
+        desk.ask(desk.beat(broker_id, want_fence=True))
+        desk.pass_time(10)
+    desk.ask(desk.beat(3))
+    desk.pass_time(10)
+    desk.ask(desk.beat(1))
+    desk.ask(desk.beat(3, want_fence=True))
+
+    for _ in range(5):
+        desk.controller.next_deadline()
+        desk.turn()
+
+    assert leaders(desk, "t3").count(3) == 15
+    assert NO_LEADER in leaders(desk, "t1")
+
+
+def test_two_fenced_brokers_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    desk = one_partition_per_slice(monkeypatch)
+    desk.submit(desk.beat(1, want_fence=True))
+    desk.ask(desk.beat(2, want_fence=True))
+
+    for _ in range(10):
+        desk.turn()
+
+    assert (leaders(desk, "t1").count(4), leaders(desk, "t2").count(4)) == (6, 6)
+
+
+def test_unclean_elections_of_a_topic_come_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    desk = leaderless()
+    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
+    desk.ask(set_config("t", UNCLEAN, "true"))
+
+    desk.turn()
+
+    assert 0 < leaders(desk).count(1) < 4

@@ -13,7 +13,7 @@ from quorate.controller.handlers.elections import (
     elect_preferred,
     find_leaderless,
     find_not_preferred,
-    leaderless_of,
+    partitions_of,
 )
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import ElectLeadersRequest, TopicPartitions
@@ -203,11 +203,11 @@ def test_where_unclean_elections_are_allowed(where: str) -> None:
     if type_:
         world.replay([ConfigRecord(resource_type=type_, resource_name=name, name=key, value=" TRUE ")])
 
-    world.run(elect_leaderless, leaderless_of(world.image, "t"))
+    (candidates,) = partitions_of(world.image.topics.by_name("t"))
+    world.run(elect_leaderless, candidates)
 
     assert world.partition("t").leader == 2
-    assert leaderless_of(world.image, "t") == []
-    assert leaderless_of(world.image, "u") == []
+    assert list(find_leaderless(world.image)) == []
     assert topic.partition_count == 1
 
 
