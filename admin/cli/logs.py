@@ -1,14 +1,20 @@
-"""The format of a node's own log: text, or one JSON object per line; to stderr by default."""
+"""The format of a node's own log: text, or one JSON object per line; to stderr by default.
 
+An entry has a limit in bytes, and formatting it never raises. `log_sink` does the same for writing it.
+"""
+
+import contextlib
 import enum
 import logging
 import sys
+from collections.abc import Callable
 from typing import Any, Final, TextIO
 
 import structlog
 
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.log_levels import LOG_LEVELS, ROOT
+from quorate.metadata.server.log_sink import LINE_BYTES, LogSink
 
 _LEVELS: Final = {"debug": "DEBUG", "info": "INFO", "warning": "WARN", "error": "ERROR"}
 _WEIGHTS: Final = {
@@ -19,6 +25,9 @@ _WEIGHTS: Final = {
     "critical": logging.CRITICAL,
 }
 """The logger that a line is written with."""
+_ENTRY_BYTES: Final = LINE_BYTES // 2
+"""Below the sink's limit, which would cut a JSON object anywhere."""
+_DROPPED: Final = "log lines were dropped, because the output was closed, full or not read"
 
 
 class LogForm(enum.StrEnum):
@@ -36,18 +45,23 @@ def configure_logs(config: NodeConfig, stream: TextIO | None = None) -> None:
 def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | None = None) -> None:
     """For a process that is not a node."""
     stream = stream or sys.stderr
-    as_json = form is LogForm.JSON
     LOG_LEVELS.begin(_LEVELS[level])
+    stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
+    render: Any = structlog.processors.JSONRenderer()
+    if form is not LogForm.JSON:
+        render = _for_people(colors=stream is not None and stream.isatty())
+    if isinstance(stream, LogSink):
+        stream.notice = lambda count: render(
+            None, "warning", stamp(None, "warning", {"event": _DROPPED, "lines": count, "level": "warning"})
+        )
     processors: list[Any] = [
         _drop_what_is_not_wanted,
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
-        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        stamp,
+        structlog.processors.format_exc_info,
+        _bounded(render),
     ]
-    if as_json:
-        processors += [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
-    else:
-        processors.append(_for_people(colors=stream is not None and stream.isatty()))
     structlog.configure(
         processors=processors,
         wrapper_class=structlog.make_filtering_bound_logger(logging.DEBUG),
@@ -69,6 +83,44 @@ def _drop_what_is_not_wanted(logger: _Speaker, method: str, event: Any) -> Any:
     if not LOG_LEVELS.lets_pass(logger.name, _WEIGHTS[method]):
         raise structlog.DropEvent
     return event
+
+
+def _bounded(render: Callable[[Any, str, Any], str]) -> Callable[[Any, str, Any], str]:
+    """Shortens the longest values of an entry until it fits."""
+
+    def within_limit(logger: Any, method: str, event: dict[str, Any]) -> str:
+        with contextlib.suppress(Exception):  # a value that cannot be rendered is replaced below
+            text = render(logger, method, dict(event))
+            if _fits(text):
+                return text
+        characters = _ENTRY_BYTES // 2
+        while True:
+            text = render(
+                logger, method, {key: _shortened(value, characters) for key, value in event.items()}
+            )
+            characters //= 2
+            if _fits(text) or not characters:
+                return text
+
+    return within_limit
+
+
+def _fits(text: str) -> bool:
+    return len(text.encode(errors="backslashreplace")) <= _ENTRY_BYTES
+
+
+def _shortened(value: object, characters: int) -> object:
+    """Keeps both ends: a traceback has its error at the end."""
+    if value is None or isinstance(value, int | float):
+        return value
+    try:
+        text = value if isinstance(value, str) else repr(value)
+    except Exception:  # noqa: BLE001  a log line must not end the node
+        return f"<{type(value).__name__}>"
+    if len(text) <= characters:
+        return text
+    half = characters // 2
+    return f"{text[:half]} [{len(text) - 2 * half} characters omitted] {text[len(text) - half :]}"
 
 
 def _for_people(*, colors: bool) -> structlog.dev.ConsoleRenderer:

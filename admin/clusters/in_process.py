@@ -8,7 +8,7 @@ one file, each line with its node's name.
 import contextlib
 import os
 from collections.abc import AsyncIterator
-from typing import Final, TextIO
+from typing import Final, TextIO, cast
 
 import structlog
 import trio
@@ -23,6 +23,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.log_sink import LogSink
 
 LOG: Final = "nodes.log"
 
@@ -124,7 +125,8 @@ class NodeTask:
 @contextlib.asynccontextmanager
 async def running_in_process(files: ClusterFiles) -> AsyncIterator[Cluster[NodeTask]]:
     """As `cluster.running`, in this event loop."""
-    with (files.directory / LOG).open("a", buffering=1) as log:
+    with (files.directory / LOG).open("ab") as file, LogSink(file.fileno()) as sink:
+        log = cast(TextIO, sink)
         async with background_tasks() as nursery:
             cluster = Cluster(files, lambda node: NodeTask(node, nursery, log))
             try:

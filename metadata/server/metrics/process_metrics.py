@@ -12,7 +12,8 @@ from typing import Final
 import trio
 
 from quorate.metadata.raft.disk.histogram import Histogram
-from quorate.metadata.server.metrics.declared import Family, Kind, Sample, gauge, histogram
+from quorate.metadata.server.log_sink import LogSink
+from quorate.metadata.server.metrics.declared import Family, Kind, Sample, counter, gauge, histogram
 
 _LAG_SAMPLE_S: Final = 0.25
 _LAG_BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
@@ -24,6 +25,9 @@ LOOP_LAG: Final = histogram(
     "event_loop_lag_seconds",
     "Scheduling delay of the event loop, sampled four times a second.",
     unit="seconds",
+)
+LINES_DROPPED: Final = counter(
+    "log_lines_dropped", "Lines of the node's own log that were lost: stderr was closed, full or not read."
 )
 
 
@@ -66,3 +70,4 @@ class ProcessMetrics:
     def samples(self) -> Iterator[Sample]:
         yield BUILD.of(1, *self._build)
         yield LOOP_LAG.of(self._lag.seconds)
+        yield LINES_DROPPED.of(LogSink.dropped_in_process)
