@@ -15,6 +15,8 @@ from quorate.admin.cli.errors import INTERRUPTED
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
 _YOUNG_OBJECTS: Final = 10_000
+_NODES: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "start"])
+_OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -27,6 +29,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if arguments is None:  # the process is ours
         _collect_garbage_less_often()
     try:
+        if arguments is None:
+            _prepare_if_long_running(words)
         from quorate.admin.app import run  # after the quick answers
 
         return run(words)
@@ -63,6 +67,15 @@ def _collect_garbage_less_often() -> None:
     """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
+
+
+def _prepare_if_long_running(words: list[str]) -> None:
+    is_node = words[:2] in _NODES
+    serves = is_node or any(words[: len(command)] == command for command in _OTHER_SERVERS)
+    if serves and {"--help", "-h"}.isdisjoint(words) and words[:2] != ["lab", "export"]:
+        from quorate.admin.process import prepare
+
+        prepare(is_node=is_node)
 
 
 def _end_with(error: BaseException, *, debug: bool) -> int:

@@ -4,6 +4,7 @@ The first signal starts a controlled shutdown: a leader resigns, a broker moves 
 process at once, which a node must survive anyway.
 """
 
+import contextlib
 import gc
 import os
 import signal
@@ -16,6 +17,7 @@ import typer
 
 from quorate.admin.cli.errors import Fault, Interrupted
 from quorate.admin.cli.explain import translate
+from quorate.admin.process import report_signals_to, signal_name
 
 _log = structlog.get_logger("process")
 
@@ -46,6 +48,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
                 await run(stop)
                 nursery.cancel_scope.cancel()
 
+    report_signals_to(_log.warning)
     gc.freeze()  # the modules stay; a collection that visits them takes a tenth of a second
     try:
         trio.run(main)
@@ -55,7 +58,8 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
 
 
 async def _stop_on_signal(signals: AsyncIterator[int], stop: trio.Event) -> None:
-    async for _ in signals:
+    async for number in signals:
+        _log.info("signal received", signal=signal_name(number))
         if stop.is_set():
             raise Interrupted("Ended immediately by a second signal.")
         stop.set()
@@ -63,8 +67,10 @@ async def _stop_on_signal(signals: AsyncIterator[int], stop: trio.Event) -> None
 
 async def _stop_at_eof(stop: trio.Event) -> None:
     async with trio.lowlevel.FdStream(os.dup(_STDIN)) as stdin:
-        while await stdin.receive_some():
-            pass
+        with contextlib.suppress(trio.BrokenResourceError):  # a terminal that is gone, or not ours to read
+            while await stdin.receive_some():
+                pass
+    _log.info("stdin was closed")
     stop.set()
 
 

@@ -7,7 +7,6 @@ ends the demo with exit code 1.
 
 import pathlib
 import random
-import signal
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
@@ -33,6 +32,7 @@ from quorate.admin.clusters.demo_parts import (
     values_in_log,
 )
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.process import stop_signals
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.background import background_tasks
@@ -69,7 +69,7 @@ async def run_until_stopped(tell: Callable[[], Awaitable[None]], at_most_s: floa
         CommandError: it failed, took too long, or was stopped.
     """
     stopping = trio.CancelScope()
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with trio.open_signal_receiver(*stop_signals()) as signals:
         async with background_tasks() as nursery:
             nursery.start_soon(stop_on_signals, signals, stopping, ())
             try:

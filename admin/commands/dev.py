@@ -3,7 +3,6 @@
 import pathlib
 import random
 import shlex
-import signal
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -29,6 +28,7 @@ from quorate.admin.clusters.cluster_files import (
 )
 from quorate.admin.clusters.readiness import Readiness
 from quorate.admin.clusters.security_files import ADMIN, APP
+from quorate.admin.process import stop_signals
 from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
@@ -147,7 +147,7 @@ async def _run(
 ) -> None:
     """Until the first signal. After a second one the nodes are not waited for."""
     began = time.monotonic()
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with trio.open_signal_receiver(*stop_signals()) as signals:
         async with background_tasks() as nursery:
             with trio.CancelScope() as stopping:
                 async with start(files) as cluster:

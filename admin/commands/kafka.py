@@ -27,6 +27,7 @@ from quorate.admin.directories.kafka_broker_files import (
     find_broker,
     lay_out_broker,
 )
+from quorate.admin.process import stop_signals
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
@@ -170,7 +171,7 @@ def _laid_out(
 async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProcess]) -> None:
     """Until the first signal. After a second one the brokers are not waited for."""
     began = time.monotonic()
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with trio.open_signal_receiver(*stop_signals()) as signals:
         async with background_tasks() as nursery:
             try:
                 with trio.CancelScope() as stopping:

@@ -4,7 +4,6 @@ import contextlib
 import os
 import pathlib
 import secrets
-import signal
 import socket
 import sys
 import tempfile
@@ -20,6 +19,7 @@ import trio
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.process import stop_signals
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application
 
@@ -42,8 +42,8 @@ class Served:
 
 
 async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str = "") -> None:
-    """Serves the site and opens it. Returns at Ctrl-C, SIGTERM or SIGHUP."""
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+    """Serves the site and opens it. Returns at Ctrl-C, SIGTERM or, without nohup, SIGHUP."""
+    with trio.open_signal_receiver(*stop_signals()) as signals:
         async with serving(site, port) as served:
             with entry_files(site, served, fragment) as (page, token):
                 sys.stdout.write(

@@ -1,0 +1,141 @@
+"""Prepares a process that runs until it is stopped: its output, its signals, its limit of open files (shell).
+
+`entry` calls it before the slow imports, so it also holds while a node starts. docs/operations.md lists the signals.
+"""
+
+import atexit
+import contextlib
+import faulthandler
+import os
+import queue
+import resource
+import signal
+import stat
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from types import FrameType
+from typing import Final
+
+from quorate.metadata.server.log_sink import LogSink
+
+_STOP: Final = frozenset({signal.SIGINT, signal.SIGTERM})
+_DISCARDED: Final = frozenset({signal.SIGPIPE, signal.SIGXFSZ, signal.SIGTTIN, signal.SIGTTOU})
+"""A read or a write causes them. It then fails or succeeds by itself, and the process neither ends nor stops."""
+_CRASHES: Final = frozenset({signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV})
+_UNCHANGED: Final = frozenset(
+    {signal.SIGKILL, signal.SIGSTOP, signal.SIGTSTP, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH}
+)
+_MOST_OPEN_FILES: Final = 1024 * 1024
+_MOST_WAITING_SIGNALS: Final = 64
+
+
+def _to_stderr(event: str, **fields: str) -> None:
+    sys.stderr.write(
+        " ".join([f"warning: {event}", *(f"{name}={text}" for name, text in fields.items())]) + "\n"
+    )
+
+
+class _Signals:
+    """Reports signals from a thread: a handler may interrupt the log itself, and the event loop may be busy."""
+
+    def __init__(self) -> None:
+        self.report: Callable[..., object] = _to_stderr
+        self._received: queue.SimpleQueue[int] = queue.SimpleQueue()
+
+    def install(self, *, is_node: bool) -> None:
+        threading.Thread(target=self._run, name="signals", daemon=True).start()
+        left_alone = _CRASHES | _UNCHANGED | (set() if is_node else {*_STOP, signal.SIGHUP})
+        for number in signal.valid_signals() - left_alone:
+            signal.signal(number, signal.SIG_IGN if number in _DISCARDED else self._receive)
+
+    def _receive(self, number: int, _frame: FrameType | None) -> None:
+        if number in _STOP:  # the event loop has its own handlers, so it does not run
+            signal.signal(number, signal.SIG_DFL)
+        if number in _STOP or self._received.qsize() < _MOST_WAITING_SIGNALS:
+            self._received.put(number)
+
+    def _run(self) -> None:
+        while True:
+            number = self._received.get()
+            name = signal_name(number)
+            if number in _STOP:
+                self.report("the node is not running; the process ends", signal=name)
+                _close_output()
+                os.kill(os.getpid(), number)
+                os._exit(128 + number)  # the first process of a container survives that signal
+            elif number == signal.SIGQUIT:
+                self._report_stacks()
+            elif number == signal.SIGCONT:
+                self.report("the process continues", signal=name)
+            else:
+                self.report("signal ignored; SIGTERM stops this process", signal=name)
+
+    def _report_stacks(self) -> None:
+        names = {thread.ident: thread.name for thread in threading.enumerate()}
+        for ident, frame in sys._current_frames().items():
+            stack = "".join(traceback.format_stack(frame))
+            self.report(
+                "stack of a thread", signal="SIGQUIT", thread=names.get(ident, str(ident)), stack=stack
+            )
+
+
+_SIGNALS: Final = _Signals()
+
+
+def prepare(*, is_node: bool) -> None:
+    """Call it once, from the main thread. A process that is no node handles `stop_signals` itself."""
+    _occupy_standard_descriptors()
+    sys.stdout, sys.stderr = LogSink(1), LogSink(2)
+    atexit.register(_close_output)
+    _SIGNALS.install(is_node=is_node)
+    faulthandler.enable(_crash_output())
+    _raise_open_files_limit()
+
+
+def report_signals_to(report: Callable[..., object]) -> None:
+    """Replaces stderr by a method of the node's logger."""
+    _SIGNALS.report = report
+
+
+def stop_signals() -> tuple[signal.Signals, ...]:
+    """The signals that stop a command that belongs to a terminal. Under nohup, SIGHUP is not among them."""
+    under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return (*_STOP, *(() if under_nohup else (signal.SIGHUP,)))
+
+
+def signal_name(number: int) -> str:
+    try:
+        return signal.Signals(number).name
+    except ValueError:
+        return f"SIGRTMIN+{number - signal.SIGRTMIN}"
+
+
+def _occupy_standard_descriptors() -> None:
+    """Otherwise a segment could get the number of a closed stderr, and log lines with it. Writes to these fail."""
+    while (descriptor := os.open(os.devnull, os.O_RDONLY)) <= 2:
+        os.set_inheritable(descriptor, True)
+    os.close(descriptor)
+
+
+def _close_output() -> None:
+    sys.stderr.close()
+    sys.stdout.close()
+
+
+def _crash_output() -> int:
+    """Stderr for the stacks of a crash. A pipe is opened again, non-blocking: a full one must not delay the end."""
+    with contextlib.suppress(OSError):
+        if stat.S_ISFIFO(os.fstat(2).st_mode):
+            return os.open("/proc/self/fd/2", os.O_WRONLY | os.O_NONBLOCK)
+    return 2
+
+
+def _raise_open_files_limit() -> None:
+    """To the hard limit, as the JVM does. If the system refuses, the listeners keep below the present one."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = _MOST_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _MOST_OPEN_FILES)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
