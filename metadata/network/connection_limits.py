@@ -2,8 +2,14 @@
 
 All listeners of a node share one `ConnectionLimiter`. `Limits` has the limits of one connection and of all together. A
 client that exceeds one is disconnected or must wait; the node's memory stays bounded.
+
+Clients and peers share a listener, and only a request tells them apart. So a full node accepts some spare connections,
+and decides at the first request after ApiVersions and authentication. A peer takes the place of the connection that is
+missed least. A client takes only the place of a connection that has been silent since it was opened; otherwise it is
+refused.
 """
 
+import enum
 from collections import Counter
 from typing import Final, Protocol
 
@@ -13,6 +19,12 @@ _FEW_PIPELINES: Final = 8
 _REQUESTS_OF_MANY_PIPELINES: Final = 96
 """Enough for large batches, and answered within a tenth of a second."""
 _MEBIBYTE: Final = 1024 * 1024
+_FIRST_REQUEST_MS: Final = 3_000
+"""After this time a connection without a request loses its place on a full node."""
+_FULL_PAUSE_MS: Final = 2
+"""Between two accepted connections while no spare one is left: each has time for its first request."""
+TOO_MANY: Final = "too many connections; new ones are closed"
+MADE_ROOM: Final = "too many connections; idle ones are closed"
 
 
 @attrs.frozen(kw_only=True)
@@ -23,6 +35,8 @@ class Limits:
     """The largest request (Kafka: socket.request.max.bytes)."""
     connections: int = 2_000
     """Of all listeners together."""
+    spare_connections: int = 0
+    """Accepted above that limit, until their first request."""
     connections_per_address: int = 2**31 - 1
     """Of one client's address (max.connections.per.ip)."""
     connections_per_second: int = 2**31 - 1
@@ -43,11 +57,26 @@ class Limits:
     """The timeout of authentication."""
 
 
+class Standing(enum.Enum):
+    """What is known of a connection. A full node closes connections in this order."""
+
+    SILENT = enum.auto()
+    """No request yet, except ApiVersions and those of authentication."""
+    CLIENT = enum.auto()
+    PEER = enum.auto()
+    """It has sent a request that only nodes send."""
+
+
 class LimitedConnection(Protocol):
-    """A connection with unread responses."""
+    """A connection, as the limiter sees it."""
 
     unread_bytes: int
     in_progress: int
+    active_ms: int
+
+    def refuse(self, refusal: "Refusal") -> None:
+        """Closes it, because there are too many."""
+        ...
 
     def cut(self, why: str) -> None:
         """Closes it, because of its client's behaviour."""
@@ -56,7 +85,7 @@ class LimitedConnection(Protocol):
 
 @attrs.frozen
 class Refusal:
-    """Why a connection is rejected. `first`: the first since the limit was reached; only that one is logged."""
+    """Why a connection is rejected. `first`: the first since the limit was reached; only such ones are logged."""
 
     what: str
     limit: int
@@ -75,6 +104,11 @@ class ConnectionLimiter:
         """Connections with more than one request in progress."""
         self._by_address: Counter[str] = Counter()
         self._connections: dict[LimitedConnection, str] = {}
+        self._admitted: dict[LimitedConnection, Standing] = {}
+        self._silent: dict[LimitedConnection, int] = {}
+        """The admitted ones without a request, and when they were accepted; the oldest first."""
+        self._spare: dict[LimitedConnection, int] = {}
+        """The same for those above the limit."""
         self._full_logged = False
         self._logged_addresses: set[str] = set()
         self._credit = float(limits.connections_per_second)
@@ -89,14 +123,16 @@ class ConnectionLimiter:
         rate = self.limits.connections_per_second
         earned = max(0, now_ms - self._credit_ms) * rate / 1000
         self._credit, self._credit_ms = min(float(rate), self._credit + earned), now_ms
-        return 0 if self._credit >= 1 else int((1 - self._credit) * 1000 / max(rate, 1)) + 1
+        if self._credit < 1:
+            return int((1 - self._credit) * 1000 / max(rate, 1)) + 1
+        return _FULL_PAUSE_MS if 0 < self.limits.spare_connections <= len(self._spare) else 0
 
     def refusal(self, address: str) -> Refusal | None:
         """Why no other connection from this address is accepted; None if it is."""
         self._credit -= 1
-        if len(self._connections) >= self.limits.connections:
+        if self._is_full() and not self.limits.spare_connections:
             first, self._full_logged = not self._full_logged, True
-            return Refusal("too many connections; new ones are closed", self.limits.connections, first)
+            return Refusal(TOO_MANY, self.limits.connections, first)
         limit = self.limits.connections_per_address
         if self._by_address[address] >= limit:
             first = address not in self._logged_addresses
@@ -104,12 +140,67 @@ class ConnectionLimiter:
             return Refusal("too many connections of one client; its new ones are closed", limit, first)
         return None
 
-    def add(self, connection: LimitedConnection, address: str) -> None:
+    def add(self, connection: LimitedConnection, address: str, now_ms: int = 0) -> None:
         self._connections[connection] = address
         self._by_address[address] += 1
+        self._spare[connection] = now_ms
+        self._admit_spare()
+        if len(self._spare) > self.limits.spare_connections:
+            self._close(next(iter(self._spare)), TOO_MANY)
+
+    def identify(self, connection: LimitedConnection, standing: Standing, now_ms: int) -> bool:
+        """A request has shown what the connection is. False: it has no place, and is closed."""
+        if connection in self._spare:
+            idle = self._missed_least() if standing is Standing.PEER else self._long_silent(now_ms)
+            if idle is None:
+                self._close(connection, TOO_MANY)
+                return False
+            self._close(idle, MADE_ROOM)
+            del self._spare[connection]
+        elif connection not in self._admitted:
+            return False
+        self._silent.pop(connection, None)
+        self._admitted[connection] = standing
+        return True
+
+    def expire_spare(self, now_ms: int) -> None:
+        """Closes the spare connections whose first request is overdue."""
+        for connection, accepted_ms in list(self._spare.items()):
+            if now_ms - accepted_ms >= _FIRST_REQUEST_MS:
+                self._close(connection, TOO_MANY)
+
+    def _is_full(self) -> bool:
+        return len(self._admitted) >= self.limits.connections
+
+    def _admit_spare(self) -> None:
+        if self._spare and not self._is_full():
+            oldest = next(iter(self._spare))
+            self._silent[oldest] = self._spare.pop(oldest)
+            self._admitted[oldest] = Standing.SILENT
+
+    def _long_silent(self, now_ms: int) -> LimitedConnection | None:
+        oldest = next(iter(self._silent), None)
+        return oldest if oldest is not None and now_ms - self._silent[oldest] >= _FIRST_REQUEST_MS else None
+
+    def _missed_least(self) -> LimitedConnection | None:
+        admitted = self._admitted
+        return min(
+            admitted, key=lambda one: (admitted[one].value, one.in_progress > 0, one.active_ms), default=None
+        )
+
+    def _close(self, connection: LimitedConnection, why: str) -> None:
+        self._free_place(connection)
+        connection.refuse(Refusal(why, self.limits.connections, first=True))
+
+    def _free_place(self, connection: LimitedConnection) -> None:
+        self._admitted.pop(connection, None)
+        self._silent.pop(connection, None)
+        self._spare.pop(connection, None)
 
     def remove(self, connection: LimitedConnection) -> None:
         address = self._connections.pop(connection)
+        self._free_place(connection)
+        self._admit_spare()
         self._full_logged = False
         self._logged_addresses.discard(address)
         self._by_address[address] -= 1

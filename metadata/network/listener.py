@@ -14,7 +14,6 @@ event loop, and each turn continues one such connection.
 A client that violates the protocol loses its connection; nothing else is affected.
 """
 
-import errno
 import itertools
 from collections import deque
 from collections.abc import Callable, Sequence, Set
@@ -26,11 +25,14 @@ import trio
 
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
+from quorate.metadata.network.accepting import RareWarnings, accept, close_now
+from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits, Refusal, Standing
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
 from quorate.metadata.network.poller import READ_BYTES
 from quorate.metadata.network.request import ANONYMOUS, Call, Service, advertised
+from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
@@ -46,8 +48,28 @@ from quorate.metadata.protocol.table import (
 Decode = Callable[[bytes], RequestFrame]
 """As `decode_request`, with the same exceptions."""
 
-_OUT_OF_RESOURCES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
-_ACCEPT_PAUSE_S: Final = 0.1
+_OF_PEERS: Final = frozenset(
+    kind.api_key
+    for kind in (
+        raft.VoteRequest,
+        raft.BeginQuorumEpochRequest,
+        raft.EndQuorumEpochRequest,
+        raft.FetchRequest,
+        raft.FetchSnapshotRequest,
+        raft.AddRaftVoterRequest,
+        raft.RemoveRaftVoterRequest,
+        raft.UpdateRaftVoterRequest,
+        brokers.BrokerRegistrationRequest,
+        brokers.BrokerHeartbeatRequest,
+        brokers.ControllerRegistrationRequest,
+        brokers.AlterPartitionRequest,
+        brokers.AllocateProducerIdsRequest,
+        brokers.AssignReplicasToDirsRequest,
+        EnvelopeRequest,
+    )
+)
+"""The requests of controllers and brokers: a full node makes room for their connections."""
+_EXPIRE_SPARE_S: Final = 1.0
 _SHARE_MS: Final = 2
 """If requests take long, a connection's share of a turn is what fits into this time."""
 _ACCEPTED_AT_ONCE: Final = 64
@@ -131,13 +153,14 @@ class Listener:
         """`room`: the limiter that all listeners of the node share; `decoder`: creates a connection's decoder."""
         self.name = name
         self.refused = 0
-        """Connections closed immediately because of a limit."""
+        """Connections closed because there were too many."""
         self.cut = 0
         """Connections closed because of their client's behaviour."""
         self._service = service
         self._security: Security = ServerPlaintext() if security is None else security
         self._limiter = ConnectionLimiter(Limits()) if room is None else room
         self._decoder = decoder
+        self._warnings = RareWarnings(name)
         self._turns = trio.Lock()  # fair: connections with more requests than their share continue in turn
         self._connections: set[_Connection] = set()
         self._ids = itertools.count(1)
@@ -161,6 +184,8 @@ class Listener:
         with self._serving:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._sweep)
+                if self._limiter.limits.spare_connections:
+                    nursery.start_soon(self._expire_spare)
                 task_status.started()
                 with self._accepting:
                     async with trio.open_nursery() as accepting:
@@ -191,15 +216,7 @@ class Listener:
         async with source:
             while True:
                 await trio.sleep(self._limiter.wait_ms(now_ms()) / 1000)
-                try:
-                    stream = await source.accept()
-                except OSError as error:
-                    if error.errno not in _OUT_OF_RESOURCES:
-                        raise
-                    _log.error("cannot accept connections", listener=self.name, why=str(error))
-                    await trio.sleep(_ACCEPT_PAUSE_S)
-                    continue
-                self._accept_stream(stream, nursery)
+                self._accept_stream(await accept(source, self._warnings), nursery)
                 for _ in range(_ACCEPTED_AT_ONCE - 1):
                     if self._limiter.wait_ms(now_ms()) > 0 or (stream := accept_now(source)) is None:
                         break
@@ -209,21 +226,19 @@ class Listener:
         connection = _Connection(
             next(self._ids), stream, self.name, self._service, self._limiter, self._turns, self._decoder()
         )
-        if self._refuses(connection.client_host):
-            nursery.start_soon(trio.aclose_forcefully, stream)
+        refusal = self._limiter.refusal(connection.client_host)
+        if refusal is not None:
+            self._count(refusal, connection)
+            close_now(stream, nursery)
         else:
-            self._limiter.add(connection, connection.client_host)
+            self._limiter.add(connection, connection.client_host, connection.active_ms)
             self._connections.add(connection)
             nursery.start_soon(self._serve_connection, connection)
 
-    def _refuses(self, client_host: str) -> bool:
-        refusal = self._limiter.refusal(client_host)
-        if refusal is None:
-            return False
+    def _count(self, refusal: Refusal, connection: "_Connection") -> None:
         self.refused += 1
         if refusal.first:
-            _log.warning(refusal.what, listener=self.name, client=client_host, limit=refusal.limit)
-        return True
+            self._warnings.warn(refusal.what, client=connection.client_host, limit=refusal.limit)
 
     async def _serve_connection(self, connection: "_Connection") -> None:
         try:
@@ -234,10 +249,17 @@ class Listener:
                 "connection closed", listener=self.name, client=connection.client_host, why=str(error)
             )
         finally:
+            if connection.refusal is not None:
+                self._count(connection.refusal, connection)
             self._connections.discard(connection)
             self._limiter.remove(connection)
             if self._stopping and not self._connections:
                 self._emptied.set()
+
+    async def _expire_spare(self) -> None:
+        while True:
+            await trio.sleep(_EXPIRE_SPARE_S)
+            self._limiter.expire_spare(now_ms())
 
     async def _sweep(self) -> None:
         """Closes idle connections. One task for all: timers would cost time at every read."""
@@ -297,6 +319,8 @@ class _Connection:
         self._finishing = False
         self._fault: RemoteProtocolError | None = None
         self._muted_until_ms = 0
+        self._standing = Standing.SILENT
+        self.refusal: Refusal | None = None
 
     def finish(self) -> None:
         """Stops reading; ends once all pending requests are answered and written."""
@@ -307,6 +331,11 @@ class _Connection:
     def cut(self, why: str) -> None:
         """Closes the connection, and reports the client's fault."""
         self._fault = RemoteProtocolError(why)
+        self.close()
+
+    def refuse(self, refusal: Refusal) -> None:
+        """Closes the connection, because there are too many."""
+        self.refusal = refusal
         self.close()
 
     def is_open(self) -> bool:
@@ -477,11 +506,20 @@ class _Connection:
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
             call.answer(self._advertised(call))
-        elif call.api_key in self._serves:
+        elif call.api_key not in self._serves:
+            raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
+        elif self._standing is Standing.PEER or self._has_place(call):
             self._pending.append(call)
             self._service.handle(call)
-        else:
-            raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
+
+    def _has_place(self, call: Call) -> bool:
+        """Tells the limiter what the request shows; a full node may refuse the connection now."""
+        standing = Standing.PEER if call.api_key in _OF_PEERS else Standing.CLIENT
+        if standing is not self._standing:
+            if not self._limiter.identify(self, standing, self.active_ms):
+                return False
+            self._standing = standing
+        return True
 
     def _take_login(self, call: Call, renewals: Renewals) -> bool:
         """Whether the request belongs to authentication; others are accepted until the session expires."""

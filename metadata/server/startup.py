@@ -17,6 +17,7 @@ import trio
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
@@ -269,11 +270,20 @@ async def stop_listeners(listeners: Iterable[Listener]) -> None:
 
 
 def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
-    """The configured limits, and what the node's listeners share of them."""
+    """The limits that the node's listeners share: as configured, and within the limit of open files."""
+    budget = connection_budget()
+    if budget.connections < config.max_connections:
+        _log.warning(
+            "the limit of open files allows fewer connections than quorate.max.connections",
+            open_files=budget.open_files,
+            connections=budget.connections,
+            what_to_do="raise the hard limit (ulimit -Hn, LimitNOFILE), or lower quorate.max.connections",
+        )
     return ConnectionLimiter(
         Limits(
             frame_bytes=config.max_frame_bytes,
-            connections=config.max_connections,
+            connections=min(config.max_connections, budget.connections),
+            spare_connections=budget.spare,
             connections_per_address=config.max_connections_per_ip,
             connections_per_second=config.max_connection_creation_rate,
             pipelined=config.max_in_flight_requests,

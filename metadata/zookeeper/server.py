@@ -23,8 +23,10 @@ import trio
 from quorate.metadata import clock
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Offset
+from quorate.metadata.network.accepting import RareWarnings, accept, close_now, connection_budget
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
+from quorate.metadata.network.connection_limits import MADE_ROOM, TOO_MANY
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.disk.flush_thread import FlushThread
@@ -59,6 +61,7 @@ class _Connection:
     """A socket and its unsent responses."""
 
     client: Client
+    host: str
     stream: trio.abc.Stream
     socket: DirectSocket
     unsent: deque[bytes] = attrs.field(factory=deque)
@@ -100,7 +103,9 @@ class ZooKeeperServer:
         wall_ms: Callable[[], int] = clock.wall_ms,
         tls: ssl.SSLContext | None = None,
         snapshot_bytes: int = _SNAPSHOT_BYTES,
+        max_connections: int | None = None,
     ) -> None:
+        """`max_connections`: None is what the limit of open files allows."""
         self.journal: Final = journal
         self.service: Final = ZooKeeperService(state)
         self.snapshots = 0
@@ -109,6 +114,10 @@ class ZooKeeperServer:
         self._tls = tls
         self._snapshot_bytes = snapshot_bytes
         self._connections: dict[Client, _Connection] = {}
+        self._without_session: dict[_Connection, None] = {}
+        """The oldest first."""
+        self._max_connections = max_connections or connection_budget().connections
+        self._warnings = RareWarnings("ZOOKEEPER")
         self._flush = FlushThread(journal.flush, self._flushed)
         self._began = 0.0
         self._spent = _Spent()
@@ -133,22 +142,45 @@ class ZooKeeperServer:
             await nursery.start(self._flush.run)
             nursery.start_soon(self._expire)
             nursery.start_soon(self._snapshot_when_wanted)
+            for source in sources:
+                nursery.start_soon(self._accept, source, nursery)
             task_status.started()
-            await trio.serve_listeners(self._serve_connection, sources)
 
     # -- connections
 
-    async def _serve_connection(self, stream: trio.SocketStream) -> None:
+    async def _accept(self, source: trio.SocketListener, nursery: trio.Nursery) -> None:
+        async with source:
+            while True:
+                stream = await accept(source, self._warnings)
+                connection = self._admit(stream)
+                if connection is None:
+                    close_now(stream, nursery)
+                else:
+                    nursery.start_soon(self._serve_connection, connection)
+
+    def _admit(self, stream: trio.SocketStream) -> _Connection | None:
+        """A full server closes the oldest connection without a session, or else refuses this one."""
         try:
             peer, port = stream.socket.getpeername()[:2]
         except OSError:
-            return  # disconnected already
+            return None  # disconnected already
+        if len(self._connections) >= self._max_connections:
+            oldest = next(iter(self._without_session), None)
+            self._warnings.warn(TOO_MANY if oldest is None else MADE_ROOM, limit=self._max_connections)
+            if oldest is None:
+                return None
+            del self._without_session[oldest]
+            oldest.scope.cancel()
         secured: trio.abc.Stream = stream
         if self._tls is not None:
             secured = trio.SSLStream(stream, self._tls, server_side=True)
         client = Client(f"{peer}:{port}", (Identity("ip", peer),))
-        connection = _Connection(client, secured, DirectSocket(secured))
-        self._connections[client] = connection
+        connection = self._connections[client] = _Connection(client, peer, secured, DirectSocket(secured))
+        self._without_session[connection] = None
+        return connection
+
+    async def _serve_connection(self, connection: _Connection) -> None:
+        client = connection.client
         try:
             with connection.scope:
                 async with trio.open_nursery() as nursery:
@@ -158,13 +190,14 @@ class ZooKeeperServer:
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except* RemoteProtocolError as e:
-            _log.warning("connection closed", client=peer, why=str(e.exceptions[0]))
+            _log.warning("connection closed", client=connection.host, why=str(e.exceptions[0]))
         finally:
             del self._connections[client]
+            self._without_session.pop(connection, None)
             self.service.disconnected(client)
             with trio.move_on_after(0) as hurry:
                 hurry.shield = True
-                await trio.aclose_forcefully(secured)
+                await trio.aclose_forcefully(connection.stream)
 
     async def _read(self, connection: _Connection) -> None:
         frames = Frames()
@@ -173,6 +206,7 @@ class ZooKeeperServer:
             messages = await self._first_messages(connection, frames)
         if not messages or not self._connect(connection.client, messages[0]):
             return
+        self._without_session.pop(connection, None)
         self._handle(connection, messages[1:])
         while data := await connection.socket.read():
             self._handle(connection, frames.add(data))

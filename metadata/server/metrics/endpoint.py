@@ -19,6 +19,7 @@ import structlog
 import trio
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.network.accepting import RareWarnings, accept
 from quorate.metadata.network.listener import host_of
 from quorate.metadata.server.metrics import health
 
@@ -26,7 +27,6 @@ _TARGET: Final = re.compile(r"/(?:metrics|(?P<probe>livez|readyz)(?:/(?P<only>[^
 _READ_BYTES: Final = 4096
 _FRESH_S: Final = 0.5
 """A younger page is sent again."""
-_ACCEPT_PAUSE_S: Final = 0.1
 _LINGER_S: Final = 0.25
 _TEXT: Final = "text/plain; charset=utf-8"
 
@@ -107,7 +107,7 @@ class Endpoint:
         self._limits = HttpLimits() if limits is None else limits
         self._page: Answer | None = None
         self._page_at = 0.0
-        self._full = False
+        self._warnings = RareWarnings(self.name)
 
     @property
     def connections(self) -> int:
@@ -128,26 +128,15 @@ class Endpoint:
     async def _accept(self, source: trio.abc.Listener[Any], nursery: trio.Nursery) -> None:
         async with source:
             while True:
-                try:
-                    stream = await source.accept()
-                except OSError as error:  # whatever it is: metrics are not worth the node's life
-                    _log.error("cannot accept connections", listener=self.name, why=str(error))
-                    await trio.sleep(_ACCEPT_PAUSE_S)
-                    continue
+                stream = await accept(source, self._warnings)
                 self._make_room()
                 self._open.append(trio.CancelScope())
                 nursery.start_soon(self._converse, stream, self._open[-1])
 
     def _make_room(self) -> None:
-        full = self.connections >= self._limits.connections
-        if full and not self._full:
-            _log.warning(
-                "too many connections; the oldest are closed",
-                listener=self.name,
-                limit=self._limits.connections,
-            )
-        self._full = full
-        if full:
+        limit = self._limits.connections
+        if self.connections >= limit:
+            self._warnings.warn("too many connections; the oldest are closed", limit=limit)
             self.refused += 1
             self._open.pop(0).cancel()
 

@@ -2,7 +2,14 @@
 
 import attrs
 
-from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
+from quorate.metadata.network.connection_limits import (
+    MADE_ROOM,
+    TOO_MANY,
+    ConnectionLimiter,
+    Limits,
+    Refusal,
+    Standing,
+)
 
 
 @attrs.define(eq=False)
@@ -11,7 +18,11 @@ class Client:
 
     unread_bytes: int = 0
     in_progress: int = 0
+    active_ms: int = 0
     why: str | None = None
+
+    def refuse(self, refusal: Refusal) -> None:
+        self.why = refusal.what
 
     def cut(self, why: str) -> None:
         self.why = why
@@ -101,3 +112,64 @@ def test_only_what_is_asked_beyond_one_request_at_a_time_counts_as_pipelined() -
     assert room.pipelined == 1
     room.remove(greedy)
     assert room.pipelined == 0
+
+
+def full_node(*standings: Standing, spare: int = 2) -> tuple[ConnectionLimiter, list[Client]]:
+    """Its connections were accepted at 0; the first has been idle longest."""
+    room = ConnectionLimiter(Limits(connections=len(standings), spare_connections=spare))
+    clients = [entering(room, "a") for _ in standings]
+    for number, (client, standing) in enumerate(zip(clients, standings, strict=True)):
+        client.active_ms = number
+        assert standing is Standing.SILENT or room.identify(client, standing, 0)
+    return room, clients
+
+
+def test_peers_replace_silent_connections_then_idle_clients_then_busy_clients_then_peers() -> None:
+    room, (peer, busy, idle, recent, silent) = full_node(
+        Standing.PEER, Standing.CLIENT, Standing.CLIENT, Standing.CLIENT, Standing.SILENT
+    )
+    room.request_started(busy)
+    remaining = [silent, idle, recent, busy, peer]
+
+    while remaining:
+        arriving = entering(room, "b")
+        arriving.active_ms = 100
+        assert room.identify(arriving, Standing.PEER, 100)
+        assert remaining.pop(0).why == MADE_ROOM
+        assert [one.why for one in remaining] == [None] * len(remaining)
+
+
+def test_client_replaces_only_a_connection_that_was_silent_for_three_seconds() -> None:
+    room, (client, silent) = full_node(Standing.CLIENT, Standing.SILENT)
+    early, late = entering(room, "b"), entering(room, "b")
+
+    assert not room.identify(early, Standing.CLIENT, 2_999)
+    assert not room.identify(early, Standing.PEER, 2_999)
+    assert room.identify(late, Standing.CLIENT, 3_000)
+    assert not room.identify(entering(room, "b"), Standing.CLIENT, 600_000)
+    assert (client.why, silent.why, early.why, late.why) == (None, MADE_ROOM, TOO_MANY, None)
+
+
+def test_spare_connections_are_limited_in_number_and_time() -> None:
+    room, (client,) = full_node(Standing.CLIENT)
+    spare = [Client() for _ in range(3)]
+    for accepted_ms, one in enumerate(spare):
+        room.add(one, "b", accepted_ms)
+    assert [one.why for one in spare] == [TOO_MANY, None, None]
+    assert room.wait_ms(10) > 0
+
+    room.expire_spare(3_001)
+
+    assert [one.why for one in (client, *spare)] == [None, TOO_MANY, TOO_MANY, None]
+    assert room.wait_ms(3_001) == 0
+
+
+def test_spare_connection_takes_the_place_that_another_leaves() -> None:
+    room, (client,) = full_node(Standing.CLIENT)
+    spare = entering(room, "b")
+
+    room.remove(client)
+    room.expire_spare(600_000)
+
+    assert room.identify(spare, Standing.CLIENT, 600_000)
+    assert spare.why is None

@@ -1,0 +1,85 @@
+"""What every server of a node needs to accept connections: a budget of descriptors, and patience with errors (shell).
+
+The limit of open files is divided in this order: what is open already; a reserve for the node's files, its outgoing
+connections and its metrics endpoint; spare connections, through which peers enter a full node; and clients.
+"""
+
+import contextlib
+import os
+import resource
+from typing import Any, Final, TypeVar
+
+import attrs
+import structlog
+import trio
+
+_MOST_RESERVED: Final = 128
+_MOST_SPARE: Final = 64
+_ACCEPT_PAUSE_S: Final = 0.1
+_WARN_EVERY_S: Final = 10.0
+
+Stream = TypeVar("Stream", bound=trio.abc.AsyncResource)
+
+_log = structlog.get_logger("quorate.metadata.network.listener")
+
+
+@attrs.frozen(kw_only=True)
+class ConnectionBudget:
+    """How many connections a process may accept."""
+
+    open_files: int
+    """Its limit."""
+    connections: int
+    spare: int
+
+    @classmethod
+    def of(cls, open_files: int, in_use: int) -> "ConnectionBudget":
+        reserved = min(open_files // 3, _MOST_RESERVED)
+        spare = max(2, min(open_files // 16, _MOST_SPARE))
+        # Twice the spare ones: a connection that lost its place is closed some turns of the event loop later.
+        connections = max(1, open_files - in_use - reserved - 2 * spare)
+        return cls(open_files=open_files, connections=connections, spare=spare)
+
+
+def connection_budget() -> ConnectionBudget:
+    """The budget of this process, now."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    in_use = 0
+    with contextlib.suppress(OSError):
+        in_use = len(os.listdir("/dev/fd"))
+    return ConnectionBudget.of(2**31 if limit == resource.RLIM_INFINITY else limit, in_use)
+
+
+class RareWarnings:
+    """Logs each of a fixed set of warnings at most once in ten seconds, with the number of those left out."""
+
+    def __init__(self, listener: str) -> None:
+        self._listener = listener
+        self._last: dict[str, tuple[float, int]] = {}
+
+    def warn(self, event: str, **fields: Any) -> None:
+        now = trio.current_time()
+        logged_at, omitted = self._last.get(event, (now - 2 * _WARN_EVERY_S, 0))
+        if now - logged_at < _WARN_EVERY_S:
+            self._last[event] = (logged_at, omitted + 1)
+            return
+        self._last[event] = (now, 0)
+        _log.warning(event, listener=self._listener, **fields, **({"omitted": omitted} if omitted else {}))
+
+
+async def accept(source: trio.abc.Listener[Stream], warnings: RareWarnings) -> Stream:
+    """The next connection. After an error, such as too many open files, it pauses and tries again."""
+    while True:
+        try:
+            return await source.accept()
+        except OSError as error:
+            warnings.warn("cannot accept connections", why=str(error))
+            await trio.sleep(_ACCEPT_PAUSE_S)
+
+
+def close_now(stream: trio.abc.Stream, nursery: trio.Nursery) -> None:
+    """Closes a refused connection. A socket's descriptor is free when this returns."""
+    if isinstance(stream, trio.SocketStream):
+        stream.socket.close()
+    else:
+        nursery.start_soon(trio.aclose_forcefully, stream)
