@@ -13,6 +13,7 @@ from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.node_client import API_VERSIONS, ask
 from quorate.admin.cli.quorum_voters import look_at
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
@@ -24,8 +25,9 @@ _UNSAID: Final = -1
 """Kafka's controllers do not report their node id."""
 
 
-async def check_gone(session: Session, node_id: int) -> None:
-    """
+async def check_gone(session: Session, node_id: int) -> bool:
+    """Returns whether the controller is registered; True also if that is unknown.
+
     Raises:
         Refused: the controller is a voter, or answers at its registered address.
     """
@@ -39,12 +41,14 @@ async def check_gone(session: Session, node_id: int) -> None:
         )
     leader = look.endpoints.get(look.leader_id)
     if leader is None:
-        return
+        return True
     request_options = attrs.evolve(session.request_options, timeout_ms=min(session.timeout_ms, _PATIENCE_MS))
     registered = await ask(
         Address(leader.host, leader.port), DescribeClusterRequest(endpoint_type=_CONTROLLERS), request_options
     )
-    for one in () if isinstance(registered, Failure) else registered.brokers:
+    if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
+        return True
+    for one in registered.brokers:
         if one.broker_id != node_id:
             continue
         address = Address(one.host, one.port)
@@ -56,3 +60,5 @@ async def check_gone(session: Session, node_id: int) -> None:
                 why="it would register again at once",
                 remedy="stop it first",
             )
+        return True
+    return False

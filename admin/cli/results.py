@@ -58,7 +58,7 @@ def check_items(verb: str, errors: Sequence[ItemError], asked: int) -> None:
     )
 
 
-def check_whole(what: str, code: ErrorCode, message: str | None) -> None:
+def check_whole(what: str, code: ErrorCode, message: str | None, remedy: str | None = None) -> None:
     """Raises an error if the whole request was refused.
 
     Raises:
@@ -68,7 +68,9 @@ def check_whole(what: str, code: ErrorCode, message: str | None) -> None:
     if code is not ErrorCode.none:
         kind: type[CommandError] = NoAnswer if code is ErrorCode.request_timed_out else Refused
         raise kind(
-            what, why=ItemError(item="", code=code, message=message).text(), remedy=_REMEDIES.get(code)
+            what,
+            why=ItemError(item="", code=code, message=message).text(),
+            remedy=remedy or _REMEDIES.get(code),
         )
 
 

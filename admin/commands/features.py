@@ -1,5 +1,6 @@
 """`quorate features`: describe, upgrade and downgrade feature levels; the options are those of kafka-features."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Final
 
@@ -182,8 +183,29 @@ async def _update(
         else:
             errors.append(ItemError(item=f"feature {name}", code=code, message=message))
     session.printer.show({"features": documents, "dry_run": dry_run}, *lines)
-    check_whole("No feature was changed.", response.error_code, response.error_message)
+    check_whole(
+        "No feature was changed.",
+        response.error_code,
+        response.error_message,
+        _remedy(response.error_message),
+    )
     check_items(verb, errors, len(levels))
+
+
+def _remedy(message: str | None) -> str | None:
+    """What to do about a node that blocks a level. The response names it only in its message, in Kafka's words."""
+    found = re.search(
+        r"(Broker|Controller) (\d+) (only supports|does not support|has not registered)", message or ""
+    )
+    if found is None:
+        return None
+    role, node_id = found[1].lower(), found[2]
+    removal = f"`quorate brokers unregister --id {node_id}`"
+    if role == "controller":
+        removal = f"`quorate quorum remove-controller {node_id}`"
+        if found[3] != "has not registered":
+            removal += f", then `quorate quorum unregister-controller --id {node_id}`"
+    return f"run {role} {node_id} with a release that supports the level. If it is gone for good:\n{removal}"
 
 
 def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:

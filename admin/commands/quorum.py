@@ -352,16 +352,24 @@ async def unregister_controller(
     A registered controller blocks upgrades of features that it does not support, even while it is stopped. First remove
     it from the voters and stop it.
     """
-    await check_gone(session, id)
+    is_registered = await check_gone(session, id)
     response = await session.write(UnregisterControllerRequest(controller_id=id))
     code, message = response.error_code, response.error_message
     failed = f"Controller {id} was not unregistered."
+    if code is ErrorCode.unsupported_version and not is_registered:
+        code, message = (
+            ErrorCode.controller_id_not_registered,
+            f"Controller ID {id} is not currently registered.",
+        )
     if code is ErrorCode.unsupported_version:
         # Imports every record.
         from quorate.metadata.records.features import UNREGISTERED_CONTROLLERS_SINCE as LEVEL
 
         raise Refused(
-            failed, why=message, remedy=f"upgrade it: `quorate features upgrade --metadata {LEVEL}`"
+            failed,
+            why=message,
+            remedy=f"these controllers need `quorate features upgrade --metadata {LEVEL}` for it.\n"
+            f"If controller {id} blocks that, first start it once with the others' release; its directory may be new",
         )
     ok = code is ErrorCode.none
     session.printer.show(

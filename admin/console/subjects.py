@@ -109,7 +109,7 @@ def _broker(state: State, id: int) -> Fields:
 
 
 def _controller(state: State, id: NodeId) -> Fields:
-    node = state.image.cluster.controllers.get(id)
+    node = state.image.cluster.registered_controllers.get(id)
     if node is None:
         return {}
     return {"listeners": _listeners(node.listeners), "incarnation": uuid_to_text(node.incarnation_id)}

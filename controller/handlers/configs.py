@@ -282,7 +282,11 @@ def _check_exists(context: Context, type_: int, name: str) -> None:
 
 def _is_known_node(context: Context, node_id: NodeId) -> bool:
     cluster = context.image.cluster
-    return node_id in cluster.brokers or node_id in cluster.controllers or node_id == context.config.node_id
+    return (
+        node_id in cluster.brokers
+        or node_id in cluster.registered_controllers
+        or node_id == context.config.node_id
+    )
 
 
 def _validate(context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes) -> None:

@@ -186,7 +186,7 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
     yield from _reason(level, f"Local controller {context.config.node_id}", own)
     for broker_id, broker in sorted(context.image.cluster.brokers.items()):
         yield from _reason(level, f"Broker {broker_id}", broker.features.get(name, _UNSUPPORTED))
-    controllers = context.image.cluster.controllers
+    controllers = context.image.cluster.registered_controllers
     for controller_id, controller in sorted(controllers.items()):
         if controller_id != context.config.node_id:
             yield from _reason(

@@ -24,7 +24,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import FIRST_FREE_UUID, NodeId, uuid_to_text
+from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
@@ -50,13 +50,15 @@ from quorate.metadata.records.features import (
     ELR_SINCE,
     LIGHTWEIGHT,
     METADATA_VERSION,
+    SUPPORTED,
+    UNREGISTERED,
     UNREGISTERED_CONTROLLERS_SINCE,
-    describe_level,
 )
 from quorate.metadata.server.shared_ids import controller_with, first_address, id_of_broker, sentence
 
 _UNLISTED = (0, 0)
 """The supported range of a feature that the broker does not list."""
+_HIGHEST_LEVEL = 2**15 - 1
 
 
 # --- brokers ------------------------------------------------------------------------------------------------
@@ -355,26 +357,40 @@ def unregister_controller(
 ) -> ControllerResult[UnregisterControllerResponse]:
     """Unregisters a controller, so that a removed one blocks no feature upgrade. A running one registers again.
 
+    Kafka can do that only at a metadata.version that the removed controller may be blocking. Below that level the
+    registration is replaced by `_empty_registration`.
+
     Raises:
-        RequestRejected: INVALID_REQUEST for the active controller itself; UNSUPPORTED_VERSION if the metadata.version
-            has no such record; CONTROLLER_ID_NOT_REGISTERED.
+        RequestRejected: INVALID_REQUEST for the active controller itself; CONTROLLER_ID_NOT_REGISTERED, or below that
+            level UNSUPPORTED_VERSION as in Kafka, for a controller that is not registered.
     """
     controller_id = NodeId(request.controller_id)
+    has_record = context.metadata_version >= UNREGISTERED_CONTROLLERS_SINCE
     if controller_id == context.config.node_id:
         reject(ErrorCode.invalid_request, "Controller cannot unregister itself while it is active.")
-    if context.metadata_version < UNREGISTERED_CONTROLLERS_SINCE:
+    if controller_id not in context.image.cluster.registered_controllers:
         reject(
-            ErrorCode.unsupported_version,
-            "Controllers are unregistered since metadata.version "
-            f"{describe_level(UNREGISTERED_CONTROLLERS_SINCE)}; the cluster is at "
-            f"{describe_level(context.metadata_version)}.",
-        )
-    if controller_id not in context.image.cluster.controllers:
-        reject(
-            ErrorCode.controller_id_not_registered,
+            ErrorCode.controller_id_not_registered if has_record else ErrorCode.unsupported_version,
             f"Controller ID {controller_id} is not currently registered.",
         )
+    if not has_record:
+        return ControllerResult([_empty_registration(context, controller_id)], UnregisterControllerResponse())
     record = UnregisterControllerRecord(
         version=context.version_of(UnregisterControllerRecord), controller_id=controller_id
     )
     return ControllerResult([record], UnregisterControllerResponse())
+
+
+def _empty_registration(context: Context, controller_id: NodeId) -> RegisterControllerRecord:
+    """Has no listener and supports every level, so that it is harmless also for nodes that do not know its mark."""
+    return RegisterControllerRecord(
+        version=context.version_of(RegisterControllerRecord),
+        controller_id=controller_id,
+        incarnation_id=ZERO_UUID,
+        zk_migration_ready=False,
+        end_points=(),
+        features=_features(
+            Feature(name=name, min_supported_version=0, max_supported_version=_HIGHEST_LEVEL)
+            for name in (*SUPPORTED, UNREGISTERED)
+        ),
+    )

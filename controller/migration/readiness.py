@@ -27,7 +27,7 @@ def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[st
     """The voters that have not registered as ready for the migration."""
     missing = []
     for node_id in sorted(voters):
-        known = image.cluster.controllers.get(NodeId(node_id))
+        known = image.cluster.registered_controllers.get(NodeId(node_id))
         if known is None:
             missing.append(f"controller {node_id} has not registered")
         elif not known.zk_migration_ready:

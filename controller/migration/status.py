@@ -239,7 +239,7 @@ class MigrationStatus:
 
 
 def _controller(image: MetadataImage, node_id: int) -> dict[str, Any]:
-    known = image.cluster.controllers.get(NodeId(node_id))
+    known = image.cluster.registered_controllers.get(NodeId(node_id))
     return {
         "id": node_id,
         "registered": known is not None,

@@ -23,7 +23,7 @@ from quorate.metadata.records import (
     UnregisterControllerRecord,
     VersionRange,
 )
-from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 
 _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
 
@@ -93,9 +93,14 @@ class ClusterImage:
 
     brokers: Map[NodeId, BrokerRegistration]
     controllers: Map[NodeId, ControllerRegistration]
+    """As in the log, with those that are marked `UNREGISTERED`."""
 
     def broker(self, broker_id: int) -> BrokerRegistration | None:
         return self.brokers.get(NodeId(broker_id))
+
+    @property
+    def registered_controllers(self) -> dict[NodeId, ControllerRegistration]:
+        return {one.id: one for one in self.controllers.values() if UNREGISTERED not in one.features}
 
     @property
     def has_data(self) -> bool:

@@ -50,6 +50,9 @@ TRANSACTION_VERSION: Final = "transaction.version"
 LIGHTWEIGHT: Final = "quorate.lightweight"
 """A mark, not a level: a broker whose registration lists this feature (1 to 1) holds no topic data, so its replicas
 are in sync whenever it is unfenced. Never finalized."""
+UNREGISTERED: Final = "quorate.unregistered"
+"""A mark, not a level: a controller's registration that lists this feature replaces one that was removed, at a
+metadata.version without UnregisterControllerRecord. Never finalized."""
 
 # The first level with …
 FEATURE_RECORDS_SINCE: Final = 4

@@ -31,7 +31,7 @@ def controller_with(
     """The controller that has the id of a broker with these directories, for people; None: there is none."""
     if node_id in voters.voters:
         return f"voter {node_id} at {voters.endpoint(NodeId(node_id))}"
-    registered = cluster.controllers.get(NodeId(node_id))
+    registered = cluster.registered_controllers.get(NodeId(node_id))
     own = frozenset(log_dirs)
     if registered is None or not any(one.id == node_id and one.directory_id not in own for one in observers):
         return None

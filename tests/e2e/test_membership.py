@@ -131,7 +131,8 @@ async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_clus
         assert not {one.value for one in writer.acknowledged} - await values_in_log(cluster.files)
 
 
-async def test_a_controller_that_is_gone_for_good_is_forgotten(make_cluster: MakeCluster) -> None:
+@pytest.mark.parametrize("level", ["21", "33"])
+async def test_a_controller_that_is_gone_for_good_is_forgotten(make_cluster: MakeCluster, level: str) -> None:
     async with make_cluster(controllers=1, brokers=0) as cluster:
         with HeldPorts() as ports:
             gone = str(await spare(cluster, ports))
@@ -142,8 +143,7 @@ async def test_a_controller_that_is_gone_for_good_is_forgotten(make_cluster: Mak
             assert (await refused("1"))["error"]["what"] == "Controller 1 is a voter."
             assert (await refused(gone))["error"]["what"] == f"Controller {gone} is running."
             await forget(cluster, int(gone))
-            assert "features upgrade --metadata 33" in (await refused(gone))["error"]["what_to_do"]
-            code, document = await commands.quorate(cluster, "features", "upgrade", "--metadata", "33")
+            code, document = await commands.quorate(cluster, "features", "upgrade", "--metadata", level)
             assert code == 0, document
 
             document = await quorum(cluster, "unregister-controller", "--id", gone)

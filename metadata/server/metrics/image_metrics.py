@@ -47,7 +47,7 @@ def image_samples(image: MetadataImage) -> Iterator[Sample]:
     counted = Counter(_state(broker) for broker in image.cluster.brokers.values())
     for state in _BROKER_STATES:
         yield BROKERS.of(counted[state], state)
-    yield CONTROLLERS.of(len(image.cluster.controllers))
+    yield CONTROLLERS.of(len(image.cluster.registered_controllers))
 
 
 def _state(broker: BrokerRegistration) -> str:

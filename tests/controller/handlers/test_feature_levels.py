@@ -11,8 +11,10 @@ from quorate.controller.handlers.feature_levels import (
     UPGRADE,
     update_features,
 )
+from quorate.controller.handlers.registration import unregister_broker, unregister_controller
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
+from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterControllerRequest
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.records import (
@@ -190,6 +192,23 @@ def test_every_registered_broker_must_support_it(world: World, fenced: bool) -> 
 
     assert "Broker 7 only supports versions 1-22" in why_not(world, updating(METADATA_VERSION, 23))
     assert decide(world, updating(METADATA_VERSION, 22)) != []
+
+
+def test_a_controller_that_blocks_the_level_of_unregistration_is_unregistered_below_it(world: World) -> None:
+    for broker_id in [*world.image.cluster.brokers]:
+        world.run(unregister_broker, UnregisterBrokerRequest(broker_id=broker_id))
+    controller(world, 3001, highest=30)
+    assert "Controller 3001 only supports versions 21-30" in why_not(world, updating(METADATA_VERSION, 33))
+
+    world.run(unregister_controller, UnregisterControllerRequest(controller_id=3001))
+
+    assert 3001 not in world.image.cluster.registered_controllers
+    assert decide(world, updating(METADATA_VERSION, 33)) != []
+    left = world.image.cluster.controllers[NodeId(3001)]  # what earlier releases and Kafka see
+    assert (left.listeners, left.features[METADATA_VERSION].max_supported_version >= 33) == ((), True)
+
+    controller(world, 3001, highest=30)
+    assert "Controller 3001 only supports" in why_not(world, updating(METADATA_VERSION, 33))
 
 
 def test_every_registered_controller_must_support_it(world: World) -> None:

@@ -382,13 +382,12 @@ def test_a_controller_is_unregistered_by_one_record() -> None:
     [
         (32, 3000, ErrorCode.invalid_request),
         (33, 3000, ErrorCode.invalid_request),
-        (32, 3001, ErrorCode.unsupported_version),
         (32, 3002, ErrorCode.unsupported_version),
         (33, 3002, ErrorCode.controller_id_not_registered),
     ],
 )
 def test_who_is_not_unregistered_in_kafkas_order(level: int, controller_id: int, code: ErrorCode) -> None:
-    """The active controller itself, then the level, then whether it is there at all."""
+    """The active controller itself, then one that is not registered, whose code depends on the level."""
     request = UnregisterControllerRequest(controller_id=controller_id)
 
     assert refused(with_controllers(level), unregister_controller, request) is code

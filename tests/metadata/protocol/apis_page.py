@@ -37,7 +37,7 @@ Super users need no ACLs. A denied request gets CLUSTER_AUTHORIZATION_FAILED, or
 Lists omit topics without DESCRIBE. READ, WRITE, DELETE and ALTER imply DESCRIBE; ALTER_CONFIGS implies
 DESCRIBE_CONFIGS.
 
-- UnregisterController needs metadata.version 33 (4.4-IV2), as in Kafka.
+- UnregisterController works at every metadata.version; Kafka needs 33 (4.4-IV2).
 - ListGroups returns an empty list. kafka-configs calls it before describing group configs.
 - FindCoordinator, InitProducerId and ListTransactions are offered while Kafka's brokers are registered, because clients
   may ask any broker. Coordinators are always Kafka's brokers. An idempotent producer gets its id from the active
