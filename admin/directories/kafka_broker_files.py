@@ -20,6 +20,7 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.server.config import files as config_files
 
 META: Final = "meta.properties"
@@ -121,7 +122,7 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
         )
     data = [plan.directory / f"data-{number}" for number in range(plan.log_dirs)]
     for each in data:
-        each.mkdir(parents=True, exist_ok=True)
+        RealFiles().make_directory(each)
         write_meta(each, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
     values = _values(plan, data) | dict(plan.settings)
     lines = [
@@ -173,7 +174,7 @@ def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng:
     """Writes the meta.properties of a broker's log directory. Returns the new directory id."""
     drawn = uuid_to_text(random_uuid(rng))
     lines = ("version=1", f"cluster.id={cluster_id}", f"node.id={broker_id}", f"directory.id={drawn}")
-    (directory / META).write_text("\n".join(lines) + "\n")
+    replace_file(RealFiles(), directory / META, ("\n".join(lines) + "\n").encode())
     return drawn
 
 

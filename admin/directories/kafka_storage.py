@@ -11,6 +11,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.directories.kafka_broker_files import META, read_properties, write_meta
 from quorate.metadata.network.security.file_names import parse_path
+from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.server.config.files import read
 
 _KEYS_OF_DIRECTORIES: Final = ("log.dirs", "log.dir")
@@ -38,7 +39,7 @@ def format_kafka_broker(
     for directory, identity in known.items():
         directory_id = identity.get("directory.id")
         if directory_id is None:
-            directory.mkdir(parents=True, exist_ok=True)
+            RealFiles().make_directory(directory)
             directory_id = write_meta(directory, cluster_id=cluster_id, broker_id=broker_id, rng=rng)
         documents.append({
             "directory": str(directory),

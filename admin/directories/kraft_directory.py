@@ -11,6 +11,7 @@
 Reading changes nothing, and is refused while a process holds the lock. A directory is only created where there is none.
 """
 
+import contextlib
 import json
 import os
 import uuid
@@ -32,7 +33,7 @@ from quorate.metadata.ids import (
     uuid_to_text,
 )
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.files import RealFiles, replace_file
+from quorate.metadata.raft.log.files import RealFiles, replace_file, write_fully
 from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
     META_PROPERTIES,
@@ -163,7 +164,7 @@ def make_kraft_directory(plan: KraftPlan) -> None:
             remedy="name another one, or move this one away",
         )
     files, path = RealFiles(), plan.directory / PARTITION
-    path.mkdir(parents=True, exist_ok=True)
+    files.make_directory(path)
     if plan.snapshot is not None:
         snapshot_id, parts = plan.snapshot
         _write(path / snapshot_name(snapshot_id), parts)
@@ -184,11 +185,11 @@ def make_kraft_directory(plan: KraftPlan) -> None:
 
 
 def _write(path: Path, parts: Iterable[bytes]) -> None:
-    with path.open("xb") as file:
+    with contextlib.closing(RealFiles().open(path, "new")) as file:
+        position = 0
         for part in parts:
-            file.write(part)
-        file.flush()
-        os.fsync(file.fileno())
+            position = write_fully(file, [part], position)
+        file.fsync()
 
 
 def _quorum_state(plan: KraftPlan) -> dict[str, object]:

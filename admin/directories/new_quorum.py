@@ -40,6 +40,7 @@ from quorate.metadata.raft.log.layout import (
     segment_base,
     snapshot_id_of,
 )
+from quorate.metadata.raft.log.ownership import copy_access
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter
@@ -74,6 +75,8 @@ class Recovery:
 def recover_directory(plan: Recovery, files: Files | None = None) -> None:
     """Creates the target, which must be missing or empty. Only reads the source, and holds its lock meanwhile.
 
+    It gets the source's owner and modes, unless it was prepared for a user.
+
     Raises:
         AlreadyFormatted: the target is not empty. DirectoryLocked: a process uses the source.
         SourceChanged: its log has another end than before.
@@ -82,13 +85,18 @@ def recover_directory(plan: Recovery, files: Files | None = None) -> None:
     files = files or RealFiles()
     source = DirectoryLock.take(files, plan.source)
     try:
+        keeps_owner = plan.target.is_dir() and plan.target.stat().st_uid != 0
         with making(files, plan.target, plan.meta):
+            if not keeps_owner:
+                copy_access(plan.source, plan.target)
             _copy(files, plan.source, plan.target)
             _append(files, plan)
             # The node starts as Resigned leader of this epoch, and starts an election in a higher one.
             own = ReplicaKey(plan.meta.node_id, plan.meta.directory_id)
             election = ElectionState(Epoch(plan.record.epoch), own.id, own)
             QuorumStateFile(files, plan.target).write(election)
+        if not keeps_owner:
+            _copy_access_of_files(files, plan.source, plan.target)
     finally:
         source.release()
 
@@ -190,6 +198,15 @@ def _copy(files: Files, source: Path, target: Path) -> None:
             if is_log or name in (FLUSHED, BOOTSTRAP):
                 _copy_file(files, source / name, target / name)
         files.sync_directory(target)
+
+
+def _copy_access_of_files(files: Files, source: Path, target: Path) -> None:
+    """A file that the source lacks is a new segment, which becomes like the source's last one."""
+    known = files.names(source)
+    last_segment = max((name for name in known if segment_base(name) is not None), default=META_PROPERTIES)
+    for name in files.names(target):
+        if (target / name).is_file():
+            copy_access(source / (name if name in known else last_segment), target / name)
 
 
 def _copy_file(files: Files, source: Path, target: Path) -> None:

@@ -374,6 +374,8 @@ def recover(choice: Choice, into: pathlib.Path | None, rng: random.Random) -> Re
         StorageRefused, StorageFailed: see `new_quorum`; the old directory has its old or its new name.
     """
     old = choice.chosen.directory
+    if old.is_symlink():
+        old = old.resolve()  # renaming the link would move the log to the link's file system
     if into is None and old.is_mount():
         raise Refused(
             "The chosen directory cannot be renamed.",

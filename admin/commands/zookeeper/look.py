@@ -2,7 +2,6 @@
 
 import base64
 import gzip
-import os
 import pathlib
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
@@ -17,6 +16,7 @@ from quorate.admin.cli.options import CommandConfigOption, OutputOption
 from quorate.admin.cli.output import Form, Printer, Table, plural
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.paths import ROOT, child_of
 from quorate.metadata.zookeeper.tree_dump import STAT_KEYS, dump_lines, load_lines
@@ -212,10 +212,12 @@ def _no_chroot() -> Refused:
 
 def _write(file: pathlib.Path, tree: dict[str, Znode]) -> None:
     """Written under a temporary name first, so that a file with this name is always complete."""
-    aside = file.with_name(file.name + ".part")
     data = "".join(line + "\n" for line in dump_lines(tree)).encode()
-    aside.write_bytes(gzip.compress(data, mtime=0) if file.suffix == ".gz" else data)
-    os.replace(aside, file)
+    data = gzip.compress(data, mtime=0) if file.suffix == ".gz" else data
+    if file.exists() and not file.is_file():
+        file.write_bytes(data)  # a pipe or a device stays what it is
+    else:
+        replace_file(RealFiles(), file.resolve(), data)
 
 
 def _read(file: pathlib.Path) -> dict[str, Znode]:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, Literal, Protocol
 
 from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.log import ownership
 
 Mode = Literal["read", "update", "replace", "new"]
 """read: must exist · update: created if missing, content kept · replace: created or emptied · new: must not exist"""
@@ -180,15 +181,16 @@ def _held_if_large(path: Path) -> contextlib.AbstractContextManager[object]:
 
 
 class RealFiles:
-    """The operating system's files."""
+    """The operating system's files. `ownership` decides about the owner and mode of new ones."""
 
     def open(self, path: Path, mode: Mode) -> File:
-        return RealFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o640), path)
+        return RealFile(ownership.open_file(path, _FLAGS[mode] | os.O_CLOEXEC), path)
 
     def names(self, directory: Path) -> list[str]:
         return sorted(os.listdir(directory))
 
     def rename(self, source: Path, target: Path) -> None:
+        ownership.copy_access(target, source)
         with _held_if_large(target):
             os.replace(source, target)
 
@@ -204,10 +206,10 @@ class RealFiles:
             os.close(fd)
 
     def make_directory(self, directory: Path) -> None:
-        missing = [parent for parent in (directory, *directory.parents) if not parent.exists()]
-        directory.mkdir(parents=True, exist_ok=True)
-        for made in missing:
-            self.sync_directory(made.parent)
+        for one in (*reversed(directory.parents), directory):
+            if not one.is_dir():
+                ownership.make_directory(one)
+                self.sync_directory(one.parent)
 
     def free_bytes(self, directory: Path) -> int:
         found = os.statvfs(directory)

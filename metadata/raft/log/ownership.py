@@ -1,0 +1,82 @@
+"""The owner and mode of files and directories that are created or replaced.
+
+Operators run offline tools as root, and nodes as a user of their own. So what root creates belongs to the owner of the
+directory that it is in, and what replaces a file has that file's owner and mode.
+
+Changes go through descriptors of files that this process created: in another user's directory a name may have become
+a link to any file.
+"""
+
+import contextlib
+import os
+import stat
+from pathlib import Path
+from typing import Final
+
+_OPEN: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_FILE_MODE: Final = 0o640
+
+
+def open_file(path: Path, flags: int) -> int:
+    """As `os.open`; a file that root creates is given to the owner of its directory."""
+    if not flags & os.O_CREAT or os.geteuid() != 0:
+        return os.open(path, flags, _FILE_MODE)
+    try:
+        fd = os.open(path, flags | os.O_EXCL, _FILE_MODE)
+    except FileExistsError:
+        if flags & os.O_EXCL:
+            raise
+        return os.open(path, flags, _FILE_MODE)
+    _inherit(fd, path.parent)
+    return fd
+
+
+def make_directory(path: Path) -> None:
+    """Creates one directory, unless it exists; root gives it to the owner of its parent."""
+    try:
+        path.mkdir()
+    except FileExistsError:
+        if not path.is_dir():
+            raise
+        return
+    if os.geteuid() == 0:
+        fd = os.open(path, _OPEN | os.O_DIRECTORY)
+        _inherit(fd, path.parent)
+        os.close(fd)
+
+
+def copy_access(model: Path, path: Path) -> None:
+    """Gives a new file or directory the mode, group and owner of `model`, if that exists.
+
+    Only root can give a file away, and some file systems have no owners. Then as much is copied as the system allows.
+    """
+    with contextlib.suppress(OSError):
+        wanted, found = model.stat(), path.lstat()
+        if _access(wanted) == _access(found) or (stat.S_ISREG(found.st_mode) and found.st_nlink > 1):
+            return
+        fd = os.open(path, _OPEN)
+        try:
+            for user, group in ((-1, wanted.st_gid), (wanted.st_uid, -1)):
+                with contextlib.suppress(OSError):
+                    os.fchown(fd, user, group)
+            os.fchmod(fd, stat.S_IMODE(wanted.st_mode))
+        finally:
+            os.close(fd)
+
+
+def _access(found: os.stat_result) -> tuple[int, int, int]:
+    return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
+
+
+def _inherit(fd: int, directory: Path) -> None:
+    """A directory of root may be shared through its group, as the volume of a Kubernetes pod is."""
+    with contextlib.suppress(OSError):  # a file system without owners
+        parent = directory.stat()
+        if parent.st_mode & stat.S_ISVTX:
+            return  # such as /tmp: everything in it belongs to its creator
+        if parent.st_uid != 0:
+            os.fchown(fd, parent.st_uid, parent.st_gid)
+        elif parent.st_gid != 0 and parent.st_mode & stat.S_IWGRP:
+            os.fchown(fd, -1, parent.st_gid)
+            mode = stat.S_IMODE(os.fstat(fd).st_mode)
+            os.fchmod(fd, mode | (mode & stat.S_IRWXU) >> 3)
