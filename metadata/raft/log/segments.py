@@ -133,14 +133,12 @@ class SegmentedLog:
         group: list[RecordBatch] = []
         position = active.size
         first_time_ms = active.first_time_ms
-        if self._roll_early and batches:
-            self._roll_early = False
-            active = self._roll(batches[0].base_offset)
-            position, first_time_ms = 0, None
         for batch in batches:
             size = PREFIX_BYTES + len(batch.data)
-            if position and (
-                position + size > self._config.segment_bytes
+            early, self._roll_early = self._roll_early, False
+            if position and (  # an empty segment already has the name that the new one would get
+                early
+                or position + size > self._config.segment_bytes
                 or (
                     first_time_ms is not None
                     and batch.append_time_ms - first_time_ms >= self._config.segment_ms

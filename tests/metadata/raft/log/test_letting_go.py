@@ -5,7 +5,7 @@ from pathlib import Path
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
-from tests.metadata.raft.log.building import batch, everything, point, row, write_snapshot
+from tests.metadata.raft.log.building import batch, everything, point, row, snapshot_batches, write_snapshot
 
 
 def files_of(directory: Path) -> list[str]:
@@ -45,4 +45,22 @@ def test_a_small_segment_is_not_worth_a_new_file(tmp_path: Path) -> None:
     log.drop_prefix(Offset(4), [])
     log.append([batch(10, 1)], Offset(10))
     assert len(files_of(tmp_path)) == 1
+    log.close()
+
+
+def test_append_after_an_installed_snapshot_uses_the_empty_segment(tmp_path: Path) -> None:
+    """Retention had asked for a new segment before the snapshot was installed."""
+    config = LogConfig(segment_outlived_bytes=200, preallocate_bytes=4096, reserve_bytes=4096)
+    log, _ = SegmentedLog.open(RealFiles(), tmp_path, config)
+    log.append(row(5), Offset(0))
+    log.flush()
+    write_snapshot(log, point(4, 1))
+    log.drop_prefix(Offset(4), [])
+    fetched = point(50, 2)
+    log.write_snapshot_chunk(fetched, 0, b"".join(one.data for one in snapshot_batches(fetched, 1)))
+    log.install_snapshot(fetched)
+
+    log.append([batch(50, 2)], Offset(50))
+
+    assert (files_of(tmp_path), everything(log)) == ([f"{50:020}.log"], [batch(50, 2)])
     log.close()
