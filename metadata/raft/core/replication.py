@@ -568,6 +568,15 @@ def _poll_progress(core: "RaftCore", role: Leader, now_ms: int) -> None:
             role.prompt.pop(key, None)
 
 
+def answer_parked_before(core: "RaftCore", start: Offset, now_ms: int) -> None:
+    """The log before `start` is about to be deleted. The responses of a step are read before its deletions."""
+    role = core.role
+    if isinstance(role, Leader):
+        for progress in role.progress.values():
+            if progress.parked is not None and progress.parked.request.offset < start:
+                _answer_if_ready(core, role, progress, now_ms)
+
+
 def fail_parked(core: "RaftCore", role: Leader) -> None:
     """Leadership is over: each waiting Fetch gets the new leader, if one is known."""
     for progress in role.progress.values():

@@ -152,7 +152,10 @@ def on_fetch_snapshot(core: "RaftCore", token: Token, request: FetchSnapshotRequ
 def on_created(core: "RaftCore", snapshot_id: OffsetAndEpoch) -> None:
     """This node has completed a snapshot."""
     log = core.log
-    if snapshot_id in log.snapshots or snapshot_id.offset < log.start:
+    if snapshot_id in log.snapshots:
+        return
+    if snapshot_id.offset < log.start:  # a fetched snapshot was installed meanwhile
+        core.effects.drop_prefix = DropPrefix(log.start, (snapshot_id,))
         return
     limit = max_snapshot_end(core)
     check(
@@ -173,6 +176,7 @@ def delete_before(core: "RaftCore", oldest_kept: OffsetAndEpoch, now_ms: int) ->
     dropped, kept = log.snapshots[:first], log.snapshots[first:]
     if kept[0].offset <= log.start and not dropped:
         return
+    replication.answer_parked_before(core, kept[0].offset, now_ms)
     log.snapshots = kept
     log.start = max(log.start, kept[0].offset)
     log.epochs = log.epochs.from_start(log.start, log.end.offset)

@@ -3,10 +3,15 @@
 import pytest
 
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.effects import SendResponse
+from quorate.metadata.raft.core.effects import DropPrefix, SendResponse
 from quorate.metadata.raft.core.events import RetentionReached, SnapshotCreated
 from quorate.metadata.raft.core.log_interface import LogPart, LogUse, SnapshotUse
-from quorate.metadata.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, SnapshotRead
+from quorate.metadata.raft.core.messages import (
+    FetchResponse,
+    FetchSnapshotRequest,
+    FetchSnapshotResponse,
+    SnapshotRead,
+)
 from quorate.metadata.raft.core.retention import RetentionLimits, oldest_kept
 from quorate.metadata.raft.core.snapshots import READER_LIMIT_MS, READER_TIMEOUT_MS
 from tests.paper.rig import KEYS, Bench
@@ -143,3 +148,32 @@ def test_an_answer_is_read_in_parts_whatever_is_asked_for() -> None:
     bench, made = leading()
     assert read_part(bench, made[2], 100).max_bytes == 100
     assert read_part(bench, made[2], 2**31 - 1).max_bytes == bench.core.config.answer_max_bytes
+
+
+def test_retention_first_answers_a_paced_fetch_of_the_deleted_records() -> None:
+    bench, _ = leading()
+    for _ in range(30):  # commits are frequent now, so observers are paced
+        bench.propose()
+        bench.flushed()
+        bench.fetch(2)
+    offset = bench.core.log.end.offset
+    bench.fetch(4)
+    bench.fetch(4)
+    bench.propose()
+    bench.flushed()
+    bench.fetch(2)
+    assert bench.core.role.progress[KEYS[4]].parked.request.offset == offset
+    bench.step(SnapshotCreated(bench.core.log.end))
+
+    assert starts_after(bench, bench.core.log.end) == offset + 1
+    assert bench.answered(FetchResponse).read.start == offset
+    assert bench.core.role.progress[KEYS[4]].parked is None
+
+
+def test_an_own_snapshot_that_ends_before_the_log_start_is_deleted() -> None:
+    """It was finished after a fetched snapshot had been installed."""
+    installed, own = OffsetAndEpoch(Offset(8), Epoch(3)), OffsetAndEpoch(Offset(5), Epoch(3))
+    bench = Bench(snapshots=(installed,))
+
+    assert bench.step(SnapshotCreated(own)).drop_prefix == DropPrefix(Offset(8), (own,))
+    assert bench.core.log.snapshots == (installed,)
