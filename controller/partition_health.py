@@ -15,9 +15,9 @@ import trio
 from quorate.metadata.image.rows import row_leaders, rows_of
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.server.metrics.declared import Sample, gauge
+from quorate.metadata.slices import in_slices
 
 _INTERVAL_S: Final = 1.0
-_SLICE_S: Final = 0.002
 _REST: Final = 19
 """The ratio of pause to work while counting: it uses a twentieth of the event loop at most."""
 
@@ -86,18 +86,10 @@ class PartitionHealth:
             began, topics = trio.current_time(), self._topics()
             if topics is not self._last.topics:
                 tally = Tally(topics)
-                await self._in_slices(recount(self._last, tally))
+                await in_slices(recount(self._last, tally), _REST)
                 self._last = tally
             self._true_at = began
             await trio.sleep(_INTERVAL_S)
-
-    async def _in_slices(self, work: Iterator[None]) -> None:
-        began = trio.current_time()
-        for _ in work:
-            spent = trio.current_time() - began
-            if spent >= _SLICE_S:
-                await trio.sleep(spent * _REST)
-                began = trio.current_time()
 
     def samples(self) -> Iterator[Sample]:
         if self._true_at is not None:

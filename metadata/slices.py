@@ -1,0 +1,40 @@
+"""Long work on the event loop, in slices with pauses between them (shell).
+
+Slices and pauses are measured in the CPU time of the loop's thread. A process that was frozen, or a write that blocked,
+therefore does not lengthen the next pause.
+"""
+
+import time
+from collections.abc import Iterable
+from typing import Final
+
+import trio
+
+SLICE_S: Final = 0.002
+MAX_PAUSE_S: Final = 0.25
+"""One step may be much longer than a slice: a large batch, or a garbage collection."""
+
+
+class Slices:
+    """Counts the CPU time of one task between its pauses."""
+
+    def __init__(self) -> None:
+        self._began = time.thread_time()
+
+    async def pause_if_due(self, rest: float) -> None:
+        """Ends the slice if it is used up. The pause is `rest` times as long as the slice, up to `MAX_PAUSE_S`."""
+        spent = time.thread_time() - self._began
+        if spent >= SLICE_S:
+            await trio.sleep(min(spent * rest, MAX_PAUSE_S))
+            self.restart()
+
+    def restart(self) -> None:
+        """Begins a slice. The task calls it after any other wait, during which other tasks have used the CPU."""
+        self._began = time.thread_time()
+
+
+async def in_slices(steps: Iterable[object], rest: float) -> None:
+    """Takes all steps; see `Slices.pause_if_due`."""
+    slices = Slices()
+    for _ in steps:
+        await slices.pause_if_due(rest)
