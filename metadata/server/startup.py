@@ -5,6 +5,7 @@ is the same, and here.
 """
 
 import contextlib
+import gc
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -127,7 +128,7 @@ async def restart_after_recovery(
             given_up = first_error(group)
         if not isinstance(given_up, Superseded):
             return
-        recovery_id = given_up.recovery_id
+        recovery_id, given_up = given_up.recovery_id, None  # its traceback holds the whole node
         _log.warning(
             "the quorum was recovered from another log: this node discards its copy and restarts",
             node=config.node_id,
@@ -135,6 +136,8 @@ async def restart_after_recovery(
             recovery=uuid_to_text(recovery_id),
         )
         await trio.to_thread.run_sync(partial(discard_copy, config.metadata_log_dir, recovery_id))
+        gc.unfreeze()  # the former node is cyclic garbage with its image, and `applier` has frozen it
+        gc.collect()
 
 
 def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirectory:
