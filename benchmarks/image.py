@@ -19,6 +19,7 @@ from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.core import LogState, QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import SegmentedLog
@@ -147,6 +148,7 @@ async def _write(log: SegmentedLog, image: MetadataImage, snapshot_id: OffsetAnd
     began = time.perf_counter()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch)
-        await write_snapshot(core, log, SnapshotSource(snapshot_id, 0, snapshot_records(image)))
+        source = SnapshotSource(snapshot_id, 0, snapshot_records(image))
+        await write_snapshot(core, log, source, FreeSpace(log.free_bytes, 0))
         nursery.cancel_scope.cancel()
     return max(stalls, default=0.0), time.perf_counter() - began

@@ -42,7 +42,7 @@ def _metadata(core: RaftCore, applied: int) -> str | None:
             return "fetching a snapshot from the leader"
         if core.log.end.epoch < core.election.epoch:
             return f"the log has not reached epoch {core.election.epoch}"
-        committed = role.leader_high_watermark or committed
+        committed = core.leader_high_watermark or committed
     if not committed or not applied:
         return "no committed metadata is loaded yet"
     if committed - applied > MAX_LAG_RECORDS:

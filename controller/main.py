@@ -120,7 +120,7 @@ async def _run(
     migration = _migration(config, zookeeper, directory, machine, rng) if config.migration_enabled else None
     active.step(BootstrapRead(directory.bootstrap), now_ms())
     slow = SlowReads()
-    snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir)
+    snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
     kafka = KafkaServing(parts.node, snapshots, parts.cluster_id)
     server = ControllerServer(
         config=config,

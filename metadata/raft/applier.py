@@ -13,7 +13,7 @@ from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.log_interface import Log
+from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.image_cache import ImageCache
@@ -37,7 +37,10 @@ class StateMachine(Protocol):
         ...
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        """These batches, contiguous with the previous ones, are committed."""
+        """These batches, contiguous with the previous ones, are committed.
+
+        `high_watermark`: the highest that a leader has reported. It may lie beyond this node's log.
+        """
         ...
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
@@ -132,7 +135,8 @@ class Applier:
         target = self.committed
         while target is not None and self.applied < target:
             if self._applying is None:
-                self._applying = self._apply(self._log.read(self.applied, target, _BYTES_PER_READ))
+                batches = self._log.read(self.applied, target, _BYTES_PER_READ, MAX_BATCHES_PER_READ)
+                self._applying = self._apply(batches)
             for _ in self._applying:
                 if self.applied < target and self._now_ms() >= until:
                     return True
@@ -159,7 +163,8 @@ class Applier:
             if group[0].record_count > _RECORDS_AT_ONCE:
                 yield from self._machine.prepare(group[0])
             self.applied = group[-1].end_offset
-            self._machine.on_committed(group, self.committed or self.applied)  # first: requests wait for it
+            high_watermark = max(self.committed or self.applied, self._core.leader_high_watermark)
+            self._machine.on_committed(group, high_watermark)  # first: requests wait for it
             self._schedule.applied(sum([len(batch.data) for batch in group]))
             yield
 

@@ -20,7 +20,7 @@ from quorate.metadata.raft.core.effects import (
 )
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import SnapshotInstalled, Token
-from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
+from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log, SnapshotNotFound
 from quorate.metadata.raft.core.messages import FetchResponse, FetchSnapshotResponse, Response
 from quorate.metadata.records.batch import CorruptBatch
 
@@ -127,7 +127,7 @@ def _with_data(log: Log, response: Response) -> Response:
                 leader=response.leader,
                 high_watermark=response.high_watermark,
                 log_start=response.log_start,
-                batches=tuple(log.read(read.start, read.end, read.max_bytes)),
+                batches=tuple(log.read(read.start, read.end, read.max_bytes, MAX_BATCHES_PER_READ)),
                 recovery_id=response.recovery_id,
             )
         case FetchSnapshotResponse(read=read) if read is not None:

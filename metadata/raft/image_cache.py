@@ -13,7 +13,6 @@ is damaged or older than the newest snapshot, the node loads that snapshot.
 
 import contextlib
 import struct
-import time
 from collections.abc import Callable, Generator, Iterator
 from itertools import chain
 from pathlib import Path
@@ -30,6 +29,7 @@ from quorate.metadata.image.packed import FORM, pack_image, unpack_image
 from quorate.metadata.raft.core.core import LogState
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES, File, Files, read_fully, write_fully
 from quorate.metadata.raft.log.layout import IMAGE_CACHE, PART_SUFFIX
+from quorate.metadata.slices import Slices
 
 MIN_PARTITIONS: Final = 50_000
 """A smaller image gets no cache: its snapshot loads within a second."""
@@ -42,6 +42,8 @@ _REST: Final = 2
 _REST_UNDER_LOAD: Final = 14
 """The ratios of pause to CPU time while writing."""
 _CHECK_S: Final = 1.0
+_MAX_WAIT_S: Final = 60.0
+"""The next cache waits as long as the last one took, but no longer than this."""
 _FRAME: Final = struct.Struct(">II")
 _POSITION: Final = struct.Struct(">qiqqq")
 
@@ -80,7 +82,7 @@ class ImageCache:
         self._applied = lambda: None if (now := current()) is None else now.image.offset
         spent_s = 0.0
         while True:
-            await trio.sleep(_CHECK_S + spent_s)
+            await trio.sleep(_CHECK_S + min(spent_s, _MAX_WAIT_S))
             async with self._writing:
                 began, cached = trio.current_time(), current()
                 if cached is not None and self._is_due(cached.image, cached.snapshot_end):
@@ -93,6 +95,10 @@ class ImageCache:
         async with self._writing:
             if self._offset is not None and self._offset < cached.image.offset:
                 await self.write(cached, self._applied)
+
+    def give_way(self) -> None:
+        """Deletes the cache, because the log or a snapshot needs its disk space."""
+        self._remove(self._path)
 
     def _is_due(self, image: MetadataImage, snapshot_end: int) -> bool:
         count = image.topics.partition_count
@@ -152,16 +158,16 @@ class ImageCache:
         waiting: list[bytes] = []
         position = crc = 0
         rest, offset = _REST_UNDER_LOAD, applied()
-        began = time.thread_time()
+        slices = Slices()
         for block in chain([header + self._label], pack_image(cached.image), [b""]):
             crc = crc32c(block, crc)
             waiting += (_FRAME.pack(len(block), crc), block)
-            await trio.sleep((time.thread_time() - began) * rest)
+            await slices.pause_if_due(rest)
             if sum(map(len, waiting)) >= MAX_UNFLUSHED_BYTES or not block:
                 position = await trio.to_thread.run_sync(_write_and_flush, file, waiting, position)
                 waiting, before, offset = [], offset, applied()
                 rest = _REST if offset == before else _REST_UNDER_LOAD
-            began = time.thread_time()
+                slices.restart()
 
     def _remove(self, path: Path) -> None:
         with contextlib.suppress(OSError):

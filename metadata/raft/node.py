@@ -11,7 +11,7 @@ work is done in slices: applying the log (`applier`), writing a snapshot (`snaps
 import math
 import uuid
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, Protocol
 
@@ -20,10 +20,10 @@ import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import check
-from quorate.metadata.ids import Epoch, Offset, uuid_to_text
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.applier import Applier, StateMachine
-from quorate.metadata.raft.core import pacing, replication, retention, snapshots, takeover
+from quorate.metadata.raft.core import pacing, replication, retention, takeover
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -53,16 +53,16 @@ from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
+from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.old_objects import freeze_as_topics_change
-from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
+from quorate.metadata.raft.snapshot_writer import SnapshotSource, Snapshotter
 
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
 """Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
 it would wait for as many turns of the node."""
-_SNAPSHOT_RETRY_MS: Final = 1000
 _SPACE_CHECK_S: Final = 1.0
 _RETENTION_CHECK_S: Final = 60.0
 """As in Kafka; also after each snapshot by this node."""
@@ -116,9 +116,19 @@ class RaftNode:
         self._elections = elections
         self._transport = transport
         self._machine = machine
-        self._schedule = schedule
         self._cache = cache
-        self._floor_bytes = free_space_floor_bytes
+        self.space = FreeSpace(
+            log.free_bytes, free_space_floor_bytes, None if cache is None else cache.give_way
+        )
+        self.snapshots = Snapshotter(
+            core,
+            log,
+            schedule,
+            self.space,
+            source=self._snapshot_source,
+            before_finish=self._cache_with,
+            on_created=self._on_snapshot_created,
+        )
         self._retention_limits = retention_limits or RetentionLimits()
         self._clock: Callable[[], float] = trio.current_time
         self._inbox: deque[Event] = deque()
@@ -141,14 +151,10 @@ class RaftNode:
         self._reads: dict[ReadId, Callable[[bool], None]] = {}
         self._last_read_id = 0
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
-        self.free_bytes: int | None = None  # at the last check
         self._applier = Applier(core, log, machine, schedule, cache, self.now_ms)
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
         self._claimed: Epoch | None = None
         self._flushes = FlushThread(log.flush, self._on_flushed, speed=disk_speed)
-        self._snapshot_wanted = trio.Event()
-        self._snapshot_running = False
-        self._snapshot_after_ms = 0
         self._handed_over = trio.Event()
         self._stopped = trio.Event()
         self._notes = structlog.get_logger("raft").bind(node=core.id)
@@ -240,11 +246,6 @@ class RaftNode:
         """For metrics."""
         return self._flushes
 
-    @property
-    def snapshot_schedule(self) -> SnapshotSchedule:
-        """The time of this node's last snapshot, and the bytes applied since."""
-        return self._schedule
-
     # ---- the tasks -----------------------------------------------------------------------------------
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -255,15 +256,15 @@ class RaftNode:
         """
         async with trio.open_nursery() as nursery:
             await nursery.start(self._flushes.run)
-            nursery.start_soon(self._snapshotter)
+            nursery.start_soon(self.snapshots.run)
             self._clock = trio.lowlevel.current_clock().current_time
-            self._schedule.begin(now_ms())
+            self.snapshots.schedule.begin(now_ms())
             self._step(Started())
             self._check_space()
             nursery.start_soon(self._watch_space)
             nursery.start_soon(self._watch_retention)
             if self._cache is not None:
-                nursery.start_soon(self._cache.keep_current, self._to_cache)
+                nursery.start_soon(self._cache.keep_current, lambda: self._cached(self._snapshot_source()))
                 nursery.start_soon(freeze_as_topics_change, self._image)
             task_status.started()
             while not self._stopped.is_set():
@@ -368,7 +369,7 @@ class RaftNode:
             busy = self._applier.run_slice()
             if self._confirmed:
                 self._answer_confirmed()
-        self._maybe_snapshot(now)
+        self.snapshots.start_if_due(now)
         if self.core.shutting_down and self.core.shutdown_complete:
             self._handed_over.set()
         self._in_turn = False
@@ -441,18 +442,16 @@ class RaftNode:
                 self._notes.warning(status_change)
 
     def _check_space(self) -> None:
-        """Below the floor a node does not fetch, and a leader resigns if it can; it recovers at a quarter above it."""
-        free = self.free_bytes = self.log.free_bytes()
-        low = self.core.disk_low
-        if not low and free < self._floor_bytes:
+        space = self.space
+        if not space.check():
+            return
+        if space.is_low:
             self._notes.error(
                 "the disk is almost full: this node refuses writes and does not stand for election",
-                free_bytes=free,
-                floor_bytes=self._floor_bytes,
+                free_bytes=space.free_bytes,
+                floor_bytes=space.floor_bytes,
             )
-            self.submit(SpaceChanged(low=True))
-        elif low and free >= self._floor_bytes * 5 // 4:
-            self.submit(SpaceChanged(low=False))
+        self.submit(SpaceChanged(low=space.is_low))
 
     async def _watch_retention(self) -> None:
         while True:
@@ -470,18 +469,6 @@ class RaftNode:
     def _image(self) -> MetadataImage | None:
         source = self._machine.snapshot_source()
         return None if source is None else source.image
-
-    def _is_catching_up(self) -> bool:
-        """Then a snapshot or a cache would be old before it is written."""
-        return self._applier.is_loading or self.core.replaying
-
-    def _to_cache(self) -> Cached | None:
-        source = None if self._is_catching_up() else self._machine.snapshot_source()
-        return (
-            None
-            if source is None or source.image is None
-            else Cached(source.image, self._schedule.bytes_since, self._applier.snapshot_end)
-        )
 
     def _answer_confirmed(self) -> None:
         """Answers confirmed reads in order, for a limited time; the rest wait for the next turn."""
@@ -527,35 +514,19 @@ class RaftNode:
 
     # ---- this node's snapshots -----------------------------------------------------------------------
 
-    def _maybe_snapshot(self, now: int) -> None:
-        if not self._snapshot_running and now >= self._snapshot_after_ms and self._schedule.due(now):
-            self._snapshot_running = True
-            self._snapshot_wanted.set()
+    def _snapshot_source(self) -> SnapshotSource | None:
+        """None while the node catches up: a snapshot or a cache would be old before it is written."""
+        return None if self._applier.is_loading or self.core.replaying else self._machine.snapshot_source()
 
-    async def _snapshotter(self) -> None:
-        while True:
-            await self._snapshot_wanted.wait()
-            self._snapshot_wanted = trio.Event()
-            source = self._machine.snapshot_source()
-            limit = snapshots.max_snapshot_end(self.core)
-            if source is None or source.snapshot_id.offset > limit or self._is_catching_up():
-                self._snapshot_after_ms = now_ms() + _SNAPSHOT_RETRY_MS  # it stays due
-            else:
-                covered_bytes = self._schedule.bytes_since
-                if source.snapshot_id not in self.core.log.snapshots:
-                    await self._write_snapshot(source)
-                self._schedule.taken(now_ms(), bytes_after=self._schedule.bytes_since - covered_bytes)
-            del source  # an old image must not stay in memory
-            self._snapshot_running = False
+    def _cached(self, source: SnapshotSource | None) -> Cached | None:
+        if source is None or source.image is None:
+            return None
+        return Cached(source.image, self.snapshots.schedule.bytes_since, self._applier.snapshot_end)
 
-    async def _write_snapshot(self, source: SnapshotSource) -> None:
-        before_finish = None
-        if self._cache is not None and source.image is not None:
-            cached = Cached(source.image, self._schedule.bytes_since, self._applier.snapshot_end)
-            before_finish = partial(self._cache.catch_up, cached)
-        schedule, late_bytes = self._schedule, self._schedule.bytes_since + self._schedule.max_bytes
-        await write_snapshot(
-            self.core, self.log, source, before_finish, lambda: schedule.bytes_since >= late_bytes
-        )
-        self.submit(SnapshotCreated(source.snapshot_id))
+    def _cache_with(self, source: SnapshotSource) -> Callable[[], Awaitable[None]] | None:
+        cached = self._cached(source)
+        return None if self._cache is None or cached is None else partial(self._cache.catch_up, cached)
+
+    def _on_snapshot_created(self, snapshot_id: OffsetAndEpoch) -> None:
+        self.submit(SnapshotCreated(snapshot_id))
         self._delete_old_snapshots()

@@ -367,9 +367,15 @@ class KafkaBatch:
 
 def encode_batch(batch: KafkaBatch) -> bytes:
     """The bytes of a batch in Kafka's log."""
+    return b"".join(encode_batch_in_steps(batch))
+
+
+def encode_batch_in_steps(batch: KafkaBatch) -> Iterator[bytes]:
+    """As `encode_batch`: the last step has the bytes, those before it none."""
     body = bytearray()
     for i, record in enumerate(batch.records):
         _write_entry(body, i, record)
+        yield b""
     attributes = _CONTROL_BATCH if batch.is_control else 0
     time_ms, count = batch.append_time_ms, len(batch.records)
     # Not a producer's batch: producer id, epoch and sequence are all -1.
@@ -377,7 +383,7 @@ def encode_batch(batch: KafkaBatch) -> bytes:
     size = _BATCH.size + len(body)
     unsealed = _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, 0, *rest)
     crc = crc32c(body, crc32c(unsealed[_BEFORE_ATTRIBUTES:]))
-    return _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, crc, *rest) + body
+    yield _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, crc, *rest) + body
 
 
 def _write_entry(out: bytearray, index: int, record: AnyRecord) -> None:

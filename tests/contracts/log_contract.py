@@ -123,6 +123,7 @@ class LogContract(abc.ABC):
         assert log.read(Offset(0), Offset(8), 2 * size) == batches[:2]
         assert log.read(Offset(0), Offset(8), 2 * size - 1) == batches[:1]
         assert log.read(Offset(2), Offset(8), 3 * size) == batches[1:]
+        assert log.read(Offset(2), Offset(8), BIG, max_batches=2) == batches[1:3]
         log.close()
 
     def test_who_asks_from_inside_a_batch_gets_the_whole_batch(self, log: Log) -> None:

@@ -142,6 +142,8 @@ class QuorumConfig:
     snapshot_max_bytes: int = 1024 * 1024
     answer_max_bytes: int = 8 * 1024 * 1024
     """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
+    observer_answer_max_bytes: int = 1024 * 1024
+    """The same for observers, of which hundreds may catch up at once."""
     replicas_max: int = 10_000
     """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
     suspicion_interval_ms: int = 250
@@ -219,6 +221,8 @@ class RaftCore:
         self.role: Role = Unattached(None)
         self.high_watermark: Offset | None = None
         """Everything below is committed. None until known; never decreases, not even when the role changes."""
+        self.leader_high_watermark = FIRST_OFFSET
+        """As a leader last reported it; it may lie beyond this replica's log."""
         self.outstanding: dict[Correlation, Outstanding] = {}
         self.fetch_at_ms = 0
         """The earliest time of the next Fetch: the backoff after a failure."""

@@ -6,13 +6,17 @@ from a worker thread; it may run while the owner appends, never while it truncat
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 import attrs
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
+
+ANY_COUNT: Final = 2**63
+MAX_BATCHES_PER_READ: Final = 1_000
+"""Of a read on the event loop: each batch has its cost, and a megabyte may have ten thousand of them."""
 
 
 class StorageFailed(Exception):
@@ -133,7 +137,9 @@ class Log(Protocol):
         """Removes every batch at or after `end`, durably. `end` must be a batch boundary."""
         ...
 
-    def read(self, start: Offset, end: Offset, max_bytes: int) -> list[RecordBatch]:
+    def read(
+        self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
+    ) -> list[RecordBatch]:
         """Whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
 
         Replicas fetch from a batch boundary. Other offsets return the whole batch, as in Kafka: an unusual Fetch must

@@ -219,7 +219,7 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     _on_leader_response(core, role, now_ms)
-    role.leader_high_watermark = response.high_watermark
+    core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
     if peer.replica is None:
         addresses.on_served(core, addresses.leader_key(core, role), peer.endpoint)
     if response.diverging is not None:
@@ -496,8 +496,16 @@ def _empty_answer(core: "RaftCore", role: Leader) -> FetchResponse:
     )
 
 
+def response_bytes(core: "RaftCore", replica: ReplicaKey, asked: int) -> int:
+    """How much of the log or of a snapshot one response may have."""
+    config = core.config
+    if core.voters.contains(replica):
+        return min(asked, config.answer_max_bytes)
+    return min(asked, config.answer_max_bytes, config.observer_answer_max_bytes)
+
+
 def _answer(core: "RaftCore", role: Leader, request: FetchRequest, limit: Offset) -> FetchResponse:
-    max_bytes = min(request.max_bytes, core.config.answer_max_bytes)
+    max_bytes = response_bytes(core, request.replica, request.max_bytes)
     return FetchResponse(
         leader=core.leader_and_epoch,
         high_watermark=_reported_high_watermark(core, role),

@@ -211,8 +211,6 @@ class Follower:
     suspect_at_ms: int | None = None
     """When the suspicion starts an election."""
     no_suspicion_before_ms: int = 0
-    leader_high_watermark: Offset | None = None
-    """As last reported; it may lie beyond this replica's log."""
     snapshot: SnapshotFetch | None = None
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""

@@ -134,7 +134,7 @@ def on_fetch_snapshot(core: "RaftCore", token: Token, request: FetchSnapshotRequ
             error = ErrorCode.position_out_of_range
     read = None
     if error is ErrorCode.none:
-        max_bytes = min(request.max_bytes, core.config.answer_max_bytes)
+        max_bytes = replication.response_bytes(core, request.replica, request.max_bytes)
         read = SnapshotRead(request.snapshot_id, request.position, max_bytes)
     answer = FetchSnapshotResponse(
         leader=core.leader_and_epoch,

@@ -15,6 +15,7 @@ here never has:
 """
 
 from collections import OrderedDict
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -34,10 +35,14 @@ from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
+from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, encode_batch_in_steps
 
 CACHE_BYTES: Final = 8 * 1024 * 1024
 """The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once."""
+CACHE_BATCHES: Final = 10_000
+"""An entry takes more memory than a small batch."""
+_BYTES_PER_RECORD: Final = 128
+"""Converting a record costs about as much as converting this many bytes of long lists."""
 
 
 def asks_in_kafkas_form(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> bool:
@@ -90,33 +95,58 @@ class KafkaBatches:
         self.translated = 0
         """The number of conversions."""
 
+    def __contains__(self, batch: RecordBatch) -> bool:
+        return (batch.base_offset, batch.epoch) in self._kept
+
+    def within(self, batches: Sequence[RecordBatch], records: int) -> Sequence[RecordBatch]:
+        """The first batches whose conversion costs no more than that of so many records; maybe none."""
+        for count, batch in enumerate(batches):
+            if batch not in self:
+                records -= max(batch.record_count, len(batch.data) // _BYTES_PER_RECORD)
+                if records < 0:
+                    return batches[:count]
+        return batches
+
+    def convert(self, batch: RecordBatch) -> Iterator[None]:
+        """Puts a batch into the cache, in steps."""
+        if batch in self:
+            return
+        for made in encode_batch_in_steps(_kafka_batch(batch)):
+            if made:
+                self._keep(batch, made)
+            else:
+                yield
+
     def bytes_of(self, batch: RecordBatch) -> bytes:
         """A committed batch in Kafka's format; offset and epoch identify a batch for ever (Raft's log matching)."""
         key = (batch.base_offset, batch.epoch)
-        found = self._kept.get(key)
-        if found is not None:
-            self._kept.move_to_end(key)
-            return found
-        made = in_kafkas_form(batch)
+        if key not in self._kept:
+            self._keep(batch, in_kafkas_form(batch))
+        self._kept.move_to_end(key)
+        return self._kept[key]
+
+    def _keep(self, batch: RecordBatch, made: bytes) -> None:
+        key = (batch.base_offset, batch.epoch)
         self.translated += 1
+        self._size += len(made) - len(self._kept.pop(key, b""))
         self._kept[key] = made
-        self._size += len(made)
-        while self._size > self._limit and len(self._kept) > 1:
+        while (self._size > self._limit or len(self._kept) > CACHE_BATCHES) and len(self._kept) > 1:
             _, dropped = self._kept.popitem(last=False)
             self._size -= len(dropped)
-        return made
 
 
 def in_kafkas_form(batch: RecordBatch) -> bytes:
     """A batch in Kafka's format, with the same offsets, epoch and time."""
-    return encode_batch(
-        KafkaBatch(
-            base_offset=batch.base_offset,
-            epoch=batch.epoch,
-            append_time_ms=batch.append_time_ms,
-            is_control=batch.is_control,
-            records=tuple([_as_kafka_reads(record) for record in batch.records()]),
-        )
+    return encode_batch(_kafka_batch(batch))
+
+
+def _kafka_batch(batch: RecordBatch) -> KafkaBatch:
+    return KafkaBatch(
+        base_offset=batch.base_offset,
+        epoch=batch.epoch,
+        append_time_ms=batch.append_time_ms,
+        is_control=batch.is_control,
+        records=tuple([_as_kafka_reads(record) for record in batch.records()]),
     )
 
 

@@ -3,12 +3,16 @@
 The core sees ordinary observers. It decides what a broker gets, and how long it waits. Snapshot chunks are read from
 the converted snapshot, whose positions differ.
 
+A response with few new records is converted at once. Others are converted by a task, in slices, and carry only as many
+batches as it converts well within a broker's request timeout.
+
 A broker with a later epoch than this node retries without backoff, for ever. So its response is delayed a little: by
 then this node usually knows that epoch too.
 """
 
 from collections import deque
 from functools import partial
+from itertools import chain
 from typing import Any, Final
 
 import attrs
@@ -36,11 +40,16 @@ from quorate.metadata.raft.kafka_brokers.fetch import (
 )
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.slices import in_slices
 
 _KINDS: Final = (raft.FetchRequest, raft.FetchSnapshotRequest)
 _PAUSE_S: Final = 0.1
 _LEAST_BYTES: Final = 1
 """Read from the original snapshot, to check that it exists."""
+RECORDS_AT_ONCE: Final = 256
+"""Converted inside a turn of the node: a few milliseconds."""
+RECORDS_PER_RESPONSE: Final = 5_000
+"""Converted for one response, unless its first batch has more."""
 
 
 class KafkaServing:
@@ -53,13 +62,16 @@ class KafkaServing:
         self._batches = KafkaBatches()
         self._later: deque[tuple[float, Call, FetchRequest, FetchResponse]] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
+        self._unconverted: deque[tuple[Call, FetchRequest, FetchResponse]] = deque()
+        self._converter = trio.lowlevel.ParkingLot()
         self.brokers: set[ReplicaKey] = set()
         """The replicas that fetch here: brokers, since Kafka's controllers are never in this quorum."""
 
     async def run(self) -> None:
-        """Runs until cancelled: converts snapshots, and sends the delayed responses."""
+        """Runs until cancelled: converts batches and snapshots, and sends the delayed responses."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._snapshots.run)
+            nursery.start_soon(self._convert)
             while True:
                 if not self._later:
                     await self._wanted.park()
@@ -93,8 +105,32 @@ class KafkaServing:
         elif response.error is ErrorCode.unknown_leader_epoch:
             self._later.append((trio.current_time() + _PAUSE_S, call, asked, response))
             self._wanted.unpark()
-        else:
-            self._send_fetched(call, asked, response)
+        elif not self._send_if_cheap(call, asked, response):
+            # A broker that has timed out closes its connection, and asks again on another.
+            self._unconverted = deque(one for one in self._unconverted if one[0].connected())
+            self._unconverted.append((call, asked, response))
+            self._converter.unpark()
+
+    def _send_if_cheap(self, call: Call, asked: FetchRequest, response: FetchResponse) -> bool:
+        """Sends the whole response, or the part of it that was converted for an earlier one."""
+        batches = response.batches
+        cheap = tuple(self._batches.within(batches, RECORDS_AT_ONCE))
+        if len(cheap) < len(batches) and batches[0] not in self._batches:
+            return False
+        self._send_fetched(call, asked, attrs.evolve(response, batches=cheap))
+        return True
+
+    async def _convert(self) -> None:
+        while True:
+            if not self._unconverted:
+                await self._converter.park()
+                continue
+            call, asked, response = self._unconverted.popleft()
+            if call.connected():
+                batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
+                await in_slices(chain.from_iterable(map(self._batches.convert, batches)), rest=0)
+                self._send_fetched(call, asked, attrs.evolve(response, batches=tuple(batches)))
+            await trio.lowlevel.checkpoint()
 
     def _send_fetched(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
         leader = self._leader_at(call, response.leader)
@@ -113,8 +149,8 @@ class KafkaServing:
             self._send_chunk(call, asked, response)
         else:
             on_chunk = partial(self._read, call, asked, response)
-            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.answer_max_bytes)
-            self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk)
+            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.observer_answer_max_bytes)
+            self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk, call.connected)
 
     def _read(
         self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse, size: int, data: bytes

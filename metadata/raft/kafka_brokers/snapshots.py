@@ -4,8 +4,12 @@ The first request converts Quorate's snapshot with the same id, in slices that d
 unnamed file in the metadata directory: it cannot outlive the process, so a crash leaves nothing to clean up. The
 conversion is deterministic, so the bytes never change, and the file may be deleted with the snapshot: a broker that
 returns later continues at its position.
+
+A conversion that fails, or that has no disk space, is reported. The broker is told that the snapshot is gone, and asks
+again.
 """
 
+import contextlib
 import os
 import tempfile
 from collections import deque
@@ -14,19 +18,25 @@ from pathlib import Path
 from typing import IO, Final
 
 import attrs
+import structlog
 import trio
 
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
+from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import cut_snapshot_batch
+from quorate.metadata.slices import Slices
 
-_SLICE_MS: Final = 4
 _SHARE: Final = 4
 """After each slice the conversion pauses this many times as long: it takes a fifth of the event loop at most."""
 _FILES: Final = 2
 """How many are cached, by last use: a newer one may be requested while a broker still fetches the previous one."""
+_RETRY_S: Final = 10.0
+"""After a failure no conversion begins for this long: brokers ask again without a backoff."""
+
+_log = structlog.get_logger("raft")
 
 OnChunk = Callable[[int, bytes], None]
 """Takes the size of the whole snapshot and the bytes at the requested position. Size 0: there is no such snapshot. No
@@ -39,6 +49,7 @@ class _ChunkRequest:
     position: int
     max_bytes: int
     on_chunk: OnChunk
+    connected: Callable[[], bool]
 
 
 @attrs.frozen
@@ -50,21 +61,30 @@ class _Made:
 class KafkaSnapshots:
     """`run` converts; `read` only queues."""
 
-    def __init__(self, log: Log, directory: Path) -> None:
+    def __init__(self, log: Log, directory: Path, space: FreeSpace) -> None:
         self._log = log
+        self._space = space
         self._directory = directory
         self._made: dict[OffsetAndEpoch, _Made] = {}
         """Ordered by last read, the latest last."""
         self._waiting: deque[_ChunkRequest] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
 
-    def read(self, snapshot_id: OffsetAndEpoch, position: int, max_bytes: int, on_chunk: OnChunk) -> None:
-        """Passes a chunk of a snapshot to the callback, immediately or later."""
-        request = _ChunkRequest(snapshot_id, position, max_bytes, on_chunk)
+    def read(
+        self,
+        snapshot_id: OffsetAndEpoch,
+        position: int,
+        max_bytes: int,
+        on_chunk: OnChunk,
+        connected: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Passes a chunk of a snapshot to the callback: immediately, or later if its client is still connected."""
+        request = _ChunkRequest(snapshot_id, position, max_bytes, on_chunk, connected)
         made = self._found(snapshot_id)
         if made is not None:
             _answer(request, made)
             return
+        self._waiting = deque(one for one in self._waiting if one.connected())
         self._waiting.append(request)
         self._wanted.unpark()
 
@@ -75,14 +95,7 @@ class KafkaSnapshots:
                 if not self._waiting:
                     await self._wanted.park()
                     continue
-                request = self._waiting.popleft()
-                made = self._found(request.snapshot_id)
-                if made is None:
-                    made = await self._make(request.snapshot_id)
-                if made is None:
-                    request.on_chunk(0, b"")
-                else:
-                    _answer(request, made)
+                await self._serve(self._waiting.popleft())
         finally:
             for one in self._made.values():
                 one.file.close()
@@ -93,32 +106,38 @@ class KafkaSnapshots:
             self._made[snapshot_id] = made
         return made
 
-    async def _make(self, snapshot_id: OffsetAndEpoch) -> _Made | None:
+    async def _serve(self, request: _ChunkRequest) -> None:
+        await trio.lowlevel.checkpoint()
         try:
-            parts = iter(self._parts(snapshot_id))
+            made = self._found(request.snapshot_id) or await self._make(request.snapshot_id)
         except SnapshotNotFound:
-            return None
+            request.on_chunk(0, b"")
+        except (OSError, NoRoom) as error:
+            _log.error(
+                f"snapshot {request.snapshot_id} could not be converted for Kafka's brokers", why=str(error)
+            )
+            request.on_chunk(0, b"")
+            await trio.sleep(_RETRY_S)
+        else:
+            _answer(request, made)
+
+    async def _make(self, snapshot_id: OffsetAndEpoch) -> _Made:
         file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115  kept until it leaves the cache
         try:
-            size, began = 0, trio.current_time()
-            for part in parts:
+            size, slices = 0, Slices()
+            for part in snapshot_in_kafkas_form(self._log.snapshot_records(snapshot_id)):
+                self._space.require(len(part))
                 size += file.write(part)
-                spent = trio.current_time() - began
-                if spent * 1000 >= _SLICE_MS:
-                    await trio.sleep(spent * _SHARE)
-                    began = trio.current_time()
+                await slices.pause_if_due(_SHARE)
             file.flush()
         except BaseException:
-            file.close()
+            with contextlib.suppress(OSError):  # closing writes the buffer again
+                file.close()
             raise
         made = self._made[snapshot_id] = _Made(file, size)
         while len(self._made) > _FILES:
             self._made.pop(next(iter(self._made))).file.close()
         return made
-
-    def _parts(self, snapshot_id: OffsetAndEpoch) -> Iterator[bytes]:
-        batches = self._log.snapshot_records(snapshot_id)
-        return snapshot_in_kafkas_form(batches)
 
 
 def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:

@@ -82,9 +82,6 @@ class LogHistory:
     def snapshot_use(self) -> tuple[SnapshotUse, ...]:
         return tuple(SnapshotUse(held.id, held.byte_count, held.time_ms) for held in self._snapshots)
 
-    def holds_snapshot(self, snapshot_id: OffsetAndEpoch) -> bool:
-        return any(held.id == snapshot_id for held in self._snapshots)
-
     def agrees_with(self, point: OffsetAndEpoch) -> bool:
         """Whether the readable log reaches `point`, and the record before it has that epoch.
 

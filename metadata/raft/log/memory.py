@@ -12,6 +12,7 @@ from typing import Final, Self
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import (
+    ANY_COUNT,
     LogPart,
     LogSummary,
     LogUse,
@@ -79,8 +80,10 @@ class MemoryLog:
         self._batches.truncate_to(end)
         self._flushed_end = min(self._flushed_end, end)
 
-    def read(self, start: Offset, end: Offset, max_bytes: int) -> list[RecordBatch]:
-        return self._batches.read(start, end, max_bytes)
+    def read(
+        self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
+    ) -> list[RecordBatch]:
+        return self._batches.read(start, end, max_bytes, max_batches)
 
     def new_snapshot(self, snapshot_id: OffsetAndEpoch) -> SnapshotWriter:
         return _MemorySnapshotWriter(self, snapshot_id)

@@ -9,6 +9,7 @@ from typing import Self
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset
+from quorate.metadata.raft.core.log_interface import ANY_COUNT
 from quorate.metadata.records.batch import RecordBatch
 
 
@@ -56,7 +57,9 @@ class BatchRun:
         """How many batches start below it."""
         return bisect_left(self._bases, offset)
 
-    def read(self, start: Offset, end: Offset, max_bytes: int) -> list[RecordBatch]:
+    def read(
+        self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
+    ) -> list[RecordBatch]:
         """Whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
 
         Raises:
@@ -67,7 +70,7 @@ class BatchRun:
             raise ValueError(f"no batch holds offset {start}")
         taken: list[RecordBatch] = []
         size = 0
-        for index in range(first, len(self._batches)):
+        for index in range(first, min(len(self._batches), first + max_batches)):
             batch = self._batches[index]
             size += len(batch.data)
             if batch.end_offset > end or (taken and size > max_bytes):

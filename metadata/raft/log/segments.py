@@ -21,6 +21,7 @@ import attrs
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import (
+    ANY_COUNT,
     LogPart,
     LogSummary,
     LogUse,
@@ -264,14 +265,16 @@ class SegmentedLog:
 
     # Reading
 
-    def read(self, start: Offset, end: Offset, max_bytes: int) -> list[RecordBatch]:
+    def read(
+        self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
+    ) -> list[RecordBatch]:
         tail_start = self._tail.start
         if tail_start is not None and start >= tail_start:
-            return self._tail.read(start, end, max_bytes)
+            return self._tail.read(start, end, max_bytes, max_batches)
         with self._failing("Reading the log", self._directory):
-            return self._read_files(start, end, max_bytes)
+            return self._read_files(start, end, max_bytes, max_batches)
 
-    def _read_files(self, start: Offset, end: Offset, max_bytes: int) -> list[RecordBatch]:
+    def _read_files(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
         first = bisect_right([segment.base for segment in self._segments], start) - 1
         taken: list[RecordBatch] = []
         size = 0
@@ -282,7 +285,7 @@ class SegmentedLog:
             if batch.base_offset > start:
                 break
             size += len(batch.data)
-            if batch.end_offset > end or (taken and size > max_bytes):
+            if batch.end_offset > end or (taken and size > max_bytes) or len(taken) == max_batches:
                 return taken
             taken.append(batch)
             start = batch.end_offset
@@ -344,13 +347,13 @@ class SegmentedLog:
             len(self._segments) - 1,
         )
         gone, self._segments = self._segments[:keep], self._segments[keep:]
-        with self._failing("Letting go of old segments", self._directory):
+        with self._failing("Deleting old segments", self._directory):
             # The oldest first: after a crash in between the log merely starts earlier.
             for segment in gone:
                 self._files.remove(segment.path)
                 self._files.sync_directory(self._directory)
             for snapshot_id in snapshots:
-                if self._history.holds_snapshot(snapshot_id):
+                with contextlib.suppress(FileNotFoundError):  # an operator may have made room
                     self._files.remove(self._directory / snapshot_name(snapshot_id))
         self._close_dropped(gone)
         active = self._segments[-1]

@@ -5,7 +5,7 @@ removed at a restart.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -101,7 +101,10 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mo
 
 
 class FileSnapshotWriter:
-    """Writes a snapshot of this node. See `log_interface.SnapshotWriter`."""
+    """Writes a snapshot of this node. See `log_interface.SnapshotWriter`.
+
+    An error in its own file does not mark the log as failed. A failed flush of the directory does.
+    """
 
     def __init__(
         self,
@@ -119,7 +122,7 @@ class FileSnapshotWriter:
         self._checker = SnapshotChecker(snapshot_id)
         self._position = 0
         self._on_finished = on_finished
-        with self._failing("Beginning a snapshot", self._part):
+        with failing_storage("Beginning a snapshot", self._part):
             self._file: File | None = files.open(self._part, "replace")
 
     def append(self, batch: RecordBatch) -> None:
@@ -129,12 +132,12 @@ class FileSnapshotWriter:
             self._checker.add(batch)
         except BadSnapshot as error:
             raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
-        with self._failing("Writing a snapshot", self._part):
+        with failing_storage("Writing a snapshot", self._part):
             self._position = write_fully(self._file, [batch.data], self._position)
 
     def flush(self) -> None:
         if self._file is not None:
-            with self._failing("Flushing a snapshot", self._part):
+            with failing_storage("Flushing a snapshot", self._part):
                 self._file.fdatasync()
 
     def finish(self) -> None:
@@ -144,19 +147,21 @@ class FileSnapshotWriter:
             checked = self._checker.finish()
         except BadSnapshot as error:
             raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
-        with self._failing("Making a snapshot durable", self._part):
+        with failing_storage("Making a snapshot durable", self._part):
             self._file.fsync()
-            self._file.close()
-            self._file = None
             self._files.rename(self._part, self._target)
+            file, self._file = self._file, None
+            file.close()
+        with self._failing("Making a snapshot durable", self._target.parent):
             self._files.sync_directory(self._target.parent)
         self._on_finished(HeldSnapshot.of(checked, self._position))
 
     def abort(self) -> None:
         if self._file is not None:
-            self._file.close()
-            self._file = None
-            with self._failing("Giving a snapshot up", self._part):
+            file, self._file = self._file, None
+            with suppress(OSError):  # the next start removes what is left
+                file.close()
+            with suppress(OSError):
                 self._files.remove(self._part)
 
 

@@ -1,5 +1,6 @@
 """The disk space reserve for a controlled shutdown when the file system is full."""
 
+import contextlib
 import errno
 from collections.abc import Callable
 from pathlib import Path
@@ -47,7 +48,8 @@ class Reserve:
         if not self._held:
             return False
         self._held = False
-        self._files.remove(self._path)
+        with contextlib.suppress(FileNotFoundError):  # an operator may have made room
+            self._files.remove(self._path)
         self._files.sync_directory(self._directory)  # only then the file system reuses the blocks
         return True
 

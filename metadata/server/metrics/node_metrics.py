@@ -43,6 +43,9 @@ SNAPSHOT_BYTES: Final = gauge(
     "Bytes of log applied since then; metadata.log.max.record.bytes.between.snapshots asks for the next one.",
     unit="bytes",
 )
+SNAPSHOT_FAILURES: Final = counter(
+    "snapshot_failures", "Snapshots that could not be written. The node tries again; meanwhile its log grows."
+)
 DISK_FREE: Final = gauge(
     "disk_free_bytes",
     "Free space on the metadata disk, sampled every second.",
@@ -94,10 +97,11 @@ def node_samples(node: RaftNode) -> Iterator[Sample]:
     yield APPLIED.of(node.applied - 1)
     if node.high_watermark is not None:
         yield APPLY_LAG.of(max(0, node.high_watermark - node.applied))
-    yield SNAPSHOT_AGE.of(max(0, now - node.snapshot_schedule.last_ms) / 1000)
-    yield SNAPSHOT_BYTES.of(node.snapshot_schedule.bytes_since)
-    if node.free_bytes is not None:
-        yield DISK_FREE.of(node.free_bytes)
+    yield SNAPSHOT_AGE.of(max(0, now - node.snapshots.schedule.last_ms) / 1000)
+    yield SNAPSHOT_BYTES.of(node.snapshots.schedule.bytes_since)
+    yield SNAPSHOT_FAILURES.of(node.snapshots.failures)
+    if node.space.free_bytes is not None:
+        yield DISK_FREE.of(node.space.free_bytes)
     yield DISK_LOW.of(node.core.disk_low)
 
 

@@ -1,4 +1,4 @@
-"""A snapshot that arrives between two slices."""
+"""What the applier tells a state machine that is behind."""
 
 from itertools import count
 from random import Random
@@ -7,12 +7,15 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core.core import LogState, QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.events import ResponseReceived
+from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_bytes
 from tests.metadata.raft.node_rig import Machine
+from tests.paper.rig import Bench
 
 
 def no_ops(base: int, records: int) -> RecordBatch:
@@ -38,3 +41,21 @@ def test_a_fetched_snapshot_ends_the_replay_of_the_log_that_it_replaces() -> Non
         pass
 
     assert machine.told == ["prepares 0..100", "loaded 500@1", "committed 500..501"]
+
+
+def test_the_state_machine_is_told_the_leaders_high_watermark_beyond_the_own_log() -> None:
+    """Otherwise it would count as caught up after its first Fetch."""
+    bench, log, told = Bench(election=ElectionState(Epoch(1), NodeId(2)), log=point(0, 0)), MemoryLog(), []
+    machine = Machine()
+    machine.on_committed = lambda batches, high_watermark: told.append(high_watermark)
+    applier = Applier(bench.core, log, machine, SnapshotSchedule(1, 0), None, lambda: 0)
+    ((sent, _),) = bench.sent(FetchRequest)
+    leader = LeaderAndEpoch(Epoch(1), NodeId(2))
+    response = FetchResponse(leader=leader, high_watermark=Offset(500), batches=(no_ops(0, 10),))
+
+    effects = bench.step(ResponseReceived(sent.correlation, response))
+    log.append(effects.append, Offset(0))
+    applier.committed = effects.committed
+    applier.run_slice()
+
+    assert (applier.applied, told) == (10, [500])

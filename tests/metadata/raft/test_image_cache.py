@@ -142,10 +142,10 @@ async def test_it_is_written_slowly_while_the_log_grows(
         pauses.append(seconds)
 
     monkeypatch.setattr(image_cache, "MAX_UNFLUSHED_BYTES", 1)
-    monkeypatch.setattr("time.thread_time", itertools.count().__next__)
+    monkeypatch.setattr("time.thread_time", itertools.count(step=1 / 128).__next__)
     monkeypatch.setattr(trio, "sleep", sleep)
     await cache.write(Cached(image_at(15), 0), itertools.count(step=records).__next__)
-    assert set(pauses[1:]) == {pause_s}
+    assert set(pauses[1:]) == {pause_s / 128}
 
 
 async def test_it_gives_way_on_a_full_disk(cache: ImageCache, tmp_path: Path) -> None:
@@ -191,7 +191,7 @@ async def test_a_node_replays_from_its_cache_or_else_from_its_snapshot(
         events = [one for one in bench.machine.told if not one.startswith("leader")]
         assert events[:2] == [loaded, f"committed {start}..{bench.log.end_offset}"]
         # The snapshot at 4 was finished after the cache: only two of its six records count for the next one.
-        assert bench.node.snapshot_schedule.bytes_since // 100_000 == (10 if start == 6 else 0)
+        assert bench.node.snapshots.schedule.bytes_since // 100_000 == (10 if start == 6 else 0)
 
 
 @pytest.mark.parametrize(("cached", "written"), [(None, []), (6, [(8, False)]), (8, [])])

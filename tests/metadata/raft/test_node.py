@@ -1,6 +1,6 @@
 """The shell around one core: what it makes of events, of disks that are slow or fail, of much to do."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -9,7 +9,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.clock import now_ms
-from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.raft.core import takeover
 from quorate.metadata.raft.core.events import SpaceChanged
 from quorate.metadata.raft.core.log_interface import StorageFailed
@@ -21,8 +21,7 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
-from quorate.metadata.records import AnyRecord, ConfigRecord, NoOpRecord
+from quorate.metadata.records import ConfigRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import point, row
 from tests.metadata.raft.node_rig import ME, Bench, Clock, in_real_time, records_of, running, vote_request
@@ -478,103 +477,6 @@ async def test_an_event_may_bring_the_next_deadline_nearer(mock_clock: Clock) ->
         await bench.pass_ms(41)
 
         assert bench.machine.deadline is None
-
-
-# --- snapshots of our own -------------------------------------------------------------------------------
-
-
-def snapshot_of(bench: Bench, end: int, *, records: Iterable[AnyRecord] = (NoOpRecord(),)) -> OffsetAndEpoch:
-    """The state machine is ready to be written down as it was there."""
-    snapshot_id = point(end, bench.epoch)
-    bench.machine.source = SnapshotSource(snapshot_id, 0, iter(records))
-    return snapshot_id
-
-
-async def until_held(bench: Bench, snapshot_id: OffsetAndEpoch) -> int:
-    """How many turns of others fit in until it is there; its last flush is a thread's."""
-    reads: list[bool] = []
-    with in_real_time():
-        while snapshot_id not in bench.log.summary().snapshots:
-            bench.node.confirm_read(reads.append)
-            await bench.pass_ms(20)
-    return len(reads)
-
-
-async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
-    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-        monkeypatch.setattr(bench.node, "_report_replay", lambda: None)
-        bench.node.core.replaying, records = True, iter([NoOpRecord()])
-        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records)
-        for _ in range(3):
-            bench.node.request_turn()
-            await bench.pass_ms(1_000)
-        assert next(records, None) is not None
-
-        bench.node.core.replaying = False
-        await until_held(bench, snapshot_id)
-
-
-@pytest.mark.parametrize(
-    ("log_bytes", "slowdown"), [(0, 25), (1, 10)], ids=["in time", "the next one is due"]
-)
-async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
-    mock_clock: Clock, log_bytes: int, slowdown: int
-) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-        batch_ms = 256
-        times: list[int] = []
-
-        def records() -> Iterator[AnyRecord]:
-            bench.node.snapshot_schedule.applied(log_bytes)
-            for _ in range(4 * batch_ms):
-                times.append(now_ms())
-                bench.clock.jump(0.001)
-                yield NoOpRecord()
-
-        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records())
-        await bench.pass_ms(1_000)  # it had been asked before there was anything to write
-        turns = await until_held(bench, snapshot_id)
-
-        assert times[3 * batch_ms] - times[0] == pytest.approx(3 * batch_ms * slowdown, rel=0.02)
-        assert turns >= 3 * batch_ms * (slowdown - 2) // 20
-
-
-async def test_what_is_not_committed_and_flushed_goes_into_no_snapshot(mock_clock: Clock) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-        bench.log.hold()
-        bench.write("a")
-        await trio.testing.wait_all_tasks_blocked()
-        snapshot_id = snapshot_of(bench, bench.log.end_offset)
-        for _ in range(5):
-            await bench.pass_ms(1_000)
-            bench.node.confirm_read(lambda leads: None)
-        await trio.testing.wait_all_tasks_blocked()
-        assert snapshot_id not in bench.log.summary().snapshots
-
-        bench.log.release()
-        await until_held(bench, snapshot_id)  # still wanted, and possible now
-
-
-async def test_a_snapshot_that_cannot_be_written_leaves_nothing_and_ends_the_node(mock_clock: Clock) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-
-        def records() -> Iterator[AnyRecord]:
-            yield NoOpRecord()
-            raise StorageFailed("no room for a snapshot")
-
-        before = bench.log.summary().snapshots
-        snapshot_of(bench, bench.log.end_offset, records=records())
-        await bench.pass_ms(1_000)
-        bench.node.confirm_read(lambda leads: None)
-
-        assert isinstance(await bench.died_of(), StorageFailed)
-        assert bench.log.summary().snapshots == before
 
 
 # --- the rest -------------------------------------------------------------------------------------------

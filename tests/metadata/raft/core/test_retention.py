@@ -147,7 +147,7 @@ def test_who_reads_for_ever_does_not_keep_it_for_ever() -> None:
 def test_an_answer_is_read_in_parts_whatever_is_asked_for() -> None:
     bench, made = leading()
     assert read_part(bench, made[2], 100).max_bytes == 100
-    assert read_part(bench, made[2], 2**31 - 1).max_bytes == bench.core.config.answer_max_bytes
+    assert read_part(bench, made[2], 2**31 - 1).max_bytes == bench.core.config.observer_answer_max_bytes
 
 
 def test_retention_first_answers_a_paced_fetch_of_the_deleted_records() -> None:

@@ -1,5 +1,6 @@
 """The way of a Kafka broker's Fetch and FetchSnapshot through a controller: to the core as an observer's, and back."""
 
+import itertools
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
@@ -15,7 +16,9 @@ from quorate.metadata.network.request import Call
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.kafka_brokers.service import KafkaServing
+from quorate.metadata.raft.disk.free_space import FreeSpace
+from quorate.metadata.raft.kafka_brokers import fetch
+from quorate.metadata.raft.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaServing
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.records.kafka_format import decode_batches
 from tests.metadata.raft.kafka_brokers.test_fetch import BROKER, LEADER, asking, asking_for_snapshot
@@ -48,6 +51,7 @@ class Sent:
     def __init__(self, request: Any, version: int | None = None, listener: str = "CONTROLLER") -> None:
         self.version = APIS[request.api_key].last if version is None else version
         self.frames: list[bytes] = []
+        self.answered = trio.Event()
         self.call = Call(
             self,
             encode_request(request, self.version, 7, "raft-client-201")[4:],
@@ -60,6 +64,7 @@ class Sent:
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self.frames.append(data)
+        self.answered.set()
 
     @property
     def answer(self) -> Any:
@@ -87,7 +92,7 @@ class Desk:
 async def serving(tmp_path: Any, bench: Bench | None = None) -> AsyncIterator[Desk]:
     node, log = Node(bench or Bench()), holding(ID)
     stands: Any = node
-    made = KafkaServing(stands, KafkaSnapshots(log, tmp_path), CLUSTER)
+    made = KafkaServing(stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.run)
         yield Desk(node, made, log)
@@ -193,6 +198,67 @@ async def test_a_strange_fetch_is_answered_and_not_hung_up_on(tmp_path: Any) -> 
         assert sent.answer.error_code is ErrorCode.unknown_server_error
 
 
+# --- many records
+
+
+def long_log(records: int, batches: int) -> raft.FetchResponse:
+    found = tuple(batch(10 + records * at, 3, count=records) for at in range(batches))
+    return raft.FetchResponse(leader=LEADER, high_watermark=found[-1].end_offset, batches=found)
+
+
+def records_in(sent: Sent) -> int:
+    return sum(len(one.records) for one in decode_batches(sent.answer.responses[0].partitions[0].records))
+
+
+@pytest.mark.parametrize(
+    ("records", "batches", "sent_records"), [(1_000, 8, RECORDS_PER_RESPONSE), (6_000, 2, 6_000)]
+)
+async def test_a_large_response_is_cut_and_converted_in_slices(
+    tmp_path: Any, monkeypatch: pytest.MonkeyPatch, records: int, batches: int, sent_records: int
+) -> None:
+    monkeypatch.setattr("time.thread_time", itertools.count(step=0.00002).__next__)  # 100 records a slice
+    async with serving(tmp_path) as desk:
+        sent = desk.send(asking())
+        desk.reply(long_log(records, batches))
+        turns = 0
+        while not sent.frames:
+            turns += 1
+            await trio.lowlevel.checkpoint()
+
+    assert records_in(sent) == sent_records
+    assert turns >= sent_records // 110
+
+
+async def test_a_broker_that_asks_again_is_answered_from_the_cache(tmp_path: Any) -> None:
+    async with serving(tmp_path) as desk:
+        first = desk.send(asking())
+        desk.reply(long_log(1_000, 8))
+        await first.answered.wait()
+        again = desk.send(asking())
+        desk.reply(long_log(1_000, 8))
+
+        assert again.frames == first.frames
+
+
+async def test_nothing_is_converted_for_a_broker_that_has_left(tmp_path: Any) -> None:
+    async with serving(tmp_path) as desk:
+        sent = desk.send(asking())
+        desk.reply(long_log(1_000, 1))
+        sent.call.connected = lambda: False
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert sent.frames == []
+
+
+def test_the_conversion_cache_keeps_a_limited_number_of_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fetch, "CACHE_BATCHES", 2)
+    cache, batches = fetch.KafkaBatches(), long_log(1, 3).batches
+    for one in batches:
+        cache.bytes_of(one)
+
+    assert [one in cache for one in batches] == [False, True, True]
+
+
 # --- snapshots
 
 
@@ -215,7 +281,7 @@ async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(
             request = desk.node.received[-1][0]
             assert (request.replica, request.snapshot_id, request.position) == (BROKER, ID, 0)
             desk.reply(may())
-            await trio.testing.wait_all_tasks_blocked()
+            await sent.answered.wait()
             part = sent.answer.topics[0].partitions[0]
             assert (part.error_code, part.position) == (ErrorCode.none, len(whole))
             whole += part.unaligned_records
@@ -243,6 +309,6 @@ async def test_a_position_outside_of_the_snapshot(
     async with serving(tmp_path) as desk:
         sent = desk.send(attrs.evolve(asking_for_snapshot(), topics=(topic,)))
         desk.reply(may())
-        await trio.testing.wait_all_tasks_blocked()
+        await sent.answered.wait()
         part = sent.answer.topics[0].partitions[0]
         assert (part.error_code, part.unaligned_records) == (ErrorCode.position_out_of_range, b"")

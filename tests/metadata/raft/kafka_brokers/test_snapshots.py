@@ -1,5 +1,6 @@
 """Snapshots in Kafka's form: what is in them, that their bytes stay the same, and what becomes of the files."""
 
+import itertools
 import os
 import pathlib
 from collections.abc import AsyncIterator, Iterable
@@ -11,6 +12,7 @@ import trio.lowlevel
 import trio.testing
 
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import (
@@ -53,20 +55,19 @@ def holding(*ids: OffsetAndEpoch, data: int = 3) -> CountingLog:
 class Reader:
     def __init__(self, snapshots: KafkaSnapshots) -> None:
         self.snapshots = snapshots
-        self.told: list[tuple[int, bytes]] = []
 
     async def ask(
         self, snapshot_id: OffsetAndEpoch = ID, position: int = 0, count: int = 10**6
     ) -> tuple[int, bytes]:
-        self.snapshots.read(snapshot_id, position, count, lambda size, data: self.told.append((size, data)))
-        await trio.testing.wait_all_tasks_blocked()
-        return self.told[-1]
+        sender, receiver = trio.open_memory_channel[tuple[int, bytes]](1)
+        self.snapshots.read(snapshot_id, position, count, lambda size, data: sender.send_nowait((size, data)))
+        return await receiver.receive()
 
 
 @asynccontextmanager
 async def serving(log: CountingLog, directory: pathlib.Path) -> AsyncIterator[Reader]:
     async with trio.open_nursery() as nursery:
-        snapshots = KafkaSnapshots(log, directory)
+        snapshots = KafkaSnapshots(log, directory, FreeSpace(log.free_bytes, 0))
         nursery.start_soon(snapshots.run)
         yield Reader(snapshots)
         nursery.cancel_scope.cancel()
@@ -147,11 +148,7 @@ async def test_one_that_is_large_is_made_in_slices(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whoever else is on the loop has its turn: elections must not notice."""
-    real = trio.current_time
-    steps = iter(range(1, 10**6))
-    monkeypatch.setattr(
-        "quorate.metadata.raft.kafka_brokers.snapshots.trio.current_time", lambda: real() + next(steps) / 100
-    )
+    monkeypatch.setattr("time.thread_time", itertools.count(step=0.01).__next__)
     async with serving(holding(ID, data=20), tmp_path) as reader:
         began = autojump_clock.current_time()
         told = trio.Event()
@@ -160,3 +157,20 @@ async def test_one_that_is_large_is_made_in_slices(
         assert (
             autojump_clock.current_time() - began > 0.5
         )  # it rests after each batch, which takes 10 ms here
+
+
+@pytest.mark.parametrize("fault", ["no room", "no file"])
+async def test_a_conversion_that_fails_is_answered_and_tried_again(
+    tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock, fault: str
+) -> None:
+    log, directory = holding(ID), tmp_path / "log"
+    if fault == "no room":
+        directory.mkdir()
+        log.room = 10
+    async with serving(log, directory) as reader:
+        assert await reader.ask() == (0, b"")
+
+        directory.mkdir(exist_ok=True)
+        log.room = 10**9
+        size, data = await reader.ask()
+        assert size == len(data) > 0

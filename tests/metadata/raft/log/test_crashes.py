@@ -7,6 +7,7 @@ ends at operation n, for every n. `Expected` knows what had been promised by the
 import contextlib
 import errno
 import random
+from contextlib import nullcontext
 from pathlib import Path
 
 import attrs
@@ -318,7 +319,7 @@ def test_what_a_failed_fsync_left_clean_in_memory_is_rewritten_by_the_next_proce
 
 
 @pytest.mark.parametrize("kind", ["fsync", "rename", "names", "write"])
-def test_an_error_while_a_snapshot_is_finished_ends_the_log(kind: str) -> None:
+def test_an_error_in_an_own_snapshot_ends_the_log_only_if_the_directory_failed(kind: str) -> None:
     files = FaultyFiles()
     log = open_log(files)
     log.append(row(2), Offset(0))
@@ -331,8 +332,11 @@ def test_an_error_while_a_snapshot_is_finished_ends_the_log(kind: str) -> None:
         writer.finish()
     files.fail = {}
 
+    writer.abort()
+
     assert log.summary().snapshots == ()
-    with pytest.raises(StorageFailed):
+    assert not any(name.endswith(".part") for name in files.names_now)
+    with pytest.raises(StorageFailed) if kind == "names" else nullcontext():
         log.append(row(1, base=4), Offset(4))
 
 

@@ -14,6 +14,7 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.raft import snapshot_writer
 from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log import snapshot_files
 from quorate.metadata.raft.log.errors import SnapshotRefused
 from quorate.metadata.raft.log.files import RealFile, RealFiles
@@ -66,7 +67,10 @@ async def test_an_own_snapshot_is_flushed_in_parts_by_a_thread(
     monkeypatch.setattr(RealFile, "fdatasync", lambda _: threads.append(threading.current_thread()))
 
     await snapshot_writer.write_snapshot(
-        core, log, snapshot_writer.SnapshotSource(ID, 0, iter([NoOpRecord()] * 1536))
+        core,
+        log,
+        snapshot_writer.SnapshotSource(ID, 0, iter([NoOpRecord()] * 1536)),
+        FreeSpace(log.free_bytes, 0),
     )
 
     assert len(threads) == 3

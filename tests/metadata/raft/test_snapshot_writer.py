@@ -1,0 +1,154 @@
+"""A node's own snapshots: when they are written, at what pace, and what a failure costs."""
+
+import math
+from collections.abc import Iterable, Iterator
+
+import pytest
+import trio
+import trio.testing
+from structlog.testing import capture_logs
+
+from quorate.metadata.clock import now_ms
+from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.snapshot_writer import SnapshotSource
+from quorate.metadata.records import AnyRecord, NoOpRecord
+from quorate.metadata.records.batching import SNAPSHOT_BATCH
+from tests.metadata.raft.log.building import point
+from tests.metadata.raft.node_rig import Bench, Clock, in_real_time, running
+
+
+def snapshot_of(bench: Bench, end: int, *, records: Iterable[AnyRecord] = (NoOpRecord(),)) -> OffsetAndEpoch:
+    """The state machine is ready to be written down as it was there."""
+    snapshot_id = point(end, bench.epoch)
+    bench.machine.source = SnapshotSource(snapshot_id, 0, iter(records))
+    return snapshot_id
+
+
+async def until_held(bench: Bench, snapshot_id: OffsetAndEpoch) -> int:
+    """How many turns of others fit in until it is there; its last flush is a thread's."""
+    reads: list[bool] = []
+    with in_real_time():
+        while snapshot_id not in bench.log.summary().snapshots:
+            bench.node.confirm_read(reads.append)
+            await bench.pass_ms(20)
+    return len(reads)
+
+
+async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as bench:
+        await bench.until_leader()
+        monkeypatch.setattr(bench.node, "_report_replay", lambda: None)
+        bench.node.core.replaying, records = True, iter([NoOpRecord()])
+        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records)
+        for _ in range(3):
+            bench.node.request_turn()
+            await bench.pass_ms(1_000)
+        assert next(records, None) is not None
+
+        bench.node.core.replaying = False
+        await until_held(bench, snapshot_id)
+
+
+@pytest.mark.parametrize(
+    ("log_bytes", "slowdown"), [(0, 25), (1, 10)], ids=["in time", "the next one is due"]
+)
+async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch, log_bytes: int, slowdown: int
+) -> None:
+    monkeypatch.setattr("time.thread_time", mock_clock.current_time)
+    monkeypatch.setattr("quorate.metadata.slices.MAX_PAUSE_S", math.inf)
+    async with running(mock_clock, snapshot_bytes=1) as bench:
+        await bench.until_leader()
+        batch_ms = SNAPSHOT_BATCH.max_records
+        times: list[int] = []
+
+        def records() -> Iterator[AnyRecord]:
+            bench.node.snapshots.schedule.applied(log_bytes)
+            for _ in range(5 * batch_ms):
+                times.append(now_ms())
+                bench.clock.jump(0.001)
+                yield NoOpRecord()
+
+        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records())
+        await bench.pass_ms(1_000)  # it had been asked before there was anything to write
+        turns = await until_held(bench, snapshot_id)
+
+        assert times[4 * batch_ms + 1] - times[batch_ms + 1] == pytest.approx(
+            3 * batch_ms * slowdown, rel=0.02
+        )
+        assert turns >= 3 * batch_ms * (slowdown - 2) // 20
+
+
+async def test_what_is_not_committed_and_flushed_goes_into_no_snapshot(mock_clock: Clock) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as bench:
+        await bench.until_leader()
+        bench.log.hold()
+        bench.write("a")
+        await trio.testing.wait_all_tasks_blocked()
+        snapshot_id = snapshot_of(bench, bench.log.end_offset)
+        for _ in range(5):
+            await bench.pass_ms(1_000)
+            bench.node.confirm_read(lambda leads: None)
+        await trio.testing.wait_all_tasks_blocked()
+        assert snapshot_id not in bench.log.summary().snapshots
+
+        bench.log.release()
+        await until_held(bench, snapshot_id)  # still wanted, and possible now
+
+
+async def until_failed(bench: Bench, failures: int) -> int:
+    """The time at which the node has counted so many failures."""
+    with in_real_time():
+        while bench.node.snapshots.failures < failures:
+            bench.node.request_turn()
+            await bench.pass_ms(100)
+    return now_ms()
+
+
+@pytest.mark.parametrize(
+    "error", [StorageFailed("the disk says no"), InvariantViolated("too large")], ids=str
+)
+async def test_a_snapshot_that_fails_is_reported_and_written_later(
+    mock_clock: Clock, error: Exception
+) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as bench:
+        await bench.until_leader()
+
+        def records() -> Iterator[AnyRecord]:
+            yield NoOpRecord()
+            raise error
+
+        before, times = bench.log.summary().snapshots, []
+        with capture_logs() as lines:
+            for failures in (1, 2, 3):
+                snapshot_of(bench, bench.log.end_offset, records=records())
+                times.append(await until_failed(bench, failures))
+
+        assert [(one["why"], one["retry_ms"]) for one in lines] == [
+            (str(error), ms) for ms in (1000, 2000, 4000)
+        ]
+        assert times[2] - times[1] >= 2_000
+        assert bench.log.summary().snapshots == before
+        end = bench.log.end_offset
+        bench.write("a")
+        await bench.hears_of_all_below(end + 1)
+        await until_held(bench, snapshot_of(bench, end + 1))
+        assert bench.fault is None
+
+
+async def test_a_snapshot_waits_for_room_above_the_free_space_floor(mock_clock: Clock) -> None:
+    async with running(mock_clock, snapshot_bytes=1, floor_bytes=10_000) as bench:
+        await bench.until_leader()
+        bench.log.room = 10_010
+        snapshot_id = snapshot_of(bench, bench.log.end_offset)
+        with capture_logs() as lines:
+            await until_failed(bench, 1)
+
+        assert "quorate.free.space.floor.bytes" in lines[0]["why"]
+        assert not bench.node.core.disk_low
+        bench.log.room = 20_000
+        await until_held(bench, snapshot_id)
