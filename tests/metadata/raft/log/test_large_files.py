@@ -69,7 +69,7 @@ async def test_an_own_snapshot_is_flushed_in_parts_by_a_thread(
     await snapshot_writer.write_snapshot(
         core,
         log,
-        snapshot_writer.SnapshotSource(ID, 0, iter([NoOpRecord()] * 1536)),
+        snapshot_writer.SnapshotSource(ID, 0, iter([NoOpRecord()] * 1920)),
         FreeSpace(log.free_bytes, 0),
     )
 
