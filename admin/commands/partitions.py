@@ -104,11 +104,12 @@ async def generate(
         Candidate(id=id, rack=None if disable_rack_aware else racks[id], fenced=False) for id in wanted
     ]
     proposed: dict[Place, tuple[int, ...]] = {}
-    by_topic: dict[str, list[Place]] = defaultdict(list)
+    alike: dict[tuple[str, int], list[Place]] = defaultdict(list)
     for one in sorted(current):
-        by_topic[one[0]].append(one)
-    for topic, places in by_topic.items():
-        factor = len(current[places[0]])
+        alike[one[0], len(current[one])].append(
+            one
+        )  # a topic's partitions may differ in their number of replicas
+    for (topic, factor), places in alike.items():
         if factor > len(candidates):
             raise Refused(
                 "No assignment was generated.",
@@ -163,6 +164,7 @@ async def execute(
     )
     moving = {one: wanted[one] for one, (code, _) in errors.items() if code is ErrorCode.none}
     session.printer.warn(dead_that_stay(moving, found))
+    session.printer.warn(fewer_replicas(moving, current, ongoing))
     check_items("moved", _failed(errors), len(wanted))
 
 
@@ -372,6 +374,22 @@ def dead_that_stay(
         "fenced or not registered, or its disk has failed. Restart it, or name another broker in its place and execute "
         "again."
         for broker, names in sorted(dead.items())
+    ]
+
+
+def fewer_replicas(
+    moving: Assignments, current: Assignments, ongoing: Mapping[Place, OngoingPartitionReassignment]
+) -> list[str]:
+    """A warning for each way in which the replication factor falls. Replicas that are being added do not count yet."""
+    lowered: dict[tuple[int, int], list[str]] = defaultdict(list)
+    for one, replicas in sorted(moving.items()):
+        before = len(current.get(one, ())) - (len(ongoing[one].adding_replicas) if one in ongoing else 0)
+        if len(replicas) < before:
+            lowered[before, len(replicas)].append(f"{one[0]}-{one[1]}")
+    return [
+        f"this drops replicas of {_shortened(names)}: {after} of {before} will remain, and the others are deleted. To "
+        "get them back, execute the previous assignment; --disallow-replication-factor-change refuses such a plan."
+        for (before, after), names in sorted(lowered.items())
     ]
 
 

@@ -13,9 +13,12 @@ import trio
 
 from quorate.admin.cli import parsing
 from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.output import plural
 from quorate.admin.cli.partition_files import assignments_document
+from quorate.admin.console.state import min_isr
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.image import MetadataImage
 
 
 @attrs.frozen
@@ -26,6 +29,7 @@ class Plan:
     confirmation: str = ""
     """What must be typed: the topic's name where messages may be lost."""
     stdin: str = ""
+    warning: str = ""
 
 
 @attrs.frozen
@@ -54,8 +58,8 @@ class _Form:
         return int(self.text("partition", r"\d{1,9}"))
 
 
-def plan(values: Mapping[str, Any]) -> Plan:
-    """The command for a form of the page."""
+def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) -> Plan:
+    """The command for a form of the page. `image`: the cluster now, for warnings."""
     form = _Form(values)
     match action := form.text("action"):
         case "create" | "alter":
@@ -77,7 +81,7 @@ def plan(values: Mapping[str, Any]) -> Plan:
                 else Plan(words, effect)
             )
         case "reassign" | "cancel":
-            return _reassignment(form, cancel=action == "cancel")
+            return _reassignment(form, image, cancel=action == "cancel")
         case _:
             raise WrongUsage(f"There is no action named {action!r}.")
 
@@ -98,7 +102,7 @@ def _config(form: _Form) -> Plan:
     )
 
 
-def _reassignment(form: _Form, *, cancel: bool) -> Plan:
+def _reassignment(form: _Form, image: MetadataImage, *, cancel: bool) -> Plan:
     replicas = tuple(
         parsing.broker_ids("replicas", form.text("replicas", r"\d[\d, ]*").replace(",", " ").split())
     )
@@ -110,6 +114,22 @@ def _reassignment(form: _Form, *, cancel: bool) -> Plan:
         if cancel
         else f"This moves {name} to brokers {list(replicas)}.",
         stdin=json.dumps(assignments_document({(form.topic, form.partition): replicas})),
+        warning="" if cancel else _dropped_replicas(form, replicas, image),
+    )
+
+
+def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage) -> str:
+    topic = image.topics.by_name(form.topic)
+    now = None if topic is None else topic.partition(form.partition)
+    before = 0 if now is None else len(now.replicas) - len(now.adding_replicas)
+    if now is None or len(replicas) >= before:
+        return ""
+    dropped = [str(one) for one in now.replicas if one not in replicas]
+    required = min_isr(image, form.topic)
+    return (
+        f"This drops {plural(before - len(replicas), 'replica')}: the partition will have {len(replicas)} instead of "
+        f"{before}{f', fewer than its min ISR of {required}' if len(replicas) < required else ''}. "
+        f"Its data is deleted on {'broker' if len(dropped) == 1 else 'brokers'} {', '.join(dropped)}."
     )
 
 
@@ -117,12 +137,13 @@ def _reassignment(form: _Form, *, cancel: bool) -> Plan:
 class Actions:
     cluster_options: Sequence[str]
 
-    async def preview(self, values: dict[str, Any]) -> object:
-        planned = plan(values)
+    async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
+        planned = plan(values, image)
         pipe = f"echo {shlex.quote(planned.stdin)} | " if planned.stdin else ""
         return {
             "command": pipe + shlex.join(["quorate", *planned.words, *self.cluster_options]),
             "output": planned.effect or await self._run(planned, "--validate-only"),
+            "warning": planned.warning,
             "validated": not planned.effect,
             "confirmation": planned.confirmation,
         }

@@ -62,5 +62,12 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
             "samples": samples,
             **{name: in_thread(view) for name, view in views.items()},
         },
-        changes={"preview": actions.preview, "apply": actions.apply} if actions else {},
+        changes=_changes(actions, sources[0]) if actions else {},
     )
+
+
+def _changes(actions: Actions, source: Source) -> dict[str, Handler]:
+    async def preview(values: dict[str, Any]) -> object:
+        return await actions.preview(values, Query(source.history.window(), {}).state.image)
+
+    return {"preview": preview, "apply": actions.apply}

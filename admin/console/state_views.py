@@ -1,5 +1,6 @@
 """The answers about one moment: the overview, topics, and the searchable tables (pure)."""
 
+import functools
 import heapq
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -13,6 +14,7 @@ from quorate.admin.console.subjects import FIELDS, Fields, acl_covers, acl_field
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
 from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.features import KRAFT_VERSION
 
 T = TypeVar("T")
@@ -77,14 +79,22 @@ def overview(query: Query) -> Document:
 
 def _topic_row(state: State, name: str) -> Document:
     found = state.image.topics.by_name(name)
-    first = found.partition(0) if found else None
+    fewest, most = _replica_counts(found) if found else (0, 0)
     return {
         "name": name,
         "partitions": found.partition_count if found else 0,
-        "replicas": len(first.replicas) - len(first.adding_replicas) if first else 0,
+        "replicas": most,
+        "fewest_replicas": fewest,
         "min_isr": min_isr(state.image, name),
         "health": state.health_of(name),
     }
+
+
+@functools.lru_cache(maxsize=128)
+def _replica_counts(topic: TopicImage) -> tuple[int, int]:
+    """The lowest and highest number of replicas of a partition, without those that are being added."""
+    counts = {len(one.replicas) - len(one.adding_replicas) for _, one in topic.partitions()}
+    return min(counts, default=0), max(counts, default=0)
 
 
 def topic(query: Query) -> Document:

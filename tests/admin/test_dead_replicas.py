@@ -1,4 +1,4 @@
-"""`quorate partitions reassign execute` where a replica that stays is on a broker that has died."""
+"""`quorate partitions reassign execute` where a replica that stays is on a broker that has died, or is dropped."""
 
 import json
 import os
@@ -7,11 +7,24 @@ import signal
 import pytest
 
 from quorate.admin.clusters.cluster_files import Wanted
-from quorate.admin.commands.partitions import dead_that_stay
+from quorate.admin.commands.partitions import dead_that_stay, fewer_replicas
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
+from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from tests.e2e.conftest import started
 
 _TRIES = 400
+
+
+def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():
+    current = {("t", 0): (1, 2, 3), ("t", 1): (1, 2, 3), ("t", 2): (4, 1, 2)}
+    adding = OngoingPartitionReassignment(
+        partition_index=2, replicas=(4, 1, 2), adding_replicas=(4,), removing_replicas=(1,)
+    )
+    wanted = {("t", 0): (4,), ("t", 1): (4, 5, 6), ("t", 2): (5, 6)}
+
+    (warning,) = fewer_replicas(wanted, current, {("t", 2): adding})
+
+    assert warning.startswith("this drops replicas of t-0: 1 of 3 will remain")
 
 
 def test_a_warning_for_each_dead_broker_names_its_partitions():

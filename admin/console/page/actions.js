@@ -1,7 +1,7 @@
 // The dialog of a change: fill in the form, see the command and its dry run, confirm.
 
 import { el, errorBox, fill, post } from "./base.js";
-import { hint } from "./parts.js";
+import { card, hint } from "./parts.js";
 
 const CONFIG_FIELDS = { key: "Key", value: "Value (empty removes it)" };
 const ACTIONS = {
@@ -34,17 +34,31 @@ function control(name, value) {
   return el("input", { name, value, type: name === "additional" ? "checkbox" : "text", autocomplete: "off" });
 }
 
+function keepOnPage(heading, result) {
+  const kept = card(heading, el("button", { onclick: () => kept.remove() }, "Dismiss"), result);
+  document.getElementById("changes").append(kept);
+}
+
 function openDialog({ action, title, fields }, given) {
   let previewed = null;
+  let command = "";
+  let isApplying = false;
   const result = el("div", { class: "stack", role: "status" });
   const submit = el("button", { class: "main" }, "Preview");
   const inputs = el("fieldset", { class: "stack", oninput: reset },
     Object.entries(fields).map(([name, label]) => el("label", {}, label, control(name, given[name]))));
   const subject = [given.topic, given.partition].filter((part) => part !== undefined).join("-");
+  const heading = subject ? `${title}: ${subject}` : title;
   const form = el("form", { class: "stack", onsubmit },
-    el("h1", {}, title, subject && `: ${subject}`), inputs, result,
+    el("h1", {}, heading), inputs, result,
     el("div", { class: "row" }, submit, el("button", { type: "button", onclick: () => dialog.close() }, "Close")));
-  const dialog = el("dialog", { onclose: () => dialog.remove() }, form);
+  const dialog = el("dialog", { onclose }, form);
+
+  /** Closing does not stop the command, so the page shows its progress and result instead. */
+  function onclose() {
+    if (isApplying) keepOnPage(heading, result);
+    dialog.remove();
+  }
 
   function reset() {
     previewed = null;
@@ -53,18 +67,35 @@ function openDialog({ action, title, fields }, given) {
   }
 
   async function preview(values) {
-    const { command, output, validated, confirmation } = await post("preview", values);
-    previewed = values;
+    const answer = await post("preview", values);
+    const { output, warning, validated, confirmation } = answer;
+    [previewed, command] = [values, answer.command];
     submit.textContent = "Apply";
     fill(result, el("pre", {}, command), el("b", {}, output),
+      warning !== "" && el("div", { class: "card notice warn" }, warning),
       hint(validated ? "The controller accepted the dry run." : "This command has no dry run.", " Nothing has changed."),
       confirmation !== "" && el("label", {}, `Type “${confirmation}” to confirm`, control("confirmation")));
   }
 
   async function apply(confirmation) {
-    const { output } = await post("apply", { ...previewed, confirmation });
-    inputs.hidden = submit.hidden = true;
-    fill(result, el("pre", { class: "done" }, output));
+    const askBeforeLeaving = (event) => event.preventDefault();
+    submit.textContent = "Applying…";
+    fill(result, el("pre", {}, command), el("b", {}, "Applying…"),
+      hint("The command runs to its end. Its result stays on this page, also if the dialog is closed."));
+    isApplying = true;
+    addEventListener("beforeunload", askBeforeLeaving);
+    try {
+      const { output } = await post("apply", { ...previewed, confirmation });
+      inputs.hidden = submit.hidden = true;
+      fill(result, el("pre", { class: "done" }, output));
+    } catch (error) {
+      if (error.status === 0) error.details.why = "The connection ended, so the change may or may not have been made.";
+      throw error;
+    } finally {
+      // A dialog reports its closing a moment later.
+      isApplying = !dialog.open;
+      removeEventListener("beforeunload", askBeforeLeaving);
+    }
   }
 
   async function onsubmit(event) {

@@ -60,11 +60,17 @@ export async function overviewView(query, status) {
   ];
 }
 
+/** The partitions of a topic may differ in their number of replicas. */
+function replicaCount({ fewest_replicas, replicas }) {
+  return fewest_replicas === replicas ? `${replicas}` : `${fewest_replicas} to ${replicas}`;
+}
+
 export async function topicsView(query, status) {
   const { topics, page } = await get("topics", query);
   return card(plural(page.total, "topic"), status.canChange && actionButton("create"),
-    table(topics.map(({ name, health, partitions, replicas, min_isr }) => ({
-      topic: topicLink(name), health: healthPills(health), partitions: number(partitions), replicas, "min ISR": min_isr,
+    table(topics.map(({ name, health, partitions, min_isr, ...counts }) => ({
+      topic: topicLink(name), health: healthPills(health), partitions: number(partitions),
+      replicas: replicaCount(counts), "min ISR": min_isr,
     }))),
     pager(page),
     query.q && hint("Is a topic missing? ", link({ view: "history", topic: query.q }, "Search the history"), "."));
@@ -86,7 +92,8 @@ export async function topicView(query, { canChange }) {
     [link({ view: "compare", topic }, "Compare two moments"), link({ view: "history", topic }, "Whole history")],
     stepList(data.steps));
   if (!data.id) return [el("div", { class: "card notice warn" }, "This topic does not exist at this offset."), changes];
-  const facts = [plural(data.partitions, "partition"), plural(data.replicas, "replica"), `min ISR ${data.min_isr}`];
+  const replicas = `${replicaCount(data)} ${data.replicas === 1 ? "replica" : "replicas"}`;
+  const facts = [plural(data.partitions, "partition"), replicas, `min ISR ${data.min_isr}`];
   return [
     el("div", { class: "row", id: "facts" }, healthPills(data.health),
       el("span", { class: "hint spread" }, facts.join(" · "), " · id ", code(data.id)),

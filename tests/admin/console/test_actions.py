@@ -2,6 +2,8 @@ import pytest
 
 from quorate.admin.cli.errors import CommandError, Refused
 from quorate.admin.console.actions import Actions, plan
+from quorate.admin.console.query import Query
+from tests.admin.console.logs import Log, config
 
 
 @pytest.mark.parametrize(
@@ -37,3 +39,26 @@ async def test_what_may_lose_messages_needs_the_topics_name(action):
     form = {"action": action, "topic": "orders", "partition": 0, "election-type": "unclean"}
     with pytest.raises(Refused, match="type orders to confirm"):
         await Actions(["--help"]).apply(form | {"confirmation": "yes"})
+
+
+@pytest.mark.parametrize(
+    ("replicas", "warning"),
+    [
+        (
+            "102",
+            (
+                "This drops 1 replica: the partition will have 1 instead of 2, fewer than its min ISR of 2. "
+                "Its data is deleted on broker 101."
+            ),
+        ),
+        ("102, 103", ""),
+    ],
+)
+def test_a_reassignment_warns_if_it_drops_replicas(replicas, warning):
+    log = Log()
+    log.create("payments")
+    log.write(log.change("payments", 0, replicas=(101, 102), isr=(101, 102), leader=101))
+    log.write(config("payments", "min.insync.replicas", "2"))
+    form = {"action": "reassign", "topic": "payments", "partition": 0, "replicas": replicas}
+
+    assert plan(form, Query(log.history().window(), {}).state.image).warning == warning

@@ -179,12 +179,45 @@ def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     expect(page.locator(".replica")).to_have_text(["102", "101"])
     preview(page, "Add partitions", New="2")
     apply(page, "has 2 partitions")
+    expect(page.locator("#facts")).to_contain_text("2 partitions · 2 replicas")
+    preview(page, "Reassign", Brokers="101")
+    expect(page.locator("dialog .warn")).to_contain_text("This drops 1 replica")
+    apply(page, "warning: this drops replicas of orders-0: 1 of 2 will remain")
+    expect(page.locator("#facts")).to_contain_text("2 partitions · 1 to 2 replicas")
     preview(page, "Delete topic")
     apply(page, "Nothing was changed")
     preview(page, "Delete topic")
     page.get_by_label("to confirm").fill("orders")
     apply(page, "Deleted topic orders")
     expect(content).to_contain_text("This topic does not exist")
+
+
+@pytest.mark.parametrize(
+    ("confirmation", "outcome"), [("slow", "Deleted topic slow"), ("", "Nothing was changed")]
+)
+def test_a_change_says_applying_and_its_result_outlives_the_dialog(page, live, confirmation, outcome):
+    form = {"action": "create", "topic": "slow", "replication-factor": 1}
+    page.request.post(f"{live.url}api/apply", headers={"X-Quorate-Token": live.token}, data=form)
+    held = []
+    page.route("**/api/apply", lambda route: held.append(route))
+    page.goto(live.entry_url("view=topic&topic=slow"))
+    preview(page, "Delete topic")
+    page.get_by_label("to confirm").fill(confirmation)
+
+    page.get_by_role("button", name="Apply").click()
+    expect(page.get_by_role("button", name="Applying")).to_be_disabled()
+    expect(page.locator("dialog")).not_to_contain_text("Nothing has changed")
+    page.keyboard.press("Escape")
+    expect(page.locator("#changes")).to_contain_text("Applying")
+    follow(page, "Brokers")
+    while not held:
+        page.evaluate("0")  # lets Playwright call the route's handler
+    held[0].continue_()
+
+    expect(page.locator("#changes")).to_contain_text(outcome)
+    expect(page.locator("#changes")).not_to_contain_text("Applying")
+    page.get_by_role("button", name="Dismiss").click()
+    expect(page.locator("#changes")).to_be_hidden()
 
 
 def test_a_page_of_another_site_changes_nothing_even_with_the_token(page, live):
