@@ -27,6 +27,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import FeatureRange, features
 from quorate.metadata.server.metrics.serving import serve_metrics
+from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.one_quorum import WAY_OUT
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.queries.quorum_status import quorum_status
@@ -38,7 +39,6 @@ from quorate.metadata.server.startup import (
     Running,
     assemble,
     bound_sockets,
-    controller_login,
     make_listeners,
     open_node_directory,
     registered_features,
@@ -69,11 +69,12 @@ async def run_broker(
     If the quorum was recovered from another log, the broker restarts itself with an empty log.
 
     Raises:
-        CannotListen, StorageRefused: it cannot start.
+        CannotListen, CannotSecure, StorageRefused: it cannot start.
         CannotJoin: it was not registered in time, or the bootstrap servers belong to several quorums.
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
-    objection = await objection_to(config, controller_login(config))
+    certificates = NodeCertificates(config)
+    objection = await objection_to(config, certificates.login())
     if objection is not None:
         why = objection.replace("\n", "\n    ")
         raise CannotJoin(
@@ -81,14 +82,16 @@ async def run_broker(
             f"  why: {why}\n"
             f"  what to do: {WAY_OUT}"
         )
-    await restart_after_recovery(config, partial(_live, config, stop), task_status)
+    await restart_after_recovery(config, partial(_live, config, certificates, stop), task_status)
 
 
-async def _live(config: BrokerConfig, stop: trio.Event, tell: Callable[[Running], None]) -> None:
+async def _live(
+    config: BrokerConfig, certificates: NodeCertificates, stop: trio.Event, tell: Callable[[Running], None]
+) -> None:
     """One run, from opening the directory to closing it."""
     async with bound_sockets(config) as (bound, metrics):
         with closing(open_node_directory(config, is_controller=False)) as directory:
-            broker = _Broker(config, directory, bound, metrics)
+            broker = _Broker(config, certificates, directory, bound, metrics)
             async with trio.open_nursery() as nursery:
                 await broker.start(stop, nursery)
                 tell(Running.of(directory.meta.cluster_id, bound, metrics))
@@ -104,16 +107,18 @@ class _Broker:
     def __init__(
         self,
         config: BrokerConfig,
+        certificates: NodeCertificates,
         directory: OpenDirectory,
         bound: list[BoundListener],
         metrics: BoundMetrics | None,
     ) -> None:
         rng = random.Random()
         self._config = config
+        self._certificates = certificates
         self._bound = bound
         self._metrics = metrics
         client_id = f"broker-{config.node_id}"
-        login = controller_login(config)
+        login = certificates.login()
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), distrust_silence=True)
         self._forwarding = ControllerLinks(opener(f"{client_id}-forwarding", login))
         self._relay = Relay(self._forwarding, await_commit=lambda: self._parts.node.await_commit())
@@ -142,10 +147,11 @@ class _Broker:
             quorum=lambda: quorum_status(self._parts.node.core, now_ms(), wall_ms()),
             controller_versions=self._versions_of_controller,
         )
-        self._listeners = make_listeners(config, self._server, lambda: self._machine.image)
+        self._listeners = make_listeners(config, certificates, self._server, lambda: self._machine.image)
 
     async def start(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Starts everything but the listeners. Metrics are served already: they help when the broker cannot join."""
+        await self._certificates.start(nursery, lambda: self._machine.image)
         await nursery.start(self._heartbeats.run)
         await nursery.start(self._forwarding.run)
         await nursery.start(self._parts.links.run, self._parts.node.submit)
@@ -161,6 +167,7 @@ class _Broker:
                     node=self._parts.node,
                     image=lambda: self._machine.image,
                     listeners=lambda: self._listeners,
+                    certificates=self._certificates,
                     of_the_role=lambda: broker_samples(self._life.lifecycle, now_ms()),
                     readiness=lambda: broker_checks(
                         self._life.lifecycle.state, self._machine.image.cluster.broker(self._config.node_id)

@@ -32,6 +32,7 @@ from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import features
 from quorate.metadata.server.metrics.serving import serve_metrics
+from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.startup import (
     Assembled,
@@ -48,6 +49,7 @@ from quorate.metadata.server.startup import (
     stop_listeners,
 )
 from quorate.metadata.server.which_quorum import tell_of_other_quorums
+from quorate.metadata.zookeeper.tls_settings import tls_settings
 
 if TYPE_CHECKING:
     from quorate.controller.migration.driver import ConnectZooKeeper
@@ -60,6 +62,7 @@ _OF_A_FAILOVER: Final = (
     raft.FetchRequest,
     brokers.BrokerHeartbeatRequest,
 )
+_WITH_FETCH_CODEC: Final = partial(Listener, decoder=lambda: RequestReader().decode)
 _EVERYWHERE: Final = ("", "0.0.0.0", "::")
 
 _log = structlog.get_logger("controller")
@@ -79,15 +82,17 @@ async def run_controller(
     If the quorum was recovered from another log, a controller that is no voter restarts itself with an empty log.
 
     Raises:
-        CannotListen, StorageRefused, InvalidSettings: it cannot start.
+        CannotListen, CannotSecure, StorageRefused, InvalidSettings: it cannot start.
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     policies = load_policies(config)
+    to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None
+    certificates = NodeCertificates(config, zookeeper=to_zookeeper)
 
     async def live(tell: Callable[[Running], None]) -> None:
         async with bound_sockets(config) as (bound, metrics):
             with closing(open_node_directory(config, is_controller=True)) as directory:
-                await _run(config, policies, zookeeper, directory, bound, metrics, stop, tell)
+                await _run(config, policies, certificates, zookeeper, directory, bound, metrics, stop, tell)
 
     prepare_codecs(*[kind.api_key for kind in _OF_A_FAILOVER])
     await restart_after_recovery(config, live, task_status)
@@ -97,6 +102,7 @@ async def run_controller(
 async def _run(
     config: ControllerConfig,
     policies: Policies,
+    certificates: NodeCertificates,
     zookeeper: "ConnectZooKeeper | None",
     directory: OpenDirectory,
     bound: list[BoundListener],
@@ -115,9 +121,10 @@ async def _run(
         rng=rng,
         endpoints=_voter_endpoints(config, bound),
         auto_join=config.auto_join,
+        login=certificates.login(),
     )
     machine.node = parts.node
-    migration = _migration(config, zookeeper, directory, machine, rng) if config.migration_enabled else None
+    migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(directory.bootstrap), now_ms())
     slow = SlowReads()
     snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
@@ -131,9 +138,9 @@ async def _run(
         cluster_id=parts.cluster_id,
         migration_requests=migration,
     )
-    with_fetch_codec = partial(Listener, decoder=lambda: RequestReader().decode)
-    listeners = make_listeners(config, server, lambda: machine.image, with_fetch_codec)
+    listeners = make_listeners(config, certificates, server, lambda: machine.image, _WITH_FETCH_CODEC)
     async with trio.open_nursery() as nursery:
+        await certificates.start(nursery, lambda: machine.image)
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
         nursery.start_soon(slow.run)
@@ -146,7 +153,7 @@ async def _run(
         nursery.start_soon(keep_registered, machine, registration, rng, parts.login)
         nursery.start_soon(tell_of_other_quorums, config, parts.login, parts.node)
         if metrics is not None:
-            await _serve_metrics(nursery, metrics, parts, machine, listeners, stop)
+            await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
         tell(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
@@ -156,18 +163,21 @@ async def _run(
 
 def _migration(
     config: ControllerConfig,
+    certificates: NodeCertificates,
     zookeeper: "ConnectZooKeeper | None",
     directory: OpenDirectory,
     machine: ControllerMachine,
     rng: random.Random,
-) -> "MigrationRequests":
+) -> "MigrationRequests | None":
     """This node's migration driver, and the handler of its requests. Other controllers do not load these modules."""
+    if not config.migration_enabled:
+        return None
     from quorate.controller.migration.controller_access import MachineAccess
     from quorate.controller.migration.driver import DriverSettings, MigrationDriver
     from quorate.controller.migration.requests import MigrationRequests
     from quorate.metadata.zookeeper.client import connected
 
-    connect = zookeeper or partial(connected, config.zookeeper)
+    connect = zookeeper or partial(connected, config.zookeeper, certificates.zookeeper)
     controller = MachineAccess(machine, config.node_id)
     machine.follow(controller.notify)
     secrets = (config.password_encoder_secret, config.password_encoder_old_secret)
@@ -187,6 +197,7 @@ async def _serve_metrics(
     parts: Assembled,
     machine: ControllerMachine,
     listeners: list[Listener],
+    certificates: NodeCertificates,
     stop: trio.Event,
 ) -> None:
     active = machine.active
@@ -199,6 +210,7 @@ async def _serve_metrics(
             node=parts.node,
             image=lambda: machine.image,
             listeners=lambda: listeners,
+            certificates=certificates,
             of_the_role=lambda: chain(controller_samples(active), health.samples()),
             readiness=lambda: controller_checks(parts.node.core, parts.node.applied, now_ms()),
             stop=stop,

@@ -15,22 +15,22 @@ from quorate.broker.forwarder import Relay
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.background import background_tasks, first_error
-from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.metrics.health import Checks
 from quorate.metadata.server.metrics.serving import serve_metrics
+from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.startup import (
     BoundListener,
     BoundMetrics,
     Running,
     bound_sockets,
-    controller_login,
     make_listeners,
     stop_listeners,
 )
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
+from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.znodes import SessionState, ZooKeeperError
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.broker_server import (
@@ -54,49 +54,69 @@ Connect = Callable[[], AbstractAsyncContextManager[ZooKeeper]]
 _log = structlog.get_logger("broker")
 
 
+def load_certificates(config: ZooKeeperBrokerConfig) -> NodeCertificates:
+    """For the listeners, the other brokers, the controllers of a migration, and ZooKeeper.
+
+    Raises:
+        CannotSecure: a store cannot be loaded.
+    """
+    connects = {config.inter_broker_listener: config.between_brokers}
+    return NodeCertificates(config, connects=connects, zookeeper=tls_settings(config.zookeeper))
+
+
 async def run_zookeeper_broker(
     config: ZooKeeperBrokerConfig,
     connect: Connect,
     make_controller: ControllerFactory,
     *,
     stop: trio.Event,
+    certificates: NodeCertificates | None = None,
     task_status: trio.TaskStatus[Running] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs a broker in ZooKeeper mode until `stop` is set, then shuts it down.
 
-    It counts as started once it is registered and serves clients.
+    It counts as started once it is registered and serves clients. `certificates`: those that `connect` uses too.
 
     Raises:
         CannotListen, CannotRegister, StorageRefused, CannotConnect: it cannot start or continue.
     """
+    certificates = certificates or load_certificates(config)
     async with bound_sockets(config) as (bound, metrics), background_tasks() as nursery:
-        monitoring = _Monitoring(metrics)
+        monitoring = _Monitoring(metrics, certificates)
         await monitoring.start(nursery, stop)
         async with connect() as zookeeper:
-            await _live(config, zookeeper, make_controller, bound, monitoring, stop, task_status)
+            await _live(
+                config, certificates, zookeeper, make_controller, bound, monitoring, stop, task_status
+            )
     _log.info("stopped", node=config.node_id)
 
 
 class _Monitoring:
     """Metrics and health. They start before the broker is built, because /livez must not wait for ZooKeeper."""
 
-    def __init__(self, bound: BoundMetrics | None) -> None:
+    def __init__(self, bound: BoundMetrics | None, certificates: NodeCertificates) -> None:
         self.broker: _ZooKeeperBroker | None = None
         self.bound = bound
+        self._certificates = certificates
 
     async def start(self, nursery: trio.Nursery, stop: trio.Event) -> None:
+        await self._certificates.start(nursery, self._image, of_all_brokers=True)
         if self.bound is not None:
             await nursery.start(
                 partial(
                     serve_metrics,
                     self.bound,
-                    image=lambda: self.broker.controller.image() if self.broker else None,
+                    image=self._image,
+                    certificates=self._certificates,
                     listeners=lambda: self.broker.listeners if self.broker else (),
                     of_the_role=lambda: self.broker.controller.samples() if self.broker else (),
                     readiness=self._checks,
                     stop=stop,
                 )
             )
+
+    def _image(self) -> MetadataImage | None:
+        return self.broker.controller.image() if self.broker else None
 
     def _checks(self) -> Checks:
         broker = self.broker
@@ -110,6 +130,7 @@ class _Monitoring:
 
 async def _live(
     config: ZooKeeperBrokerConfig,
+    certificates: NodeCertificates,
     zookeeper: ZooKeeper,
     make_controller: ControllerFactory,
     bound: list[BoundListener],
@@ -120,7 +141,9 @@ async def _live(
     rng = random.Random()
     cluster_id = await _found(config, zookeeper, rng)
     directory_id = claim_directory(config, cluster_id, rng)
-    broker = _ZooKeeperBroker(config, zookeeper, make_controller, cluster_id, directory_id, bound, rng)
+    broker = _ZooKeeperBroker(
+        config, certificates, zookeeper, make_controller, cluster_id, directory_id, bound, rng
+    )
     monitoring.broker = broker
     failure: BaseException | None = None
     try:
@@ -159,6 +182,7 @@ class _ZooKeeperBroker:
     def __init__(
         self,
         config: ZooKeeperBrokerConfig,
+        certificates: NodeCertificates,
         zookeeper: ZooKeeper,
         make_controller: ControllerFactory,
         cluster_id: str,
@@ -174,7 +198,7 @@ class _ZooKeeperBroker:
         by_name = {one.name: one.advertised for one in bound}
         own = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
-        between, to_controllers = ClientLogin(config.between_brokers), controller_login(config)
+        between, to_controllers = certificates.login(config.inter_broker_listener), certificates.login()
         self._links = ControllerLinks(opener(f"{client_id}-forwarding", between))
         self._quorum_links = ControllerLinks(opener(f"{client_id}-forwarding", to_controllers))
         sender = LocalControllerFirst(self._links, self._quorum_links, self.controller, own)
@@ -203,7 +227,7 @@ class _ZooKeeperBroker:
             config=config, cluster_id=cluster_id, relay=self._relay, controller=self.controller
         )
         self._users = UserFollower(zookeeper) if needs_users(config) else None
-        self.listeners = make_listeners(config, server, self._known_users)
+        self.listeners = make_listeners(config, certificates, server, self._known_users)
 
     def _known_users(self) -> MetadataImage:
         return MetadataImage.EMPTY if self._users is None else self._users.image

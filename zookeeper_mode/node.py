@@ -12,13 +12,14 @@ import trio
 
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.policy_loading import load_policies
+from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
 from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, SettingsWarning
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.zookeeper_mode.broker import run_zookeeper_broker
+from quorate.zookeeper_mode.broker import load_certificates, run_zookeeper_broker
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.controller import ControllerFactory, ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
@@ -104,11 +105,13 @@ async def run_zookeeper_node(
         InvalidSettings: a policy cannot be loaded.
         see `run_zookeeper_broker`.
     """
+    certificates = load_certificates(node.broker)
     await run_zookeeper_broker(
         node.broker,
-        partial(_connect, node.broker),
+        partial(_connect, node.broker, certificates.zookeeper),
         controller_factory(node, load_policies(node.controller)),
         stop=stop,
+        certificates=certificates,
         task_status=task_status,
     )
 
@@ -129,7 +132,7 @@ def controller_factory(node: ZooKeeperNode, policies: Policies) -> ControllerFac
 
 
 @contextlib.asynccontextmanager
-async def _connect(config: ZooKeeperBrokerConfig) -> AsyncIterator[ZooKeeper]:
-    async with connected(config.zookeeper) as zookeeper:
+async def _connect(config: ZooKeeperBrokerConfig, tls: TlsContexts | None) -> AsyncIterator[ZooKeeper]:
+    async with connected(config.zookeeper, tls) as zookeeper:
         await zookeeper.ensure_chroot()
         yield zookeeper

@@ -43,6 +43,7 @@ from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
 """How long the clients of a stopping node still get responses."""
@@ -168,14 +169,9 @@ def assemble(
     rng: random.Random,
     endpoints: tuple[Endpoint, ...] = (),
     auto_join: bool = False,
-    login: ClientLogin | None = None,
+    login: ClientLogin,
 ) -> Assembled:
-    """Core, node and links over an open directory. `endpoints`: where other controllers reach this one.
-
-    Raises:
-        CannotSecure: the certificates for the way to the controllers cannot be used.
-    """
-    login = login or controller_login(config)
+    """Core, node and links over an open directory. `endpoints`: where other controllers reach this one."""
     meta = directory.meta
     quorum = QuorumConfig(
         replica=ReplicaKey(config.node_id, meta.directory_id),
@@ -227,26 +223,14 @@ def _image_cache(config: NodeConfig, directory: OpenDirectory) -> ImageCache:
     return ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)
 
 
-def controller_login(config: NodeConfig) -> ClientLogin:
-    """How a node of either role reaches the controllers.
-
-    Raises:
-        CannotSecure: its certificates cannot be used.
-    """
-    return ClientLogin(config.controller_security)
-
-
 def make_listeners(
     config: NodeConfig,
+    certificates: NodeCertificates,
     service: Service,
     image: Callable[[], MetadataImage],
     make: Callable[..., Listener] = Listener,
 ) -> list[Listener]:
-    """The configured listeners, with shared limits. `image` has the credentials of SCRAM users and tokens.
-
-    Raises:
-        CannotSecure: a listener's certificates cannot be used.
-    """
+    """The configured listeners, with shared limits. `image` has the credentials of SCRAM users and tokens."""
 
     def security(settings: ListenerSettings | None) -> ListenerSecurity | None:
         if settings is None or settings.protocol is SecurityProtocol.PLAINTEXT:
@@ -257,7 +241,9 @@ def make_listeners(
             wall_ms=wall_ms,
             token_secret=config.delegation_token_secret_key,
         )
-        return ListenerSecurity(settings, users, wall_ms=wall_ms)
+        return ListenerSecurity(
+            settings, users, wall_ms=wall_ms, tls=certificates.by_listener.get(settings.name)
+        )
 
     room = connection_limiter(config)
     return [

@@ -7,9 +7,10 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 
 import contextlib
 import logging
+import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import attrs
 import trio
@@ -41,6 +42,7 @@ from kazoo.protocol.states import KazooState, KeeperState
 from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
 from quorate.metadata.zookeeper.paths import parent_of
@@ -62,6 +64,9 @@ from quorate.metadata.zookeeper.znodes import (
     Znode,
     ZooKeeperError,
 )
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.tls_contexts import TlsContexts
 
 _STATES: Final = {
     KazooState.CONNECTED: SessionState.CONNECTED,
@@ -91,13 +96,17 @@ class CannotConnect(Exception):
 
 
 @contextlib.asynccontextmanager
-async def connected(settings: ConnectSettings) -> AsyncIterator["KazooZooKeeper"]:
+async def connected(
+    settings: ConnectSettings, tls: "TlsContexts | None" = None
+) -> AsyncIterator["KazooZooKeeper"]:
     """A session for the duration of the block.
+
+    `tls`: a node's checked certificates. Without them kazoo reads the files for each connection, whatever they hold.
 
     Raises:
         CannotConnect: timeout, or authentication failed.
     """
-    session = KazooZooKeeper(settings)
+    session = KazooZooKeeper(settings, tls)
     try:
         await session.start()
         yield session
@@ -108,6 +117,20 @@ async def connected(settings: ConnectSettings) -> AsyncIterator["KazooZooKeeper"
 
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
     """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
+
+    def __init__(self, tls: "TlsContexts | None") -> None:
+        super().__init__()
+        self._tls = tls
+
+    def create_connection(self, *args: Any, **options: Any) -> Any:
+        if self._tls is None:
+            return super().create_connection(*args, **options)
+        host, address = options["hostname"], options["address"]
+        plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
+        with plain:
+            secured = self._tls.client_in_use().wrap_socket(plain, server_hostname=host)
+        self._tls.reached(Address(host, address[1]))
+        return secured
 
     def dispatch_callback(self, callback: Any) -> None:
         self.completion_queue.put(partial(callback.func, *callback.args))
@@ -182,8 +205,9 @@ def _flags(ephemeral: bool, sequential: bool) -> int:
 class KazooZooKeeper:
     """An `interface.ZooKeeper`; created by `connected`."""
 
-    def __init__(self, settings: ConnectSettings) -> None:
+    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None" = None) -> None:
         self._settings = settings
+        self._tls = tls
         self._token = trio.lowlevel.current_trio_token()
         self._listeners: list[Callable[[SessionState], None]] = []
         self._state = SessionState.LOST
@@ -192,7 +216,7 @@ class KazooZooKeeper:
         """Whether authentication failed. kazoo does not retry then."""
         self._multi_reads = True
         """False once the ensemble has rejected one."""
-        self._handler = _Handler()
+        self._handler = _Handler(tls)
         self._client = _Client(
             hosts=settings.hosts,
             timeout=settings.session_timeout_ms / 1000,
@@ -254,7 +278,7 @@ class KazooZooKeeper:
         """Creates the chroot if it is missing, as Kafka's brokers do."""
         servers, _, chroot = self._settings.hosts.partition("/")
         if chroot and await self.exists("/") is None:
-            async with connected(attrs.evolve(self._settings, hosts=servers)) as whole:
+            async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as whole:
                 await ensure_path(whole, f"/{chroot}")
 
     async def close(self) -> None:

@@ -40,6 +40,8 @@ def raised(site: Site) -> set[str]:
 def check_every_query_has_data(site: Site) -> None:
     variable = DASHBOARD["templating"]["list"][1]["query"]
     selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
+    # This site has no TLS; tests/metadata/server/test_node_certificates.py scrapes a node that has.
+    selectors = [one for one in selectors if not one.startswith("quorate_certificate_")]
     for query in [*(query for queries in PANELS.values() for query in queries), *selectors]:
         until(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
 

@@ -164,3 +164,44 @@ tests:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
               summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
+
+  # The first certificate expires 14 days and 10 minutes after the start, the second after 10 minutes.
+  - interval: 1m
+    input_series:
+      - series: quorate_certificate_expiration_timestamp_seconds{job="quorate", instance="a", store="keystore"}
+        values: 1210200x19
+    alert_rule_test:
+      - {alertname: QuorateCertificateExpiresSoon, eval_time: 9m, exp_alerts: []}
+      - {alertname: QuorateCertificateExpired, eval_time: 18m, exp_alerts: []}
+      - alertname: QuorateCertificateExpiresSoon
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a, store: keystore}
+            exp_annotations:
+              summary: A certificate expires within 14 days. Renew it; the node's log names it.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_certificate_expiration_timestamp_seconds{job="quorate", instance="a", store="keystore"}
+        values: 600x19
+    alert_rule_test:
+      - {alertname: QuorateCertificateExpired, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateCertificateExpired
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical, instance: a, store: keystore}
+            exp_annotations:
+              summary: New connections fail. Renew the certificate; the node's log names it.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_certificate_renewal_refused{job="quorate", instance="a"}
+        values: 0x6 1x2 1x9
+    alert_rule_test:
+      - {alertname: QuorateCertificateRenewalRefused, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateCertificateRenewalRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: A renewal would not work; the node's log says why. Correct it before the next restart.

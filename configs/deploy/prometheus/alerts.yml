@@ -76,3 +76,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
+
+      - alert: QuorateCertificateExpiresSoon
+        expr: quorate_certificate_expiration_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within 14 days. Renew it; the node's log names it.
+
+      - alert: QuorateCertificateExpired
+        expr: quorate_certificate_expiration_timestamp_seconds - time() < 0
+        labels: {severity: critical}
+        annotations:
+          summary: New connections fail. Renew the certificate; the node's log names it.
+
+      - alert: QuorateCertificateRenewalRefused
+        expr: quorate_certificate_renewal_refused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A renewal would not work; the node's log says why. Correct it before the next restart.

@@ -15,8 +15,8 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
 from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
 from quorate.metadata.network.security.sasl_mechanisms import ClientMechanism, NotLetIn, client_mechanism
-from quorate.metadata.network.security.settings import ClientSettings, SaslClientSettings
-from quorate.metadata.network.security.tls import TlsContext
+from quorate.metadata.network.security.settings import ClientSettings, SaslClientSettings, TlsUse
+from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
@@ -35,20 +35,23 @@ _Ask = Callable[[Any], Awaitable[Any]]
 class ClientLogin:
     """The security settings for connections to other nodes. All of them share it."""
 
-    def __init__(self, settings: ClientSettings) -> None:
-        """
+    def __init__(self, settings: ClientSettings, tls: TlsContexts | None = None) -> None:
+        """`tls`: a node's own contexts for these settings.
+
         Raises:
             CannotSecure: its certificates are unusable.
         """
         self._settings = settings
-        self._tls = None if settings.tls is None else TlsContext(settings.tls, serves=False)
+        if tls is None and settings.tls is not None:
+            tls = TlsContexts(settings.tls, TlsUse(name="client", connects=True))
+        self.tls: Final = tls
 
     async def handshake(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, address: Address
     ) -> SecuredStream:
         """See `connection.ClientSecurity`."""
-        if self._tls is not None:
-            stream = await _secure(stream, self._tls, address)
+        if self.tls is not None:
+            stream = await _secure(stream, self.tls, address)
         else:
             await trio.lowlevel.checkpoint()
         sasl = self._settings.sasl
@@ -80,8 +83,8 @@ def _renew_after_ms(lifetime_ms: int) -> int:
     return int(lifetime_ms * random.uniform(*_RENEW_WITHIN))
 
 
-async def _secure(stream: trio.abc.Stream, tls: TlsContext, address: Address) -> trio.abc.Stream:
-    secured = TlsStream(stream, tls.current(), server_hostname=address.host)
+async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -> trio.abc.Stream:
+    secured = TlsStream(stream, tls.client(), server_hostname=address.host)
     try:
         await secured.do_handshake()
     except trio.BrokenResourceError as error:
@@ -90,6 +93,7 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContext, address: Address) ->
             f"{address} cannot be spoken to over TLS: {explain_handshake(error)}. Check the port, "
             "security.protocol, and ssl.truststore.location"
         ) from None
+    tls.reached(address)
     return secured
 
 

@@ -19,8 +19,8 @@ from quorate.metadata.network.request import ANONYMOUS, Call, Service, advertise
 from quorate.metadata.network.security.principals import distinguished_name
 from quorate.metadata.network.security.sasl_mechanisms import Identity, Known, server_mechanism
 from quorate.metadata.network.security.sasl_server import SASL_KEYS, Proven, SaslLogin
-from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings
-from quorate.metadata.network.security.tls import TlsContext
+from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
+from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.protocol import sasl
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
@@ -42,15 +42,25 @@ _READ_BYTES: Final = 16 * 1024
 class ListenerSecurity:
     """The security of one listener."""
 
-    def __init__(self, settings: ListenerSettings, known: Known, *, wall_ms: Callable[[], int]) -> None:
-        """
+    def __init__(
+        self,
+        settings: ListenerSettings,
+        known: Known,
+        *,
+        wall_ms: Callable[[], int],
+        tls: TlsContexts | None = None,
+    ) -> None:
+        """`tls`: a node's own contexts for these settings.
+
         Raises:
             CannotSecure: its certificates are unusable.
         """
         self._settings = settings
         self._known = known
         self._wall_ms = wall_ms
-        self._tls = None if settings.tls is None else TlsContext(settings.tls, serves=True)
+        if tls is None and settings.tls is not None:
+            tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
+        self._tls = tls
 
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
@@ -65,8 +75,8 @@ class ListenerSecurity:
             return AuthenticatedStream(stream, principal)
         return await self._log_in(stream, buffer, service, self._settings.sasl)
 
-    async def _secure(self, stream: trio.abc.Stream, tls: TlsContext) -> tuple[trio.abc.Stream, str]:
-        secured = TlsStream(stream, tls.current(), server_side=True)
+    async def _secure(self, stream: trio.abc.Stream, tls: TlsContexts) -> tuple[trio.abc.Stream, str]:
+        secured = TlsStream(stream, tls.server(), server_side=True)
         try:
             await secured.do_handshake()
         except trio.BrokenResourceError as error:

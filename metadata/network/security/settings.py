@@ -55,6 +55,24 @@ class TlsSettings:
     versions: tuple[str, ...] = ("TLSv1.2", "TLSv1.3")
     check_host: bool = True
     """For a client: whether the server's certificate must match the host name."""
+    trusts_system: bool = False
+    """For a client: whether the system's authorities are trusted in addition to `trusted`."""
+
+
+@attrs.frozen(kw_only=True)
+class TlsUse:
+    """What a process does with one keystore and truststore. It decides what they are checked for."""
+
+    name: str
+    """Of the listener."""
+    serves: bool = False
+    connects: bool = False
+    """With `serves`: the process connects to peers that have the same listener."""
+    host: str | None = None
+    """The advertised host."""
+    rules: PrincipalRules = attrs.field(factory=PrincipalRules)
+    super_users: frozenset[str] = frozenset()
+    """The principals that its certificate may give; empty: any."""
 
 
 @attrs.frozen(kw_only=True)
@@ -98,15 +116,19 @@ class ClientSettings:
     sasl: SaslClientSettings | None = None
 
 
-_TLS_KEYS: Final = (
-    "ssl.keystore.type",
+STORE_KEYS: Final = (
     "ssl.keystore.location",
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
     "ssl.key.password",
-    "ssl.truststore.type",
     "ssl.truststore.location",
     "ssl.truststore.certificates",
+)
+"""The keys that give certificates and keys."""
+_TLS_KEYS: Final = (
+    *STORE_KEYS,
+    "ssl.keystore.type",
+    "ssl.truststore.type",
     "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
@@ -301,6 +323,16 @@ def _tls(given: Given, *, serves: bool) -> TlsSettings:
         versions=_versions(given),
         check_host=algorithm in ("https", "HTTPS"),
     )
+
+
+def with_stores(settings: TlsSettings, given: Given) -> TlsSettings:
+    """The settings with other values of `STORE_KEYS`. A store that has become empty is a problem."""
+    identity, trusted = _identity(given), _trusted(given)
+    if identity is None and settings.identity is not None:
+        given.problem("ssl.keystore.key", "It is empty.")
+    if trusted is None and settings.trusted is not None:
+        given.problem("ssl.truststore.certificates", "It is empty.")
+    return attrs.evolve(settings, identity=identity, trusted=trusted)
 
 
 def _identity(given: Given) -> Pem | None:

@@ -1,8 +1,7 @@
-"""TLS contexts from PEM files, which are reloaded when they change (shell).
+"""Reads keystores and truststores, and makes TLS contexts of them (shell).
 
-Certificates expire while a node is running. Before a handshake the files are checked, at most once a second, and a
-changed file creates a new context. If it is invalid, the old context stays; the error is logged, and the next change is
-tried again.
+A store is read once into memory. So the bytes that were checked are the bytes that are used, even if the file changes
+in between.
 """
 
 import os
@@ -12,12 +11,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-import structlog
-import trio
+import attrs
 
 from quorate.metadata.network.security.settings import Pem, TlsSettings
 
-_LOOK_EVERY_S: Final = 1.0
+_MAX_STORE_BYTES: Final = 16 * 1024 * 1024
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 _CLIENT_AUTH: Final = {
     "none": ssl.CERT_NONE,
@@ -25,68 +23,76 @@ _CLIENT_AUTH: Final = {
     "required": ssl.CERT_REQUIRED,
 }
 
-_log = structlog.get_logger("tls")
-
 
 class CannotSecure(Exception):
     """Unusable certificates or keys; the text has the file, the reason and the remedy."""
 
 
-class TlsContext:
-    """The context for the next connection."""
+@attrs.frozen(kw_only=True)
+class Store:
+    """The content of a keystore or a truststore."""
 
-    def __init__(self, settings: TlsSettings, *, serves: bool) -> None:
-        """
-        Raises:
-            CannotSecure: the files are unusable.
-        """
-        self._settings = settings
-        self._serves = serves
-        self._files = [
-            pem.path
-            for pem in (settings.identity, settings.trusted)
-            if pem is not None and pem.path is not None
-        ]
-        self._seen = self._state()
-        self._looked_at = float("-inf")
-        self._context = make_context(settings, serves=serves)
-
-    def current(self) -> ssl.SSLContext:
-        """From the current files, or from the last valid ones."""
-        now = trio.current_time()
-        if self._files and now - self._looked_at >= _LOOK_EVERY_S:
-            self._looked_at = now
-            state = self._state()
-            if state != self._seen:
-                self._seen = state
-                self._reload()
-        return self._context
-
-    def _reload(self) -> None:
-        try:
-            self._context = make_context(self._settings, serves=self._serves)
-        except CannotSecure as error:
-            _log.error("changed certificates cannot be used; the former ones stay", why=str(error))
-        else:
-            _log.info("certificates were read again", files=[str(file) for file in self._files])
-
-    def _state(self) -> list[tuple[int, int, int] | None]:
-        return [_file_state(file) for file in self._files]
+    where: str
+    pem: bytes = attrs.field(repr=False)
+    password: str | None = attrs.field(default=None, repr=False)
 
 
-def _file_state(file: pathlib.Path) -> tuple[int, int, int] | None:
-    try:
-        found = file.stat()
-    except OSError:
+@attrs.frozen(kw_only=True)
+class Stores:
+    """A keystore and a truststore; None: it is not configured."""
+
+    keystore: Store | None = None
+    truststore: Store | None = None
+
+
+def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
+    """`in_use`: what was read before. A pipe can be read only once, so its store stays.
+
+    Raises:
+        CannotSecure: a file cannot be read.
+    """
+    in_use = in_use or Stores()
+    return Stores(
+        keystore=_read(settings.identity, in_use.keystore),
+        truststore=_read(settings.trusted, in_use.truststore),
+    )
+
+
+def _read(pem: Pem | None, in_use: Store | None) -> Store | None:
+    if pem is None:
         return None
-    return found.st_ino, found.st_size, found.st_mtime_ns
+    if pem.path is None:
+        return Store(where="the configuration", pem=(pem.text or "").encode(), password=pem.password)
+    try:
+        if in_use is not None and _is_read_once(pem.path, in_use):
+            return in_use
+        with pem.path.open("rb") as file:
+            content = file.read(_MAX_STORE_BYTES + 1)
+    except OSError as error:
+        raise _unreadable(str(pem.path), error.strerror) from None
+    if len(content) > _MAX_STORE_BYTES:
+        raise _unreadable(str(pem.path), f"it has more than {_MAX_STORE_BYTES} bytes")
+    return Store(where=str(pem.path), pem=content, password=pem.password)
 
 
-def make_context(settings: TlsSettings, *, serves: bool) -> ssl.SSLContext:
+def _is_read_once(path: pathlib.Path, in_use: Store) -> bool:
+    return in_use.where == str(path) and (path.is_fifo() or path.is_char_device())
+
+
+def _unreadable(where: str, why: str | None) -> CannotSecure:
+    return CannotSecure(
+        f"Cannot read {where}\n"
+        f"  why: {why}\n"
+        "  what to do: see that the file is there and that this user may read it, or change "
+        "ssl.keystore.location / ssl.truststore.location"
+    )
+
+
+def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.SSLContext:
     """One side's context.
 
     Raises:
-        CannotSecure: the files are unusable.
+        CannotSecure: a store is malformed, or the key does not belong to the certificate.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if serves else ssl.PROTOCOL_TLS_CLIENT)
     chosen = [_VERSIONS[version] for version in settings.versions]
@@ -95,69 +101,42 @@ def make_context(settings: TlsSettings, *, serves: bool) -> ssl.SSLContext:
         context.verify_mode = _CLIENT_AUTH[settings.client_auth]
     else:
         context.check_hostname = settings.check_host
-    if settings.identity is not None:
-        _load_identity(context, settings.identity)
-    if settings.trusted is not None:
-        _load_trusted(context, settings.trusted)
-    elif not serves:
+    if stores.keystore is not None:
+        _load_keystore(context, stores.keystore)
+    if stores.truststore is not None:
+        with _as_file(stores.truststore, "certificates of authorities") as path:
+            context.load_verify_locations(cafile=path)
+    if not serves and (stores.truststore is None or settings.trusts_system):
         context.load_default_certs()
     return context
 
 
-def _load_identity(context: ssl.SSLContext, pem: Pem) -> None:
+def _load_keystore(context: ssl.SSLContext, store: Store) -> None:
     def ask() -> str:
         raise CannotSecure(
-            f"The key in {_where(pem)} is encrypted, and there is no password for it\n"
+            f"The key in {store.where} is encrypted, and there is no password for it\n"
             "  what to do: set ssl.key.password"
         )
 
-    with _as_file(pem) as path, _explained(pem, "a certificate with its key"):
-        context.load_cert_chain(path, password=ask if pem.password is None else pem.password)
-
-
-def _load_trusted(context: ssl.SSLContext, pem: Pem) -> None:
-    with _explained(pem, "certificates of authorities"):
-        if pem.path is not None:
-            context.load_verify_locations(cafile=pem.path)
-        else:
-            context.load_verify_locations(cadata=pem.text)
+    with _as_file(store, "a certificate with its key") as path:
+        context.load_cert_chain(path, password=ask if store.password is None else store.password)
 
 
 @contextmanager
-def _as_file(pem: Pem) -> Iterator[str | pathlib.Path]:
-    """OpenSSL reads keys from files only. Text from the configuration is passed in memory."""
-    if pem.path is not None:
-        yield pem.path
-        return
-    descriptor = os.memfd_create("quorate-pem", os.MFD_CLOEXEC)
+def _as_file(store: Store, what: str) -> Iterator[str]:
+    """A file in memory, since OpenSSL reads keys from files only. Errors of the block become CannotSecure."""
     try:
-        os.write(descriptor, (pem.text or "").encode())
-        os.lseek(descriptor, 0, os.SEEK_SET)
-        yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)
-
-
-@contextmanager
-def _explained(pem: Pem, what: str) -> Iterator[None]:
-    try:
-        yield
+        with open(os.memfd_create("quorate-pem", os.MFD_CLOEXEC), "wb") as file:
+            file.write(store.pem)
+            file.flush()
+            yield f"/proc/self/fd/{file.fileno()}"
     except ssl.SSLError as error:
         reason = error.reason or str(error)
         raise CannotSecure(
-            f"There are no {what} to be read from {_where(pem)}\n"
+            f"There are no {what} to be read from {store.where}\n"
             f"  why: {reason.replace('_', ' ').lower()}\n"
             "  what to do: write PEM into it: -----BEGIN CERTIFICATE-----, the node's own first, then those that "
             "vouch for it; and for a key -----BEGIN PRIVATE KEY----- in the same file"
         ) from None
     except OSError as error:
-        raise CannotSecure(
-            f"Cannot read {_where(pem)}\n"
-            f"  why: {error.strerror}\n"
-            "  what to do: see that the file is there and that this user may read it, or change "
-            "ssl.keystore.location / ssl.truststore.location"
-        ) from None
-
-
-def _where(pem: Pem) -> str:
-    return "the configuration" if pem.path is None else str(pem.path)
+        raise _unreadable(store.where, error.strerror) from None

@@ -63,6 +63,7 @@ from quorate.metadata.server.config.settings import (
     plugin_setting,
     setting,
 )
+from quorate.metadata.server.config.source import ConfigSource
 from quorate.metadata.server.config.unused_keys import REFUSED_KEYS, REMOVED_KEYS, check_unused
 
 _MEBIBYTE: Final = 1024 * 1024
@@ -248,6 +249,7 @@ class NodeConfig:
     """How each listener lets clients in; one that is missing is in the clear."""
     controller_security: ClientSettings = attrs.field(factory=ClientSettings, repr=False)
     """How this node reaches the controllers."""
+    source: ConfigSource = attrs.field(factory=ConfigSource, repr=False)
 
     @classmethod
     def of(cls, values: Mapping[str, str]) -> Self:
@@ -307,9 +309,7 @@ class NodeConfig:
         reader.check()
         values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
         return cls(
-            **values,
-            static=_static(reader.raw, used),
-            **ways,
+            **values, static=_static(reader.raw, used), source=ConfigSource(raw), **ways
         ), reader.warnings
 
     @classmethod

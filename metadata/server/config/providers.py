@@ -23,8 +23,8 @@ _NAMES: Final = "config.providers"
 _CLASSES: Final = "org.apache.kafka.common.config.provider."
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
 
-_Ask = Callable[[str, str], str]
-"""(path, key) -> value; raises ValueError that says why there is none."""
+_Ask = Callable[[str, str], tuple[str, pathlib.Path | None]]
+"""(path, key) -> (value, the file that has it); raises ValueError that says why there is none."""
 
 
 def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
@@ -53,18 +53,25 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
 
 
 def _replaced(key: str, text: Text, providers: Mapping[str, _Ask], problems: list[Problem]) -> Text:
+    files: dict[pathlib.Path, None] = {}
+
     def ask(match: re.Match[str]) -> str:
         provider = providers.get(match[1])
         if provider is None:
             return match[0]
         try:
-            return provider(match[2] or "", match[3])
+            value, file = provider(match[2] or "", match[3])
         except ValueError as error:
             problems.append(Problem(origin=text.origin, key=key, value=text.value, why=f"{error}."))
             return match[0]
+        if file is not None:
+            files[file] = None
+        return value
 
     bare = None if text.bare is None else _PLACEHOLDER.sub(ask, text.bare)
-    return attrs.evolve(text, value=_PLACEHOLDER.sub(ask, text.value), bare=bare)
+    value = _PLACEHOLDER.sub(ask, text.value)
+    written = None if value == text.value else text.value
+    return attrs.evolve(text, value=value, bare=bare, written=written, files=tuple(files))
 
 
 def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
@@ -88,29 +95,29 @@ def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
 
 
 def _environment(environ: Mapping[str, str], pattern: str | None) -> _Ask:
-    def ask(path: str, key: str) -> str:
+    def ask(path: str, key: str) -> tuple[str, None]:
         if path:
             raise ValueError(f"A variable of the environment has no path; write only its name, {key}")
         if pattern is not None and re.fullmatch(pattern, key) is None:
             raise ValueError(f"The variable {key} is not among those that allowlist.pattern allows")
         if key not in environ:
             raise ValueError(f"There is no variable {key} in the environment")
-        return environ[key]
+        return environ[key], None
 
     return ask
 
 
-def _from_file(path: pathlib.Path, key: str) -> str:
+def _from_file(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
     try:
         texts = read_properties(path)
     except InvalidSettings as error:
         raise ValueError(_why(path, error)) from None
     if key not in texts:
         raise ValueError(f"{path} has no key {key}")
-    return texts[key].value
+    return texts[key].value, path
 
 
-def _from_directory(path: pathlib.Path, key: str) -> str:
+def _from_directory(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
     """The file's content; the line break that editors and `echo` end it with is not part of the value."""
     if pathlib.Path(key).name != key:
         raise ValueError(f"{key} is no name of a file within {path}")
@@ -118,7 +125,7 @@ def _from_directory(path: pathlib.Path, key: str) -> str:
         text = read_text(path / key)
     except InvalidSettings as error:
         raise ValueError(_why(path / key, error)) from None
-    return re.sub(r"\r?\n\Z", "", text)
+    return re.sub(r"\r?\n\Z", "", text), path / key
 
 
 def _why(path: pathlib.Path, error: InvalidSettings) -> str:

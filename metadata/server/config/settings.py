@@ -10,6 +10,7 @@ in `controller.config` and `broker.config`. Nothing here knows what a value is f
 """
 
 import functools
+import pathlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
@@ -78,6 +79,10 @@ class Text:
     origin: str
     bare: str | None = None
     """What would be left without a comment and quotation marks that belong to it only by the letter; None: no such."""
+    written: str | None = None
+    """The value with its placeholders; None: no config provider replaced any."""
+    files: tuple[pathlib.Path, ...] = ()
+    """The files that config providers read for it."""
 
     @property
     def meant(self) -> str:

@@ -8,6 +8,7 @@ import trio
 
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.server.metrics.certificate_metrics import certificate_samples
 from quorate.metadata.server.metrics.declared import Source
 from quorate.metadata.server.metrics.endpoint import Endpoint
 from quorate.metadata.server.metrics.health import Checks, shutdown_check
@@ -15,6 +16,7 @@ from quorate.metadata.server.metrics.image_metrics import image_samples
 from quorate.metadata.server.metrics.node_metrics import CountedListener, listener_samples, node_samples
 from quorate.metadata.server.metrics.page import CONTENT_TYPE, registry_of, render
 from quorate.metadata.server.metrics.process_metrics import LoopLag, ProcessMetrics
+from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.startup import BoundMetrics
 
 _log = structlog.get_logger(__name__)
@@ -26,6 +28,7 @@ async def serve_metrics(
     node: RaftNode | None = None,
     image: Callable[[], MetadataImage | None],
     listeners: Callable[[], Sequence[CountedListener]],
+    certificates: NodeCertificates,
     of_the_role: Source,
     readiness: Callable[[], Checks],
     stop: trio.Event,
@@ -39,6 +42,7 @@ async def serve_metrics(
             *(() if node is None else (partial(node_samples, node),)),
             lambda: () if (now := image()) is None else image_samples(now),
             of_the_role,
+            partial(certificate_samples, certificates),
             lambda: listener_samples([*listeners(), endpoint]),
         ]
     )

@@ -7,7 +7,13 @@ from typing import Final, Literal
 from quorate.broker import metrics as broker
 from quorate.controller import metrics as controller
 from quorate.controller import partition_health
-from quorate.metadata.server.metrics import image_metrics, node_metrics, process_metrics, quorum_metrics
+from quorate.metadata.server.metrics import (
+    certificate_metrics,
+    image_metrics,
+    node_metrics,
+    process_metrics,
+    quorum_metrics,
+)
 from quorate.metadata.server.metrics.declared import Family, Kind
 from tests import ROOT
 
@@ -37,19 +43,21 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
     ("both", "Metadata", declared_in(image_metrics)),
     ("controller", "Controllers only", declared_in(controller) + declared_in(partition_health)),
     ("broker", "Brokers only", declared_in(broker)),
+    ("tls", "Nodes with TLS only", declared_in(certificate_metrics)),
     ("both", "Process", declared_in(process_metrics) + process_metrics.OF_THE_LIBRARY),
 )
 
 
-def families(role: Literal["controller", "broker"]) -> list[Family]:
-    return [family for whose, _, some in _SECTIONS for family in some if whose in ("both", role)]
+def families(role: Literal["controller", "broker"], *, tls: bool = True) -> list[Family]:
+    served = ("both", role, "tls") if tls else ("both", role)
+    return [family for whose, _, some in _SECTIONS for family in some if whose in served]
 
 
-def declared_by(role: Literal["controller", "broker"]) -> set[str]:
+def declared_by(role: Literal["controller", "broker"], *, tls: bool = False) -> set[str]:
     """The names that a parser gives to families: those of counters lose their suffix."""
     return {
         family.name.removesuffix("_total") if family.kind is Kind.COUNTER else family.name
-        for family in families(role)
+        for family in families(role, tls=tls)
     }
 
 

@@ -1,0 +1,249 @@
+"""Finds out whether a keystore and a truststore would work (shell).
+
+The fields of the certificates are checked first, because they give the clearest reason. Then OpenSSL makes handshakes
+in memory, and last with the servers that the node connects to. All of it blocks, so a node calls it in a thread.
+"""
+
+import contextlib
+import socket
+import ssl
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
+from quorate.metadata.network.security.certificates import (
+    Certificate,
+    Fault,
+    FaultKind,
+    certification_path,
+    date_faults,
+    parse_certificates,
+    usage_faults,
+)
+from quorate.metadata.network.security.principals import distinguished_name
+from quorate.metadata.network.security.settings import TlsSettings, TlsUse
+from quorate.metadata.network.security.tls import Store, Stores, make_context
+
+_NO_CHECK_TIME: Final = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME. It reports only the first error, and wrong dates would hide the others."""
+_HANDSHAKE_ROUNDS: Final = 4
+_PEER_TIMEOUT_S: Final = 2.0
+_FATAL: Final = frozenset({FaultKind.DATES, FaultKind.SERVER_USAGE, FaultKind.HANDSHAKE})
+"""Faults with which no connection succeeds. Any renewal without one of them is better."""
+_KNOWN_TO_PEERS: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE, FaultKind.TRUST})
+"""Faults of a client that rest on a guess about its servers' settings."""
+
+
+@attrs.frozen(kw_only=True)
+class Inspection:
+    """The certificates in a pair of stores."""
+
+    stores: Stores
+    chain: Sequence[Certificate]
+    """Of the keystore; empty if there is none, or if its first certificate is malformed."""
+    authorities: Sequence[Certificate]
+    """Of the truststore; empty if nothing is verified with it."""
+
+    @classmethod
+    def of(cls, stores: Stores, settings: TlsSettings, use: TlsUse) -> "Inspection":
+        chain = [] if stores.keystore is None else parse_certificates(stores.keystore.pem)
+        truststore = stores.truststore if use.connects or settings.client_auth != "none" else None
+        authorities = [] if truststore is None else parse_certificates(truststore.pem)
+        return cls(
+            stores=stores,
+            chain=[one for one in chain if one is not None] if chain and chain[0] is not None else [],
+            authorities=[one for one in authorities if one is not None],
+        )
+
+    def path(self, now_s: float) -> list[Certificate]:
+        return certification_path(self.chain, self.authorities, now_s)
+
+    def expiring(self, now_s: float) -> dict[str, Certificate]:
+        """For `keystore` and `truststore`, the certificate at whose expiry the store stops working.
+
+        In a truststore that is the issuer of the keystore's certificate. If it has none, it is the authority that
+        expires last: bundles have authorities that nobody uses.
+        """
+        path = self.path(now_s)
+        own = [one for one in path if one is path[0] or one not in self.authorities]
+        trusted = [one for one in path if one in self.authorities]
+        trusted = trusted or sorted(self.authorities, key=lambda one: one.not_after_s)[-1:]
+        return {
+            store: min(some, key=lambda one: one.not_after_s)
+            for store, some in (("keystore", own), ("truststore", trusted))
+            if some
+        }
+
+
+def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: float) -> list[Fault]:
+    """What can be found without a peer.
+
+    Raises:
+        CannotSecure: the stores cannot be loaded.
+    """
+    path = found.path(now_s)
+    faults = list(date_faults(path, now_s))
+    if found.authorities and not any(one.is_valid(now_s) for one in found.authorities):
+        last = max(found.authorities, key=lambda one: one.not_after_s)
+        faults += [
+            attrs.evolve(fault, why=f"the truststore has no valid authority: {fault.why}")
+            for fault in date_faults([last], now_s)
+        ]
+    if path:
+        presents = use.connects and settings.client_auth != "none"
+        usage = list(usage_faults(path[0], as_server=use.serves, as_client=presents))
+        faults += usage
+        if len(found.chain) > 1 and len(path) == 1 and not path[0].issued(path[0]):
+            faults.append(_lacks_issuer(path[0]))
+        kinds = {fault.kind for fault in usage}
+        if FaultKind.SERVER_USAGE not in kinds:
+            presents = presents and FaultKind.CLIENT_USAGE not in kinds
+            faults += _handshake_faults(found, path, settings, use, presents=presents)
+    return list(dict.fromkeys(faults))
+
+
+def new_faults(
+    renewal: Inspection, in_use: Inspection, settings: TlsSettings, use: TlsUse, now_s: float
+) -> list[Fault]:
+    """The faults that a renewal would bring. A fault that the stores in use have too is no reason to keep them.
+
+    Raises:
+        CannotSecure: the renewal cannot be loaded.
+    """
+    present = faults_of(in_use, settings, use, now_s)
+    faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in present]
+    if any(fault.kind in _FATAL for fault in present):
+        return [fault for fault in faults if fault.kind in _FATAL]
+    last = renewal.path(now_s)[-1:]
+    if last and any(one.issued(last[0]) and not one.issued(one) for one in in_use.chain):
+        faults.append(_lacks_issuer(last[0]))
+    return list(dict.fromkeys(faults))
+
+
+def with_peers(
+    faults: Sequence[Fault],
+    use: TlsUse,
+    peers: Sequence[Address],
+    *,
+    renewal: ssl.SSLContext,
+    in_use: ssl.SSLContext,
+) -> list[Fault]:
+    """The faults of a client's renewal, after a handshake with each of the servers that it connects to."""
+    guesses = [] if use.serves else [fault for fault in faults if fault.kind in _KNOWN_TO_PEERS]
+    if len(guesses) < len(faults):
+        return list(faults)
+    accepted = False
+    for peer in peers:
+        with contextlib.suppress(OSError):  # a peer that is down tells nothing
+            why = _refusal_by(peer, renewal)
+            if why is not None and _refusal_by(peer, in_use) is None:
+                return [*faults, Fault(FaultKind.PEER, f"a handshake with {peer} fails: {why}")]
+            accepted = accepted or why is None
+    return [] if accepted else list(faults)
+
+
+def _lacks_issuer(certificate: Certificate) -> Fault:
+    return Fault(FaultKind.CHAIN, f"the chain lacks {certificate.issuer}, the issuer of {certificate}")
+
+
+# ---- handshakes in memory
+
+
+def _handshake_faults(
+    found: Inspection, path: Sequence[Certificate], settings: TlsSettings, use: TlsUse, *, presents: bool
+) -> Iterator[Fault]:
+    if not use.serves and not presents:
+        return
+    own, keystore = path[0], found.stores.keystore
+    # A peer that trusts the top of the path shows the faults that do not depend on any truststore.
+    anchors = "".join(one.pem for one in path if one is path[-1] or one in found.authorities)
+    anchored = Stores(keystore=keystore, truststore=Store(where="its chain", pem=anchors.encode()))
+    trial = _Trial(settings, anchored, as_server=use.serves, as_client=presents, partial_chain=True)
+    if (why := trial.failure()) is not None:
+        yield Fault(FaultKind.HANDSHAKE, f"a handshake with {own} fails: {why}")
+        return
+    if use.super_users and trial.client_name is not None:
+        principal = use.rules.principal(trial.client_name)
+        if principal not in use.super_users:
+            why = f"{own} gives the principal {principal or '(none)'}, which is not in super.users"
+            yield Fault(FaultKind.PRINCIPAL, why)
+    if use.host and settings.check_host and trial.failure(use.host) is not None:
+        yield Fault(FaultKind.HOST, f"{own} is not valid for the advertised host {use.host}")
+    if use.connects:
+        trial = _Trial(settings, found.stores, as_server=use.serves, as_client=presents)
+        if (why := trial.failure()) is not None:
+            yield Fault(FaultKind.TRUST, f"the node's own truststore does not trust {own}: {why}")
+
+
+class _Trial:
+    """A client and a server with the same stores. `as_server`, `as_client`: whose certificate is verified."""
+
+    def __init__(
+        self,
+        settings: TlsSettings,
+        stores: Stores,
+        *,
+        as_server: bool,
+        as_client: bool,
+        partial_chain: bool = False,
+    ) -> None:
+        settings = attrs.evolve(settings, client_auth="required" if as_client else "none", check_host=False)
+        self._server = make_context(settings, stores, serves=True)
+        self._client = make_context(settings, stores, serves=False)
+        if not as_server:
+            self._client.verify_mode = ssl.CERT_NONE
+        if as_client and (stores.truststore is None or settings.trusts_system):
+            self._server.load_default_certs(ssl.Purpose.CLIENT_AUTH)
+        for context in (self._server, self._client):
+            context.verify_flags |= _NO_CHECK_TIME | (ssl.VERIFY_X509_PARTIAL_CHAIN if partial_chain else 0)
+        self.client_name: str | None = None
+        """The subject of the client's certificate, after a handshake."""
+
+    def failure(self, host: str | None = None) -> str | None:
+        """Why a handshake fails; None: it succeeds. `host`: the name that the server's certificate must have."""
+        self._client.check_hostname = host is not None
+        to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+        server = self._server.wrap_bio(to_server, to_client, server_side=True)
+        try:
+            client = self._client.wrap_bio(to_client, to_server, server_hostname=host)
+            for side in (client, server) * _HANDSHAKE_ROUNDS:
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    side.do_handshake()
+        except ssl.SSLCertVerificationError as error:
+            return error.verify_message
+        except ssl.SSLError as error:
+            return explain_handshake(error)
+        except ValueError:
+            return f"{host} is not a host name"
+        if certificate := server.getpeercert():
+            self.client_name = distinguished_name(certificate["subject"])  # type: ignore[arg-type]
+        return None
+
+
+# ---- handshakes with peers
+
+
+def _refusal_by(peer: Address, context: ssl.SSLContext) -> str | None:
+    """Why a handshake with a server fails; None: it succeeds.
+
+    Raises:
+        OSError: the server does not answer.
+    """
+    with socket.create_connection((peer.host, peer.port), _PEER_TIMEOUT_S) as plain:
+        established = False
+        try:
+            with context.wrap_socket(plain, server_hostname=peer.host) as secured:
+                established = True
+                # In TLS 1.3 a server rejects a certificate after the client's handshake: its alert precedes the end.
+                with contextlib.suppress(OSError):
+                    socket.socket.shutdown(secured, socket.SHUT_WR)
+                secured.recv(1)
+        except ssl.SSLError as error:
+            if not ended_without_a_word(error) and error.reason != "TLSV1_ALERT_DECODE_ERROR":
+                return explain_handshake(error)
+            if not established:
+                raise
+    return None

@@ -1,0 +1,210 @@
+"""The TLS contexts of one listener, and their renewal (shell).
+
+A node may both accept connections and make them with one listener's settings. Both sides change together, and only to
+stores that `tls_checks` finds no new fault in. A refused renewal is checked again until it works or is replaced: a
+certificate becomes valid, a peer learns of a new authority.
+
+`tls_checks` is imported where it is needed. It loads an X.509 parser, which most processes do without.
+"""
+
+import ssl
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import structlog
+
+from quorate.metadata.clock import now_ms, wall_ms
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.security.settings import TlsSettings, TlsUse
+from quorate.metadata.network.security.tls import CannotSecure, Stores, make_context, read_stores
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.certificates import Certificate, Fault
+    from quorate.metadata.network.security.tls_checks import Inspection
+
+READ_EVERY_MS: Final = 1_000
+_RETRY_S: Final = 10.0
+_MAX_PEERS: Final = 5
+
+_log = structlog.get_logger("tls")
+
+
+@attrs.frozen(kw_only=True)
+class _Loaded:
+    """Stores with their contexts."""
+
+    stores: Stores
+    server: ssl.SSLContext | None
+    client: ssl.SSLContext | None
+
+
+@attrs.frozen(kw_only=True)
+class _Refusal:
+    """A renewal that is not in use. `stores` None: it cannot be read."""
+
+    stores: Stores | None
+    why: str
+    at_s: float
+    retry_at_s: float
+
+
+class _Refused(Exception):
+    """A renewal has faults."""
+
+    def __init__(self, faults: "Sequence[Fault]") -> None:
+        reasons = "; ".join(fault.why for fault in faults)
+        super().__init__(f"{reasons}. Correct that before the next restart, which loads them as they are")
+        self.ends_s = [fault.ends_s for fault in faults if fault.ends_s is not None]
+
+
+class TlsContexts:
+    """The contexts for the next connection."""
+
+    def __init__(
+        self, settings: TlsSettings, use: TlsUse, *, reread: Callable[[], TlsSettings] | None = None
+    ) -> None:
+        """`reread` gives the settings as config providers have them now, or raises CannotSecure.
+
+        An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
+        second, and no peer is asked.
+
+        Raises:
+            CannotSecure: the stores cannot be loaded.
+        """
+        self.use = use
+        self._settings = settings
+        self._reread = reread
+        self._loaded = self._load(read_stores(settings))
+        self._inspection: Inspection | None = None
+        self._refusal: _Refusal | None = None
+        self._peers: tuple[Address, ...] = ()
+        self._next_read_ms = 0
+
+    def server(self) -> ssl.SSLContext:
+        return _present(self._current().server)
+
+    def client(self) -> ssl.SSLContext:
+        return _present(self._current().client)
+
+    def client_in_use(self) -> ssl.SSLContext:
+        """As `client`, for other threads than the event loop's."""
+        return _present(self._loaded.client)
+
+    def reached(self, peer: Address) -> None:
+        """Notes a server that completed a handshake. A renewal is tried with the latest ones."""
+        if self._reread is not None:
+            self._peers = tuple(dict.fromkeys((peer, *self._peers)))[:_MAX_PEERS]
+
+    @property
+    def has_refused_renewal(self) -> bool:
+        return self._refusal is not None
+
+    def faults(self, now_s: float) -> "list[Fault]":
+        """Of the stores in use."""
+        from quorate.metadata.network.security.tls_checks import faults_of
+
+        return faults_of(self._in_use(), self._settings, self.use, now_s)
+
+    def expiring(self, now_s: float) -> "dict[str, Certificate]":
+        """See `Inspection.expiring`."""
+        return self._in_use().expiring(now_s)
+
+    def renew(self, now_s: float) -> bool:
+        """Reads the stores, and adopts what has changed and would work. Returns whether it did. Blocks."""
+        try:
+            stores = self._read()
+            if stores == self._loaded.stores:
+                self._refusal = None
+                return False
+            if (
+                self._is_waiting(stores, now_s) or stores != self._read()
+            ):  # the second: files are being written
+                return False
+        except CannotSecure as error:
+            self._refuse(None, error, now_s)
+            return False
+        for candidate in self._candidates(stores):
+            try:
+                self._adopt(candidate, now_s)
+            except (CannotSecure, _Refused) as error:
+                if candidate == stores:
+                    self._refuse(stores, error, now_s)
+            else:
+                if candidate == stores:
+                    self._refusal = None
+                return True
+        return False
+
+    def _current(self) -> _Loaded:
+        if self._reread is None and now_ms() >= self._next_read_ms:
+            self._next_read_ms = now_ms() + READ_EVERY_MS
+            self.renew(wall_ms() / 1000)
+        return self._loaded
+
+    def _read(self) -> Stores:
+        return read_stores(self._settings if self._reread is None else self._reread(), self._loaded.stores)
+
+    def _is_waiting(self, stores: Stores, now_s: float) -> bool:
+        refusal = self._refusal
+        return refusal is not None and refusal.stores == stores and refusal.at_s <= now_s < refusal.retry_at_s
+
+    def _candidates(self, stores: Stores) -> Iterator[Stores]:
+        """Both stores, then each alone: a bad file does not hold up the renewal of the other."""
+        yield stores
+        if self._replaces_both(stores):
+            yield attrs.evolve(self._loaded.stores, truststore=stores.truststore)
+            yield attrs.evolve(self._loaded.stores, keystore=stores.keystore)
+
+    def _replaces_both(self, stores: Stores) -> bool:
+        in_use = self._loaded.stores
+        return stores.keystore != in_use.keystore and stores.truststore != in_use.truststore
+
+    def _adopt(self, stores: Stores, now_s: float) -> None:
+        """Raises CannotSecure or _Refused, and then changes nothing."""
+        from quorate.metadata.network.security.tls_checks import Inspection, new_faults, with_peers
+
+        loaded = self._load(stores)
+        renewal = Inspection.of(stores, self._settings, self.use)
+        faults = new_faults(renewal, self._in_use(), self._settings, self.use, now_s)
+        # Nodes that all get a new authority and a new certificate at once would wait for each other for ever.
+        asks_peers = not (self.use.serves and self._replaces_both(stores))
+        if asks_peers and loaded.client is not None:
+            in_use = self.client_in_use()
+            faults = with_peers(faults, self.use, self._peers, renewal=loaded.client, in_use=in_use)
+        if faults:
+            raise _Refused(faults)
+        former = self._loaded.stores
+        pairs = ((stores.keystore, former.keystore), (stores.truststore, former.truststore))
+        self._loaded, self._inspection = loaded, renewal
+        files = [new.where for new, old in pairs if new is not None and new != old]
+        _log.info("certificates were read again", listener=self.use.name, files=files)
+
+    def _refuse(self, stores: Stores | None, error: Exception, now_s: float) -> None:
+        why = str(error)
+        if self._refusal is None or (self._refusal.stores, self._refusal.why) != (stores, why):
+            _log.error(
+                "changed certificates cannot be used; the former ones stay", listener=self.use.name, why=why
+            )
+        retry_at_s = min([now_s + _RETRY_S, *(error.ends_s if isinstance(error, _Refused) else ())])
+        self._refusal = _Refusal(stores=stores, why=why, at_s=now_s, retry_at_s=retry_at_s)
+
+    def _load(self, stores: Stores) -> _Loaded:
+        return _Loaded(
+            stores=stores,
+            server=make_context(self._settings, stores, serves=True) if self.use.serves else None,
+            client=make_context(self._settings, stores, serves=False) if self.use.connects else None,
+        )
+
+    def _in_use(self) -> "Inspection":
+        from quorate.metadata.network.security.tls_checks import Inspection
+
+        if self._inspection is None:
+            self._inspection = Inspection.of(self._loaded.stores, self._settings, self.use)
+        return self._inspection
+
+
+def _present(context: ssl.SSLContext | None) -> ssl.SSLContext:
+    if context is None:
+        raise LookupError("these TLS settings are not used for this side of a connection")
+    return context

@@ -1,0 +1,70 @@
+"""Finds what has changed in a running node's file and in the files of its config providers (shell)."""
+
+import contextlib
+import os
+import pathlib
+from collections.abc import Callable
+
+import attrs
+
+from quorate.metadata.server.config import files as config_files
+from quorate.metadata.server.config.providers import resolved
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Text
+
+
+@attrs.frozen
+class ConfigSource:
+    """All that a node was given, with its origins. It has no part in the equality of configurations."""
+
+    raw: RawSettings = attrs.field(factory=lambda: RawSettings.of({}), eq=False, repr=False)
+
+    def provided_now(self, is_wanted: Callable[[str], bool]) -> dict[str, str]:
+        """All values of the node's settings. Those of the wanted keys are asked from their providers again.
+
+        Raises:
+            InvalidSettings: a provider no longer has a value.
+        """
+        values = {key: text.value for key, text in self.raw.texts.items()}
+        again = {
+            key: Text(text.written, text.origin)
+            for key, text in self.raw.texts.items()
+            if text.written is not None and is_wanted(key) and _can_be_read_again(text)
+        }
+        if again:
+            providers = {
+                key: text for key, text in self.raw.texts.items() if key.startswith("config.providers")
+            }
+            found = resolved(attrs.evolve(self.raw, texts=providers | again), os.environ)
+            values |= {key: found.texts[key].value for key in again}
+        return values
+
+    def keys_that_need_a_restart(self, is_reloaded: Callable[[str], bool]) -> list[str]:
+        """The keys that a restart would read differently. `is_reloaded`: a provider's new value needs none."""
+        changed = set()
+        # A file that is being written or is invalid has no values to compare.
+        with contextlib.suppress(InvalidSettings):
+            provided = self.provided_now(lambda key: not is_reloaded(key))
+            changed |= {key for key, text in self.raw.texts.items() if provided[key] != text.value}
+        if os.path.isfile(self.raw.file):
+            with contextlib.suppress(InvalidSettings):
+                changed |= _edited_keys(self.raw, config_files.read(pathlib.Path(self.raw.file)))
+        return sorted(changed)
+
+
+def _edited_keys(raw: RawSettings, file: RawSettings) -> set[str]:
+    before = {key: text.written or text.value for key, text in raw.texts.items()}
+    after = {key: text.value for key, text in file.texts.items()}
+    overridden = {key for key, text in raw.texts.items() if not text.origin.startswith(f"{raw.file}:")}
+    return {key for key in (before.keys() | after.keys()) - overridden if before.get(key) != after.get(key)}
+
+
+def _can_be_read_again(text: Text) -> bool:
+    """The environment does not change, and a pipe can be read only once."""
+    return bool(text.files) and not any(_is_stream(file) for file in text.files)
+
+
+def _is_stream(file: pathlib.Path) -> bool:
+    try:
+        return file.is_fifo() or file.is_char_device()
+    except OSError:
+        return False

@@ -1,0 +1,262 @@
+"""A node's certificates: loads them, renews them, and says what an operator has to know of them (shell).
+
+One task reads the stores every second, in a thread, whether they come from files or from config providers. It also
+reports the changes that do not take effect: edits of the node's file, and dynamic broker configs.
+"""
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import structlog
+import trio
+
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.configs.keys import base_name
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import SecurityProtocol
+from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.settings import (
+    STORE_KEYS,
+    ClientSettings,
+    Given,
+    TlsSettings,
+    TlsUse,
+    listener_prefix,
+    with_stores,
+)
+from quorate.metadata.network.security.tls import CannotSecure
+from quorate.metadata.network.security.tls_contexts import READ_EVERY_MS, TlsContexts
+from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.settings import InvalidSettings
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.certificates import Certificate
+
+_DAY_S: Final = 86_400
+WARN_BEFORE_S: Final = 14 * _DAY_S
+"""The alert rule QuorateCertificateExpiresSoon has the same threshold."""
+_ZOOKEEPER: Final = "zookeeper"
+_ZOOKEEPER_PASSWORD: Final = "zookeeper.ssl.keystore.password"
+_MAX_NAMED_KEYS: Final = 20
+
+_log = structlog.get_logger("tls")
+
+
+class NodeCertificates:
+    """All TLS contexts of a node, by listener."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        *,
+        connects: Mapping[str, ClientSettings] | None = None,
+        zookeeper: TlsSettings | None = None,
+    ) -> None:
+        """`connects`: by listener, the settings for other nodes than the controllers. `zookeeper`: for the ensemble.
+
+        Raises:
+            CannotSecure: a store cannot be loaded.
+        """
+        self._config = config
+        self._controller_listener = next(iter(config.controller_listener_names), "")
+        self._clients = {self._controller_listener: config.controller_security, **(connects or {})}
+        sides = (*self._clients.items(), *config.listener_security.items())
+        settings = {name: side.tls for name, side in sides if side.tls is not None}
+        self.by_listener = {
+            name: TlsContexts(tls, self._use(name), reread=partial(self._reread, name, tls))
+            for name, tls in settings.items()
+        }
+        self.zookeeper = None if zookeeper is None else self._for_zookeeper(zookeeper)
+        """None: there is no TLS, or the client has to read the files for each connection."""
+        if self.zookeeper is not None:
+            self.by_listener[_ZOOKEEPER] = self.zookeeper
+        self._checked: set[str] = set()
+        self._errors: set[type[Exception]] = set()
+        self._announced: dict[tuple[str, str], tuple[Certificate, int]] = {}
+        self._needs_restart: list[str] = []
+        self._ignored: dict[int, dict[str, str]] = {}
+
+    def login(self, listener: str | None = None) -> ClientLogin:
+        """How the node connects to a listener of other nodes; by default, to the controllers."""
+        name = self._controller_listener if listener is None else listener
+        return ClientLogin(self._clients[name], self.by_listener.get(name))
+
+    def expiring(self, now_s: float) -> "Iterator[tuple[str, str, Certificate]]":
+        """(listener, store, the certificate at whose expiry that store stops working)."""
+        for name, contexts in self.by_listener.items():
+            for store, certificate in contexts.expiring(now_s).items():
+                yield name, store, certificate
+
+    async def start(
+        self,
+        nursery: trio.Nursery,
+        image: Callable[[], MetadataImage | None],
+        *,
+        of_all_brokers: bool = False,
+    ) -> None:
+        """Checks the certificates, and goes on doing so until the nursery is cancelled.
+
+        `of_all_brokers`: in ZooKeeper mode only the controller has an image, so it reports for all brokers.
+        """
+
+        async def check_in_thread() -> None:
+            found = image()
+            brokers = found.cluster.brokers if found and of_all_brokers else [self._config.node_id]
+            with self._reporting_errors():  # no thread can be started
+                await trio.to_thread.run_sync(
+                    self.check, wall_ms() / 1000, found, brokers, abandon_on_cancel=True
+                )
+
+        async def repeat() -> None:
+            while True:
+                await trio.sleep(READ_EVERY_MS / 1000)
+                await check_in_thread()
+
+        if self.by_listener:
+            await check_in_thread()
+            nursery.start_soon(repeat)
+
+    def check(self, now_s: float, image: MetadataImage | None = None, brokers: Iterable[int] = ()) -> None:
+        """One round: renewals, expiry, changes without effect. Blocks."""
+        for name, contexts in self.by_listener.items():
+            with self._reporting_errors():
+                if contexts.renew(now_s) or name not in self._checked:
+                    self._checked.add(name)
+                    self._warn_of_faults(contexts, now_s)
+        with self._reporting_errors():
+            self._announce_expiry(now_s)
+            self._warn_of_edits()
+            if image is not None:
+                self._warn_of_dynamic_configs(image, brokers)
+
+    @contextlib.contextmanager
+    def _reporting_errors(self) -> Iterator[None]:
+        """The certificates in use go on working, so no error here ends the node. Each type is logged once."""
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001  logged
+            if type(error) not in self._errors:
+                self._errors.add(type(error))
+                _log.exception("checking the certificates failed; those in use stay")
+
+    # ---- settings
+
+    def _use(self, name: str) -> TlsUse:
+        config = self._config
+        listener, client = config.listener_security.get(name), self._clients.get(name)
+        use = TlsUse(
+            name=name,
+            serves=listener is not None,
+            connects=client is not None,
+            host=next((one.host for one in config.advertised_listeners if one.name == name), None),
+        )
+        # Only a node that has the listener too knows the rules by which its peers make principals.
+        by_certificate = listener is not None and listener.protocol is SecurityProtocol.SSL
+        if listener is not None and by_certificate and config.has_authorizer:
+            super_users = frozenset() if config.allow_everyone_if_no_acl_found else config.super_users
+            return attrs.evolve(use, rules=listener.rules, super_users=super_users)
+        return use
+
+    def _for_zookeeper(self, settings: TlsSettings) -> TlsContexts | None:
+        """A controller serves without ZooKeeper, so these files do not keep it from starting."""
+        use = TlsUse(name=_ZOOKEEPER, connects=True)
+        try:
+            return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))
+        except CannotSecure as error:
+            _log.warning("the certificates for ZooKeeper cannot be used", why=str(error))
+            return None
+
+    def _provided(self, is_wanted: Callable[[str], bool]) -> Mapping[str, str]:
+        try:
+            return self._config.source.provided_now(is_wanted)
+        except InvalidSettings as error:
+            raise CannotSecure("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
+
+    def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
+        def refuse(key: str, why: str) -> None:
+            raise CannotSecure(f"{key}: {why}")
+
+        texts, prefix = self._config.source.raw.texts, listener_prefix(name)
+        keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()
+        if not any(texts[key].files for key in keys):
+            return settings
+        return with_stores(settings, Given(self._provided(lambda key: key in keys), refuse, prefix))
+
+    def _reread_zookeeper(self, settings: TlsSettings) -> TlsSettings:
+        password = self._provided(lambda key: key == _ZOOKEEPER_PASSWORD).get(_ZOOKEEPER_PASSWORD)
+        if settings.identity is None or password is None:
+            return settings
+        return attrs.evolve(settings, identity=attrs.evolve(settings.identity, password=password.strip()))
+
+    # ---- what the operator is told
+
+    def _warn_of_faults(self, contexts: TlsContexts, now_s: float) -> None:
+        from quorate.metadata.network.security.certificates import FaultKind
+
+        for fault in contexts.faults(now_s):
+            # A client's certificate may well come from another authority than its servers' do.
+            if contexts.use.serves or fault.kind is not FaultKind.TRUST:
+                _log.warning(
+                    "connections may fail with this certificate", listener=contexts.use.name, why=fault.why
+                )
+
+    def _announce_expiry(self, now_s: float) -> None:
+        """Once for each certificate, and once a day from `WARN_BEFORE_S` before its expiry on."""
+        from quorate.metadata.network.security.certificates import time_text
+
+        for name, store, certificate in self.expiring(now_s):
+            left_s = certificate.not_after_s - now_s
+            day = int(min(left_s, WARN_BEFORE_S) // _DAY_S)
+            if self._announced.get((name, store)) == (certificate, day):
+                continue
+            self._announced[name, store] = (certificate, day)
+            log = _log.bind(
+                listener=name,
+                store=store,
+                subject=certificate.subject,
+                until=time_text(certificate.not_after_s),
+            )
+            if left_s < 0:
+                log.error("a certificate has expired: new connections fail until it is renewed")
+            elif left_s < WARN_BEFORE_S:
+                log.warning("a certificate expires soon: renew it", days_left=day)
+            else:
+                log.info("using a certificate")
+
+    def _warn_of_edits(self) -> None:
+        keys = self._config.source.keys_that_need_a_restart(
+            lambda key: base_name(key) in STORE_KEYS or key == _ZOOKEEPER_PASSWORD
+        )
+        if keys and keys != self._needs_restart:
+            _log.warning(
+                "the configuration has changed: these keys need a restart to take effect",
+                file=self._config.source.raw.file,
+                keys=keys[:_MAX_NAMED_KEYS],
+            )
+        self._needs_restart = keys
+
+    def _warn_of_dynamic_configs(self, image: MetadataImage, brokers: Iterable[int]) -> None:
+        ignored = {broker: self._ignored_configs(image, broker) for broker in brokers}
+        for broker, configs in ignored.items():
+            if configs and configs != self._ignored.get(broker):
+                _log.warning(
+                    "dynamic TLS configs have no effect: set them in the node's file and restart it",
+                    node=broker,
+                    keys=sorted(configs)[:_MAX_NAMED_KEYS],
+                )
+        self._ignored = ignored
+
+    def _ignored_configs(self, image: MetadataImage, broker: int) -> dict[str, str]:
+        """Kafka's way to reload a file is to set its location again. That works here too, so it is left out."""
+        texts = self._config.source.raw.texts if broker == self._config.node_id else {}
+        ignored = {}
+        for key, value in image.configs.of(BROKER, str(broker)).items():
+            if base_name(key).startswith("ssl."):
+                static = texts.get(key) or texts.get(base_name(key))
+                if static is None or static.value.strip() != value.strip():
+                    ignored[key] = value
+        return ignored
