@@ -5,6 +5,52 @@ tests:
   - interval: 1m
     input_series:
       - series: up{job="quorate", instance="a"}
+        values: 1x9 stale
+      - series: up{job="quorate-other", instance="b"}
+        values: 1x19
+    alert_rule_test:
+      - {alertname: QuorateNoTargets, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateNoTargets
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations: &no-targets
+              summary: No node of the cluster is a target any more. Check its pods and their discovery.
+
+  # There never was a target.
+  - interval: 1m
+    input_series: []
+    alert_rule_test:
+      - alertname: QuorateNoTargets
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: *no-targets
+
+  # Voter b is down from minute 5, and no target from minute 10. Broker c does not make up for it.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="a"}', values: 1x19}
+      - {series: 'up{job="quorate", instance="b"}', values: 1x4 0x4 stale}
+      - {series: 'up{job="quorate", instance="c"}', values: 1x19}
+      - {series: 'quorate_controller_active{job="quorate", instance="a"}', values: 1x19}
+      - {series: 'quorate_quorum_voters{job="quorate", instance="a"}', values: 2x19}
+      - {series: 'quorate_quorum_voter{job="quorate", instance="a"}', values: 1x19}
+      - {series: 'quorate_quorum_voter{job="quorate", instance="b"}', values: 1x4 stale}
+      - {series: 'quorate_quorum_voter{job="quorate", instance="c"}', values: 0x19}
+    alert_rule_test:
+      - {alertname: QuorateVoterWithoutTarget, eval_time: 4m, exp_alerts: []}
+      - {alertname: QuorateVoterWithoutTarget, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVoterWithoutTarget
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
+
+  - interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
         values: 1x9 0x9
     alert_rule_test:
       - {alertname: QuorateNodeDown, eval_time: 9m, exp_alerts: []}

@@ -8,6 +8,26 @@ groups:
         annotations:
           summary: The node does not answer. Check its process and its log.
 
+      # With discovery by DNS, a pod without an address has no `up` series. One cluster of several is missed for a day.
+      - alert: QuorateNoTargets
+        expr: |
+          (count by (job) (last_over_time(up{job=~"quorate.*"}[1d])) unless count by (job) (up{job=~"quorate.*"}))
+          or on () absent(up{job=~"quorate.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of the cluster is a target any more. Check its pods and their discovery.
+
+      # A target that does not answer may be a voter, and raises QuorateNodeDown.
+      - alert: QuorateVoterWithoutTarget
+        expr: |
+          max by (job) (quorate_quorum_voters and on (job, instance) quorate_controller_active == 1)
+          > sum by (job) (quorate_quorum_voter) + sum by (job) (up{job=~"quorate.*"} == bool 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
+
       - alert: QuorateNoActiveController
         expr: count by (job) (up{job=~"quorate.*"}) unless on (job) quorate_controller_active == 1
         for: 1m
