@@ -345,6 +345,24 @@ def test_an_assignment_is_proposed(ask, topic, tmp_path):
     assert ask(f"{line} 77")[0] == 1
 
 
+def test_a_proposed_assignment_keeps_each_partitions_number_of_replicas(ask, topic, tmp_path):
+    ask(f"topics create --topic {topic} --replica-assignment 101:102,102:101")
+    plan = _file(
+        tmp_path, {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [101]}]}
+    )
+    assert ask(f"partitions reassign execute --additional --reassignment-json-file {plan}")[0] == 0
+    file = _file(tmp_path, {"version": 1, "topics": [{"topic": topic}]})
+
+    def counts(side):
+        _, found = ask(
+            f"partitions reassign generate --topics-to-move-json-file {file} --broker-list 101,102"
+        )
+        return [len(one["replicas"]) for one in found[side]["partitions"]]
+
+    assert any(counts("current") == [1, 2] for _ in range(200))
+    assert counts("proposed") == [1, 2]
+
+
 # --- acls
 
 

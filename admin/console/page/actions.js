@@ -37,6 +37,7 @@ function control(name, value) {
 function keepOnPage(heading, result) {
   const kept = card(heading, el("button", { onclick: () => kept.remove() }, "Dismiss"), result);
   document.getElementById("changes").append(kept);
+  kept.scrollIntoView({ block: "nearest" });
 }
 
 function openDialog({ action, title, fields }, given) {
