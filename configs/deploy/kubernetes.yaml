@@ -1,4 +1,4 @@
-# Three controllers, for Kubernetes 1.31 or newer. docs/deploy.md shows the first start.
+# Three controllers, for Kubernetes 1.31 or newer. docs/deploy.md shows the first start, updates and scaling.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -80,11 +80,15 @@ kind: StatefulSet
 metadata:
   name: quorate
 spec:
+  # Before lowering this, run `quorate quorum remove-controller` for each pod that will go.
   replicas: 3
   serviceName: quorate-peers
   # The default waits for the first pod to be ready, which it never is alone.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  # A rolling update would delete a ready pod while another one is down. kubernetes-update.sh replaces the pods.
+  updateStrategy: {type: OnDelete}
+  # How long all pods must have been ready before that script replaces the next one.
+  minReadySeconds: 35
   selector:
     matchLabels:
       app.kubernetes.io/name: quorate
@@ -172,6 +176,8 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
+            # Cluster DNS may give the other voters this pod's former address for 30 s. No drain may go on before that.
+            initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

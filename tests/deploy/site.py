@@ -16,7 +16,7 @@ import sys
 import time
 import urllib.parse
 from collections.abc import Callable
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import yaml
 
@@ -35,6 +35,7 @@ from tests.deploy.files import (
 from tests.e2e.test_metrics import ask
 
 PODS: Final = range(STATEFUL_SET["replicas"])
+MOST_PODS: Final = 5
 WITHIN_S: Final = 180
 
 
@@ -55,8 +56,8 @@ class Site:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
         self._directory = directory
         self._stack = stack
-        self._listeners = [f"{LOOPBACK}:{ports.claim(rng)}" for _ in PODS]
-        self._metrics = [Address(LOOPBACK, ports.claim(rng)) for _ in PODS]
+        self._listeners = [f"{LOOPBACK}:{ports.claim(rng)}" for _ in range(MOST_PODS)]
+        self._metrics = [Address(LOOPBACK, ports.claim(rng)) for _ in range(MOST_PODS)]
         self._prometheus = Address(LOOPBACK, ports.claim(rng))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         cluster_id, *directory_ids = (uuid_to_text(random_uuid(rng)) for _ in range(4))
@@ -77,7 +78,8 @@ class Site:
         inits = [self._in_pod(pod, POD["initContainers"][0]["command"]) for pod in pods]
         assert not any(init.wait(WITHIN_S) for init in inits)
         for pod in pods:
-            self.processes[pod] = self._in_pod(pod, ["quorate", *POD["containers"][0]["args"]])
+            with (self._directory / f"pod-{pod}.log").open("w") as log:
+                self.processes[pod] = self._in_pod(pod, ["quorate", *POD["containers"][0]["args"]], log)
 
     def kill(self, pod: int) -> None:
         self.processes[pod].kill()
@@ -86,6 +88,17 @@ class Site:
     def passes(self, pod: int, probe: str) -> bool:
         return ask(self._metrics[pod], path=POD["containers"][0][probe]["httpGet"]["path"])[0] == 200
 
+    def execute(self, pod: int, *command: str) -> int:
+        """As `kubectl exec`; returns the exit code."""
+        return self._in_pod(pod, [*command]).wait(WITHIN_S)
+
+    def metric(self, pod: int, name: str) -> float | None:
+        found = re.search(rf"^{name} (\S+)", ask(self._metrics[pod], path="/metrics")[2], re.MULTILINE)
+        return None if found is None else float(found[1])
+
+    def log(self, pod: int) -> str:
+        return (self._directory / f"pod-{pod}.log").read_text()
+
     def health_check(self, pod: int) -> int:
         return self._in_pod(pod, json.loads(instruction("HEALTHCHECK").partition("CMD")[2])).wait(WITHIN_S)
 
@@ -93,7 +106,7 @@ class Site:
         config = prometheus_file("prometheus.yml")
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
         (job,) = config["scrape_configs"]
-        job["static_configs"] = [{"targets": [str(address) for address in self._metrics]}]
+        job["static_configs"] = [{"targets": [str(self._metrics[pod]) for pod in PODS]}]
         (self._directory / "prometheus.yml").write_text(yaml.safe_dump(config))
         shutil.copy(DEPLOY / "prometheus" / "alerts.yml", self._directory)
         files = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]
@@ -111,7 +124,7 @@ class Site:
         peer = rf"quorate-(\d)\.(?:\$DOMAIN|{STATEFUL_SET['serviceName']}\.kafka\.svc):9093"
         text = (
             re.sub(peer, lambda found: self._listeners[int(found[1])], text)
-            .replace("quorate:9093", ",".join(self._listeners))
+            .replace("quorate:9093", ",".join(self._listeners[: len(PODS)]))
             .replace("//:9093", f"//{self._listeners[pod]}")
             .replace("/etc/quorate", str(self._directory / f"config-{pod}"))
             .replace("/var/lib/quorate", str(self.volume(pod)))
@@ -119,14 +132,16 @@ class Site:
         assert ":9093" not in text, "an address that no Service provides"
         return str(self._metrics[pod]) if text.endswith(":9464") else text
 
-    def _in_pod(self, pod: int, command: list[str]) -> subprocess.Popen[bytes]:
+    def _in_pod(self, pod: int, command: list[str], log: IO[str] | None = None) -> subprocess.Popen[bytes]:
         variables = {"PATH": f"{sys.prefix}/bin:{os.defpath}", **pod_variables(pod, self.config_maps)}
         environment = {name: self._local(value, pod) for name, value in variables.items()}
-        return self._spawn([self._local(word, pod) for word in command], environment)
+        return self._spawn([self._local(word, pod) for word in command], environment, log)
 
     def _spawn(
-        self, command: list[str], environment: dict[str, str] | None = None
+        self, command: list[str], environment: dict[str, str] | None = None, log: IO[str] | None = None
     ) -> subprocess.Popen[bytes]:
-        process = self._stack.enter_context(subprocess.Popen(command, cwd=self._directory, env=environment))
+        process = self._stack.enter_context(
+            subprocess.Popen(command, cwd=self._directory, env=environment, stdout=log, stderr=log)
+        )
         self._stack.callback(process.kill)
         return process

@@ -56,6 +56,14 @@ def test_a_quorum_without_a_majority_can_start_again() -> None:
     assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
 
 
+def test_no_update_or_drain_outruns_the_quorum_or_the_dns_cache() -> None:
+    dns_cache_s = 30
+
+    assert STATEFUL_SET["updateStrategy"] == {"type": "OnDelete"}
+    assert STATEFUL_SET["minReadySeconds"] > dns_cache_s
+    assert POD["containers"][0]["readinessProbe"]["initialDelaySeconds"] > dns_cache_s
+
+
 def test_clients_and_evictions_follow_readiness() -> None:
     labels = STATEFUL_SET["template"]["metadata"]["labels"]
     clients = MANIFESTS["Service", "quorate"]["spec"]

@@ -11,6 +11,7 @@ import pytest
 from tests.deploy.files import DASHBOARD, alerts
 from tests.deploy.site import PODS, WITHIN_S, Site, until
 from tests.e2e.conftest import full, needs
+from tests.sizes import size
 
 pytestmark = pytest.mark.e2e
 
@@ -85,3 +86,29 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
 
     site.processes[2].terminate()
     assert site.processes[2].wait(WITHIN_S) == 0
+
+
+def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: Site) -> None:
+    """The steps of docs/deploy.md."""
+    added = range(len(PODS), size(4, full=5))
+    start_ready(site, *PODS)
+    del site.config_maps["quorate-first-start", "directory-ids"]
+    start_ready(site, *added)
+
+    def quorum(*words: str) -> None:
+        assert site.execute(0, "quorate", "quorum", *words, "--bootstrap=quorate:9093", "--timeout=120") == 0
+
+    for pod in reversed(added):
+        quorum("remove-controller", str(pod))
+    site.kill(added[0])
+    site.start(added[0])  # auto-join is on
+    until(lambda: "stays an observer" in site.log(added[0]))
+    assert not site.passes(added[0], "readinessProbe")
+    for pod in added:
+        site.kill(pod)
+        quorum("unregister-controller", f"--id={pod}")
+
+    site.kill(2)
+    committed = site.metric(0, "quorate_quorum_high_watermark")
+    until(lambda: site.metric(0, "quorate_quorum_high_watermark") > committed + 2)
+    assert site.metric(0, "quorate_quorum_voters") == len(PODS)

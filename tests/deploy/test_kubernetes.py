@@ -1,0 +1,168 @@
+"""The manifests and kubernetes-update.sh on a real API server and its controllers. The tests act as kubelets."""
+
+import contextlib
+import datetime
+import json
+import os
+import random
+import shutil
+import subprocess
+
+import pytest
+
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from tests.deploy.files import DEPLOY
+from tests.deploy.site import until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+NAMES = ["quorate-0", "quorate-1", "quorate-2"]
+
+
+class ControlPlane:
+    def __init__(self, directory, stack):
+        self._directory, self._stack = directory, stack
+        self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory), "KUBECONFIG": "config"}
+
+    def start(self, client_port, peer_port, api_port):
+        subprocess.run(
+            ["openssl", "genrsa", "-out", self._directory / "key"], check=True, capture_output=True
+        )
+        (self._directory / "tokens").write_text("test,test,1,system:masters\n")
+        server = {"server": f"https://{LOOPBACK}:{api_port}", "certificate-authority": "certs/apiserver.crt"}
+        config = {
+            "current-context": "test",
+            "clusters": [{"name": "test", "cluster": server}],
+            "users": [{"name": "test", "user": {"token": "test"}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        }
+        (self._directory / "config").write_text(json.dumps(config))
+        etcd, peer = f"http://{LOOPBACK}:{client_port}", f"http://{LOOPBACK}:{peer_port}"
+        self._serve(
+            f"etcd --listen-client-urls={etcd} --advertise-client-urls={etcd} --listen-peer-urls={peer} "
+            f"--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
+        )
+        self._serve(
+            f"kube-apiserver --etcd-servers={etcd} --bind-address={LOOPBACK} --advertise-address={LOOPBACK} "
+            f"--endpoint-reconciler-type=none --secure-port={api_port} --cert-dir=certs --token-auth-file=tokens "
+            "--service-account-key-file=key --service-account-signing-key-file=key --service-account-issuer=test "
+            "--service-cluster-ip-range=10.0.0.0/24 --disable-admission-plugins=ServiceAccount"
+        )
+        until(lambda: self.kubectl("get", "namespace", "default", check=False))
+        self._serve(
+            "kube-controller-manager --kubeconfig=config --controllers=statefulset,disruption --leader-elect=false "
+            "--secure-port=0"
+        )
+
+    def _serve(self, line):
+        with (self._directory / f"{line.split()[0]}.log").open("w") as log:
+            self._spawn(line.split(), log)
+
+    def _spawn(self, words, output, **variables):
+        environment = self._environment | variables
+        process = subprocess.Popen(words, cwd=self._directory, env=environment, stdout=output, stderr=output)
+        self._stack.enter_context(process)
+        self._stack.callback(process.kill)
+        return process
+
+    def kubectl(self, *words, check=True):
+        done = subprocess.run(
+            ["kubectl", *words],
+            cwd=self._directory,
+            env=self._environment,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0 or not check, done.stderr
+        return done.stdout
+
+    def pods(self):
+        """Name -> uid, which is another one after a replacement."""
+        items = json.loads(self.kubectl("get", "pods", "--output=json"))["items"]
+        return {one["metadata"]["name"]: one["metadata"]["uid"] for one in items}
+
+    def replaced_since(self, before):
+        return [name for name, uid in self.pods().items() if uid != before[name]]
+
+    def report(self, pod, *, ready):
+        now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        status = {
+            "phase": "Running",
+            "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": now}],
+        }
+        self.kubectl(
+            "patch", "pod", pod, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status})
+        )
+
+    def set_image(self, image):
+        self.kubectl("set", "image", "statefulset/quorate", f"controller={image}")
+
+    def update(self, within_s):
+        return self._spawn(
+            [DEPLOY / "kubernetes-update.sh", "--namespace=default"], None, WITHIN=str(within_s)
+        )
+
+
+@pytest.fixture
+def plane(tmp_path):
+    for program in ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "openssl"):
+        if not shutil.which(program):
+            pytest.skip(f"{program} is not installed")
+    with contextlib.ExitStack() as stack:
+        ports, rng = stack.enter_context(HeldPorts()), random.Random()
+        made = ControlPlane(tmp_path, stack)
+        made.start(*(ports.claim(rng) for _ in range(3)))
+        made.kubectl("apply", "--validate=strict", "--filename", str(DEPLOY / "kubernetes.yaml"))
+        made.kubectl("patch", "statefulset/quorate", "-p", '{"spec": {"minReadySeconds": 1}}')
+        until(lambda: [*made.pods()] == NAMES)
+        for name in NAMES:
+            made.report(name, ready=True)
+        made.kubectl(
+            "wait", "statefulset/quorate", "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m"
+        )
+        yield made
+
+
+def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane):
+    plane.report("quorate-0", ready=False)
+    before = plane.pods()
+    plane.kubectl("rollout", "restart", "statefulset/quorate")
+
+    assert plane.update(within_s=10).wait() == 1
+    assert plane.replaced_since(before) == ["quorate-0"]
+
+    update = plane.update(within_s=180)
+    for started, replaced in (("quorate-0", ["quorate-0", "quorate-2"]), ("quorate-2", NAMES)):
+        plane.report(started, ready=True)
+        until(lambda replaced=replaced: plane.replaced_since(before) == replaced)
+    assert update.poll() is None
+    plane.report("quorate-1", ready=True)
+    assert update.wait() == 0
+
+
+def test_a_bad_image_costs_one_pod_and_the_previous_manifest_repairs_it(plane):
+    before = plane.pods()
+    plane.set_image("quorate:bad")
+
+    assert plane.update(within_s=20).wait() == 1
+    assert plane.replaced_since(before) == ["quorate-2"]
+
+    broken = plane.pods()
+    plane.kubectl("apply", "--filename", str(DEPLOY / "kubernetes.yaml"))
+    update = plane.update(within_s=180)
+    until(lambda: plane.replaced_since(broken) == ["quorate-2"])
+    plane.report("quorate-2", ready=True)
+    assert update.wait() == 0
+    assert plane.replaced_since(before) == ["quorate-2"]
+
+
+def test_pods_that_all_are_down_are_all_replaced(plane):
+    for name in NAMES:
+        plane.report(name, ready=False)
+    before = plane.pods()
+    plane.set_image("quorate:repaired")
+
+    plane.update(within_s=180)
+
+    until(lambda: plane.replaced_since(before) == NAMES)
