@@ -9,6 +9,7 @@ given log, in records, offsets and topics. Losses relative to other logs are unk
 import getpass
 import pathlib
 import random
+import shlex
 import socket
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -411,6 +412,15 @@ def recover(choice: Choice, into: pathlib.Path | None, rng: random.Random) -> Re
     aside = old.with_name(f"{old.name}.before-{name}")
     exchange(old, target, aside)
     return Recovered(directory=old, aside=aside, record=record)
+
+
+def owner_warnings(choice: Choice, done: Recovered) -> list[str]:
+    """A warning if the new directory has another owner than its source: only root can give files away."""
+    before, now = (done.aside or choice.chosen.directory).stat().st_uid, done.directory.stat().st_uid
+    if now == before:
+        return []
+    chown = shlex.join(["chown", "-R", str(before), str(done.directory)])
+    return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
 
 
 def _record(choice: Choice, recovery_id: Any, now_ms: int) -> QuorumRecoveryRecord:

@@ -2,7 +2,6 @@
 
 import pathlib
 import random
-import shlex
 from typing import Annotated
 
 import typer
@@ -44,8 +43,7 @@ def recover_storage(
     directories: Annotated[
         list[pathlib.Path],
         typer.Argument(
-            metavar="DIRECTORY…",
-            help="All remaining metadata.log.dirs, of controllers and of brokers.",
+            metavar="DIRECTORY…", help="All remaining metadata.log.dirs, of controllers and of brokers."
         ),
     ],
     chosen: Annotated[
@@ -96,13 +94,8 @@ def recover_storage(
         recover.check_no_voter_answers(shown, load_client_settings(command_config).login())
     if not yes:
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
-    owner = choice.chosen.directory.stat().st_uid
     done = recover.recover(choice, into, random.SystemRandom())
-    if (now := done.directory.stat().st_uid) != owner:
-        chown = shlex.join(["chown", "-R", str(owner), str(done.directory)])
-        printer.warn(
-            [f"the new directory belongs to user {now}. If the node runs as user {owner}, run: {chown}"]
-        )
+    printer.warn(recover.owner_warnings(choice, done))
     document = choice_document(choice, dry_run=False, done=done)
     printer.show(document, *(report if yes else ()), *done_lines(choice, done))
 

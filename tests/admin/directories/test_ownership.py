@@ -102,7 +102,7 @@ def test_a_recovered_directory_has_the_owner_and_modes_of_the_old_one(source):
     assert owners(aside) == {NODE}
 
 
-def test_recovering_into_a_directory_of_another_user_keeps_that_user(source, tmp_path):
+def test_recovering_into_a_directory_of_another_user_keeps_that_user(source, tmp_path, capsys):
     other = (54400, 54400) if os.geteuid() == 0 else OWN
     (tmp_path / "new").mkdir()
 
@@ -110,6 +110,7 @@ def test_recovering_into_a_directory_of_another_user_keeps_that_user(source, tmp
 
     assert owners(tmp_path / "new") == {other}
     assert access(tmp_path / "new")[2] == 0o750
+    assert (f"run: chown -R {NODE[0]} " in capsys.readouterr().err) == (other != NODE)
 
 
 def test_recovering_through_a_link_keeps_the_link(source, home):
