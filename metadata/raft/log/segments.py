@@ -57,6 +57,8 @@ class LogConfig:
     """metadata.log.segment.bytes: a segment that would exceed it is followed by a new one."""
     segment_ms: int = 7 * 24 * 3600 * 1000
     """metadata.log.segment.ms: the same, by the append times of its first batch and the next."""
+    aged_segments_max: int = 32
+    """A log with this many segments begins no further one for age: each of them holds a file descriptor."""
     segment_outlived_bytes: int = 1024 * 1024
     """If this much of the active segment is below the log start, a new segment starts: otherwise retention could free
     nothing before it is full."""
@@ -143,6 +145,7 @@ class SegmentedLog:
                 or (
                     first_time_ms is not None
                     and batch.append_time_ms - first_time_ms >= self._config.segment_ms
+                    and len(self._segments) < self._config.aged_segments_max
                 )
             ):
                 if group:
@@ -182,8 +185,9 @@ class SegmentedLog:
     def _roll(self, base: Offset) -> Segment:
         with self._failing("Beginning a new segment", self._directory):
             fresh = self.reserve.lean_on(lambda: Segment.open(self._files, self._directory, base, "new"))
+            self._segments[-1].trim()  # a broker never flushes
         with self._lock:
-            self._unflushed[self._segments[-1]] = None  # so that the next flush frees its unused space
+            self._unflushed[self._segments[-1]] = None  # a running flush may allocate ahead again
             self._segments.append(fresh)
             self._new_names = True
         return fresh

@@ -64,3 +64,27 @@ def test_append_after_an_installed_snapshot_uses_the_empty_segment(tmp_path: Pat
 
     assert (files_of(tmp_path), everything(log)) == ([f"{50:020}.log"], [batch(50, 2)])
     log.close()
+
+
+def test_a_short_segment_age_opens_a_bounded_number_of_files(tmp_path: Path) -> None:
+    log, _ = SegmentedLog.open(RealFiles(), tmp_path, LogConfig(segment_ms=1, preallocate_bytes=4096))
+    batches = row(100)
+    log.append(batches, Offset(0))
+    log.flush()
+    assert len(files_of(tmp_path)) == 32
+    assert everything(log) == list(batches)
+
+    write_snapshot(log, point(4, 1))
+    log.drop_prefix(Offset(4), [])
+    assert len(files_of(tmp_path)) == 30
+    log.append([batch(200, 1)], Offset(200))
+    assert len(files_of(tmp_path)) == 31
+    log.close()
+
+
+def test_a_log_that_is_never_flushed_preallocates_only_its_last_segment(tmp_path: Path) -> None:
+    log, _ = SegmentedLog.open(RealFiles(), tmp_path, LogConfig(segment_ms=1, preallocate_bytes=4096))
+    log.append(row(3), Offset(0))
+
+    assert [(tmp_path / name).stat().st_size == 4096 for name in files_of(tmp_path)] == [False, False, True]
+    log.close()

@@ -152,7 +152,7 @@ _HERE: Final[Mapping[str, str]] = {
         "A snapshot is written at this age of the last one if there are new records; 0: not for age."
     ),
     "metadata.log.segment.bytes": "Size at which a new segment is begun.",
-    "metadata.log.segment.ms": "Age at which a new segment is begun.",
+    "metadata.log.segment.ms": "Age at which a new segment is begun, while the log has fewer than 32.",
     "metadata.max.idle.interval.ms": "Interval of the no-op records that an idle active controller writes; 0: none.",
     "metadata.max.retention.bytes": "Maximum size of log and snapshots; the newest snapshot stays. -1: no limit.",
     "metadata.max.retention.ms": "Maximum age of segments and snapshots; the newest snapshot stays. -1: no limit.",
