@@ -43,6 +43,7 @@ from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
 from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
@@ -191,6 +192,7 @@ def assemble(
         election_backoff_max_ms=config.election_backoff_max_ms,
         request_timeout_ms=config.request_timeout_ms,
         retry_backoff_ms=config.retry_backoff_ms,
+        fetch_max_wait_ms=fetch_max_wait_ms(config.fetch_timeout_ms, config.request_timeout_ms),
         fetch_max_bytes=config.fetch_max_bytes,
         snapshot_max_bytes=config.fetch_snapshot_max_bytes,
     )

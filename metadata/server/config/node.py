@@ -64,6 +64,7 @@ from quorate.metadata.server.config.settings import (
     setting,
 )
 from quorate.metadata.server.config.source import ConfigSource
+from quorate.metadata.server.config.timeouts import check_timeouts
 from quorate.metadata.server.config.unused_keys import REFUSED_KEYS, REMOVED_KEYS, check_unused
 
 _MEBIBYTE: Final = 1024 * 1024
@@ -301,6 +302,7 @@ class NodeConfig:
         _check_inherited(reader)
         cls.check_place(reader, host_name)
         _check_authorizer(reader)
+        check_timeouts(reader)
         cls.check(reader)
         ways = cls.check_security(reader)
         used = cls.used_keys().union(also_used)

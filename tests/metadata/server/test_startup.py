@@ -1,17 +1,23 @@
 """Listeners are bound before anything runs, and let go whatever comes after."""
 
+import contextlib
 import pathlib
+import random
 import socket
 
 import pytest
 import trio
 
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.server.startup import (
     CannotListen,
+    assemble,
     bound_sockets,
     connection_limiter,
+    open_node_directory,
 )
 
 
@@ -125,3 +131,31 @@ def test_connections_that_are_never_idle_too_long(tmp_path: pathlib.Path) -> Non
         connection_limiter(config(tmp_path, 0, connections_max_idle_ms="-1")).limits.idle_ms
         >= 20 * 24 * 3600 * 1000
     )
+
+
+@pytest.mark.parametrize(
+    ("settings", "wait_ms"),
+    [
+        ({}, 500),
+        ({"controller_quorum_fetch_timeout_ms": "400"}, 100),
+        ({"controller_quorum_request_timeout_ms": "500"}, 125),
+    ],
+)
+async def test_an_idle_leader_answers_a_fetch_before_it_times_out(
+    tmp_path: pathlib.Path, settings: dict[str, str], wait_ms: int
+) -> None:
+    made, rng = config(tmp_path, 0, **settings), random.Random(1)
+    cluster_id = uuid_to_text(random_uuid(rng))
+    plan = FormatPlan(
+        directory=tmp_path,
+        cluster_id=cluster_id,
+        node_id=1,
+        listener="C0",
+        is_controller=True,
+        quorum=Quorum.NONE,
+    )
+    format_directory(plan, rng)
+    with contextlib.closing(open_node_directory(made, is_controller=True)) as directory:
+        node = assemble(made, directory, None, is_controller=True, rng=rng).node
+
+        assert node.core.config.fetch_max_wait_ms == wait_ms

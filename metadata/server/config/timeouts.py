@@ -1,0 +1,47 @@
+"""What the timeouts of a node demand of each other. Legal values with which no quorum works get a warning."""
+
+from typing import Final
+
+from quorate.metadata.server.config.settings import Reader
+
+SHORTEST_MS: Final = 100
+"""A shorter timeout may end before a round trip with a flush does."""
+SHORTEST_IDLE_INTERVAL_MS: Final = 50
+_LONGEST_FETCH_WAIT_MS: Final = 500
+_FETCH_TIMEOUT: Final = "controller.quorum.fetch.timeout.ms"
+_RETRY_BACKOFF: Final = "controller.quorum.retry.backoff.ms"
+_IDLE_INTERVAL: Final = "metadata.max.idle.interval.ms"
+_IF_TOO_SHORT: Final = {
+    "controller.quorum.election.timeout.ms": "an election may end before its votes arrive",
+    _FETCH_TIMEOUT: "a healthy leader may be given up again and again",
+    "controller.quorum.request.timeout.ms": "requests within the quorum may time out before they are answered",
+    "broker.session.timeout.ms": "healthy brokers may be fenced again and again",
+    "connections.max.idle.ms": "connections may be closed between two requests",
+}
+
+
+def fetch_max_wait_ms(fetch_timeout_ms: int, request_timeout_ms: int) -> int:
+    """How long a leader without new records may hold a Fetch. Both timeouts run meanwhile."""
+    return max(1, min(_LONGEST_FETCH_WAIT_MS, fetch_timeout_ms // 4, request_timeout_ms // 4))
+
+
+def check_timeouts(reader: Reader) -> None:
+    """Warns of legal values with which the node may never serve."""
+    for key, result in _IF_TOO_SHORT.items():
+        value = reader.values.get(key)
+        if value is not None and 0 < value < SHORTEST_MS:
+            reader.warn(key, f"at {value} ms, {result}; set it to at least {SHORTEST_MS}")
+    idle = reader.values.get(_IDLE_INTERVAL)
+    if idle is not None and 0 < idle < SHORTEST_IDLE_INTERVAL_MS:
+        reader.warn(
+            _IDLE_INTERVAL,
+            f"at {idle} ms, no-op records may be written faster than followers fetch them; set it to at least "
+            f"{SHORTEST_IDLE_INTERVAL_MS}, or to 0 for none",
+        )
+    backoff, fetch = reader.values.get(_RETRY_BACKOFF), reader.values.get(_FETCH_TIMEOUT)
+    if backoff is not None and fetch is not None and backoff >= fetch >= SHORTEST_MS:
+        reader.warn(
+            _RETRY_BACKOFF,
+            f"at {backoff} ms, a Fetch is not repeated within {_FETCH_TIMEOUT} ({fetch} ms): one failed request "
+            "loses the leader; set it to a fraction of that",
+        )
