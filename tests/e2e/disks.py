@@ -12,6 +12,7 @@ import attrs
 from quorate.admin.clusters.cluster_files import NodeFiles
 
 MEBIBYTE: Final = 1024 * 1024
+SNAPSHOT_STEPS: Final = ("open", "write", "flush", "rename")
 _FILLER: Final = "somebody-elses-file"
 
 
@@ -103,7 +104,7 @@ class FaultyFsync:
             raise Impossible("gcc is not installed")
         library, told = directory / "faulty_fsync.so", directory / "faulty"
         source = pathlib.Path(__file__).parent / "faulty_fsync.c"
-        subprocess.run(["gcc", "-shared", "-fPIC", "-O1", "-o", str(library), str(source)], check=True)
+        subprocess.run(["gcc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True)
         told.mkdir()
         return cls(library=library, told=told)
 
@@ -118,10 +119,26 @@ class FaultyFsync:
 
     def slow(self, pid: int, ms: int) -> None:
         """Every further flush of that process takes so much longer."""
-        aside = self.told / f"{pid}.aside"
-        aside.write_text(str(ms))
-        aside.rename(self.told / f"{pid}.slow")
+        self._tell(pid, "slow", ms)
+
+    def hang(self, pid: int) -> None:
+        """No flush of that process returns until `heal`."""
+        (self.told / f"{pid}.hangs").touch()
+
+    def fail_snapshots(self, pid: int, step: str) -> None:
+        """One of `SNAPSHOT_STEPS` fails for every further snapshot that this process writes."""
+        self._tell(pid, "snapshots", SNAPSHOT_STEPS.index(step))
 
     def heal(self, pid: int) -> None:
-        for what in ("fails", "slow"):
+        for what in ("fails", "slow", "hangs", "snapshots"):
             (self.told / f"{pid}.{what}").unlink(missing_ok=True)
+
+    def keep_deleted_segments(self) -> pathlib.Path:
+        """From now on the returned directory gets a copy of every segment that a node deletes."""
+        (self.told / "deleted").mkdir()
+        return self.told / "deleted"
+
+    def _tell(self, pid: int, what: str, number: int) -> None:
+        aside = self.told / f"{pid}.aside"
+        aside.write_text(str(number))
+        aside.rename(self.told / f"{pid}.{what}")

@@ -1,7 +1,7 @@
 """`python -m tests.e2e.faults --minutes M --controllers N`: real processes under fault for so long, and the verdict.
 
-The seed draws what the nemesis and the clients do; what real processes make of it differs from run to run. If anything
-is wrong the exit code is 1, the evidence is printed and the directory is kept.
+The seed draws the settings, and what the nemesis and the clients do; what real processes make of it differs from run to
+run. If anything is wrong the exit code is 1, the evidence is printed and the directory is kept.
 """
 
 import argparse
@@ -17,7 +17,7 @@ import trio
 
 from tests.e2e.faults import report
 from tests.e2e.faults.harness import Finding, Plan, under_fault
-from tests.e2e.faults.nemesis import FAULTS
+from tests.e2e.faults.kinds import FAULTS
 from tests.secured import MODES
 
 
@@ -36,6 +36,10 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--only", nargs="+", choices=sorted(FAULTS), metavar="FAULT", help="only these faults"
     )
+    parser.add_argument(
+        "--without", nargs="+", choices=sorted(FAULTS), metavar="FAULT", default=[], help="not these"
+    )
+    parser.add_argument("--default-settings", action="store_true", help="do not draw the nodes' settings")
     parser.add_argument("--directory", type=pathlib.Path, help="where the cluster lies; made, and kept")
     parser.add_argument("--output", choices=("table", "json"), default="table")
     arguments = parser.parse_args()
@@ -59,7 +63,8 @@ def main() -> int:
         security=arguments.security,
         seed=seed,
         seconds=arguments.minutes * 60,
-        kinds=tuple(arguments.only or FAULTS),
+        kinds=tuple(kind for kind in arguments.only or FAULTS if kind not in arguments.without),
+        draws_settings=not arguments.default_settings,
     )
     directory = arguments.directory or pathlib.Path(tempfile.mkdtemp(prefix="quorate-faults-"))
     directory.mkdir(parents=True, exist_ok=True)

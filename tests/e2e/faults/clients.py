@@ -7,6 +7,8 @@ controller, often to one that was active a moment ago. Which reads may not be ol
 - a Metadata answer in which the asked controller names itself;
 - an answer that names nobody (DescribeConfigs, DescribeTopicPartitions) between two DescribeQuorum answers of the same
   connection in which the asked controller leads, both times in the same epoch.
+
+Some writes carry a config value of the largest legal length. `LongWriter` creates many topics with such values at once.
 """
 
 import functools
@@ -19,7 +21,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.lab.sim.history import Ending, History, Kind, Observed, Operation
+from quorate.lab.sim.history import VALUED, Ending, History, Kind, Observed, Operation
 from quorate.lab.sim.images import UNIQUE_KEY
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
@@ -45,6 +47,10 @@ _KINDS: Final = (
 _READS: Final = ("Metadata", "DescribeConfigs", "DescribeTopicPartitions")
 _CONNECT_MS: Final = 2_000
 _MOST_PARTITIONS: Final = 4
+LONG_KEYS: Final = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
+_LONGEST_VALUE: Final = 32_767
+_MOST_LONG_TOPICS: Final = 120
+"""In one request: nearly the largest batch."""
 _ABSENT: Final = (ErrorCode.unknown_topic_or_partition, ErrorCode.resource_not_found)
 
 
@@ -57,6 +63,8 @@ class Pace:
     patience_s: tuple[float, float] = (0.5, 5.0)
     patient_s: float = 25.0
     """What one in five readers waits: longer than anybody is paused."""
+    long_share: float = 0.05
+    """The share of the writes that carry a long value."""
 
 
 class Record:
@@ -71,6 +79,8 @@ class Record:
         self.problems: list[str] = []
         self.began_s = time.monotonic()
         self.topics_used: set[str] = set()
+        self.long_writes: set[str] = set()
+        """The `Operation.value` of each write that carries long values."""
         self._asked: Counter[str] = Counter()
         self._generation = [0] * SLOTS
         self._moment = 0
@@ -79,6 +89,14 @@ class Record:
     def moment(self) -> int:
         self._moment += 1
         return self._moment
+
+    async def acknowledges(self, more: int, within_s: float) -> bool:
+        """Whether so many more writes are acknowledged in time."""
+        wanted = len(self.acknowledged_s) + more
+        with trio.move_on_after(within_s):
+            while len(self.acknowledged_s) < wanted:  # noqa: ASYNC110  others count
+                await trio.sleep(0.05)
+        return len(self.acknowledged_s) >= wanted
 
     def topic(self) -> str:
         """One that clients quarrel about now."""
@@ -170,23 +188,34 @@ class Client:
     # ---- writes and probes
 
     async def _write(self, client: ClusterClient, whom: str, operation: Operation, timeout_ms: int) -> None:
-        record, request = self._record, _request_of(operation)
+        request = _request_of(operation)
+        if operation.kind in VALUED and self._rng.random() < self._pace.long_share:
+            self._record.long_writes.add(operation.value)
+            request = _with_long_values(request, operation, [self._rng.choice(LONG_KEYS)])
+        (ending,) = await self._endings(client, request, [operation], timeout_ms)
+        self._record.end(operation, ending, operation.kind.value, whom)
+
+    async def _endings(
+        self, client: ClusterClient, request: Any, operations: Sequence[Operation], timeout_ms: int
+    ) -> list[Ending]:
+        """Sends one request. Only CreateTopics may hold several operations."""
         try:
             response = await client.call_controller(request, timeout_ms)
         except OutcomeUnknown:
-            ending = Ending.UNKNOWN
+            return [Ending.UNKNOWN] * len(operations)
         except NoAnswer:
-            ending = Ending.NOTHING_DONE
+            return [Ending.NOTHING_DONE] * len(operations)
         except RequestRejected as error:
-            record.problems.append(f"{operation} was rejected: {error.message}")
-            ending = Ending.UNKNOWN
-        else:
-            try:
-                ending = ending_of(response)
-            except Exception as error:  # noqa: BLE001  an answer that no client can understand is what is looked for
-                record.problems.append(f"{operation}: {error}")
-                ending = Ending.UNKNOWN
-        record.end(operation, ending, operation.kind.value, whom)
+            self._record.problems.append(f"{operations[0]} was rejected: {error.message}")
+            return [Ending.UNKNOWN] * len(operations)
+        try:
+            if len(operations) == 1:
+                return [ending_of(response)]
+            results = {one.name: attrs.evolve(response, topics=(one,)) for one in response.topics}
+            return [ending_of(results[one.topic]) for one in operations]
+        except Exception as error:  # noqa: BLE001  an answer that no client can understand is what is looked for
+            self._record.problems.append(f"{operations[0]}: {error}")
+            return [Ending.UNKNOWN] * len(operations)
 
     # ---- reads
 
@@ -246,6 +275,44 @@ class Client:
         self._connections[address] = made
         nursery.start_soon(made.run)
         return made
+
+
+class LongWriter(Client):
+    """Creates `wanted` topics with two long values each, as many in one request as the cluster takes."""
+
+    def __init__(self, *arguments: Any, wanted: int, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._missing = [f"long-{number:04}" for number in range(wanted)]
+        self._at_once = _MOST_LONG_TOPICS
+
+    async def _ask_something(self, client: ClusterClient, whom: str, nursery: trio.Nursery) -> None:
+        operations = [self._begin(Kind.CREATE, name) for name in self._missing[: self._at_once]]
+        if not operations:
+            self.stopping = True
+            return
+        self._record.long_writes.update(one.value for one in operations)
+        requests = [_with_long_values(_request_of(one), one, LONG_KEYS) for one in operations]
+        request = attrs.evolve(requests[0], topics=tuple(one.topics[0] for one in requests))
+        endings = await self._endings(client, request, operations, int(self._pace.patient_s * 1000))
+        for operation, ending in zip(operations, endings, strict=True):
+            self._record.end(operation, ending, "create with long values", whom)
+            if ending in (Ending.DONE, Ending.REFUSED):
+                self._missing.remove(operation.topic)
+        more = self._at_once + 1 if Ending.DONE in endings else self._at_once // 2
+        self._at_once = max(1, min(more, _MOST_LONG_TOPICS))
+
+
+def long_value(value: str) -> str:
+    """The list of replicas, about as long as a value may be, that goes with an `Operation.value`."""
+    count = _LONGEST_VALUE // len(f"{value}:1000,")
+    return ",".join(f"{value}:{broker}" for broker in range(1000, 1000 + count))
+
+
+def _with_long_values(request: Any, operation: Operation, keys: Sequence[str]) -> Any:
+    field = "topics" if operation.kind is Kind.CREATE else "resources"
+    (item,) = getattr(request, field)
+    more = [attrs.evolve(item.configs[0], name=key, value=long_value(operation.value)) for key in keys]
+    return attrs.evolve(request, **{field: (attrs.evolve(item, configs=(*item.configs, *more)),)})
 
 
 @attrs.frozen

@@ -1,20 +1,15 @@
 """A cluster of real processes under fault, from its first write to the verdict.
 
 While the nemesis works clients ask and their histories are recorded. Then everything is healed, all nodes must serve,
-and with all of them stopped their disks are read:
-
-- nothing acknowledged is missing anywhere: the logs of all controllers hold the same batches, and all nodes the same
-  image;
-- one order of all operations explains every answer and every change in the log, topic by topic (`lab/sim/history.py`),
-  with no answer of an active controller allowed to be old.
+and with all of them stopped their disks are read (`verdict`).
 """
 
 import os
 import pathlib
 import random
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 
 import attrs
@@ -22,30 +17,37 @@ import trio
 
 from quorate.admin.cli.errors import NoAnswer, Refused
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
+from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, Wanted, lay_out
 from quorate.admin.clusters.demo_parts import replicated_to
-from quorate.admin.directories.offline_log import LogFiles
-from quorate.lab.sim.history import Ending, Kind
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.ids import Offset
-from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.records.batch import RecordBatch
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks
-from tests.e2e.faults.clients import Client, Pace, Record
-from tests.e2e.faults.nemesis import FAULTS, FSYNC_FAULTS, NETWORK_FAULTS, Disks, Holding, Nemesis
+from tests.e2e.faults import settings, verdict
+from tests.e2e.faults.archive import Archive, Gap, whole_log
+from tests.e2e.faults.clients import Client, LongWriter, Pace, Record
+from tests.e2e.faults.disk_faults import FSYNC_FAULTS
+from tests.e2e.faults.kafka_broker import KafkaBroker
+from tests.e2e.faults.kinds import FAULTS, possible
+from tests.e2e.faults.nemesis import Disks, Holding, Nemesis, Stuck
+from tests.e2e.faults.network_faults import NETWORK_FAULTS
+from tests.e2e.faults.nodes import PipedNode
 from tests.e2e.faults.proxy import Network, Party
+from tests.e2e.faults.settings import Drawn
 from tests.secured import Secured, secured
 
 HEALED_WITHIN_S: Final = 90.0
 _FLOOR_BYTES: Final = 8 * MEBIBYTE
-_SMALL_DISK_MIB: Final = 128
+_SMALL_DISK_MIB: Final = 256
 _SNAPSHOT_AFTER_BYTES: Final = 256 * 1024
-"""So that snapshots are written all the time."""
-_SLOW_CLOCK_MS: Final = 6_000
-"""Instead of two seconds: for half as long again a leader that nobody fetches from takes itself for one."""
+"""Without drawn settings: so that snapshots are written all the time."""
+_FETCH_TIMEOUT_MS: Final = 2_000
+_SLOW_CLOCK: Final = 3
+"""Times the fetch timeout: for half as long again a leader that nobody fetches from takes itself for one."""
+_OPEN_FILES: Final = 256
+"""The limit for a script with idle connections and without drawn settings."""
 AFTERWARDS: Final = 40
 """So many more writes must be acknowledged once all is well."""
 
@@ -64,7 +66,9 @@ class Plan:
     """How long faults are drawn."""
     kinds: tuple[str, ...] = tuple(FAULTS)
     script: tuple[str, ...] = ()
-    """Exactly these faults, one after the other, instead of drawn ones for some time."""
+    """Exactly these faults, those of the network beside the others, instead of drawn ones for some time."""
+    draws_settings: bool = True
+    """False: the defaults, with frequent snapshots."""
     small_disks: bool = True
     security: str = "plaintext"
     """One of `secured.MODES`."""
@@ -74,31 +78,56 @@ class Plan:
     holding: Holding = attrs.field(factory=Holding)
     pace: Pace = attrs.field(factory=Pace)
 
+    def rng(self, purpose: str) -> random.Random:
+        """One for each purpose, so that a port in use or a slow node changes nothing else that the seed draws."""
+        return random.Random(f"{self.seed} {purpose}")
+
 
 @attrs.define
 class Finding:
     """All that came out. No problems: it stood."""
 
     plan: Plan
+    drawn: Drawn
     record: Record
     nemesis: Nemesis
+    kafka_broker: KafkaBroker
     problems: list[str] = attrs.field(factory=list)
     impossible: list[str] = attrs.field(factory=list)
     """What could not be tried on this machine, and why."""
     checked_operations: int = 0
+    acknowledged_under_fault: int = 0
+    log: Sequence[RecordBatch] = ()
     changes: ClientChanges = attrs.field(factory=ClientChanges)
     """What the log holds in the end."""
-    last_epoch: int = 0
+    images: Sequence[verdict.Image] = ()
+    """Those that were compared with the log."""
+
+
+@attrs.frozen(kw_only=True)
+class _Site:
+    """A cluster that is ready to start."""
+
+    files: ClusterFiles
+    drawn: Drawn
+    behind: Mapping[NodeFiles, int]
+    """The ports of the controllers behind their proxies."""
+    kafka_port: int
+    fsync: FaultyFsync | None
+    on_small: Sequence[NodeFiles]
+    archive: Archive
 
 
 async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
     """All of it, in an empty directory, which then holds the evidence of whatever is in `Finding.problems`."""
-    rng = random.Random(plan.seed)
+    rng = plan.rng("layout")
     impossible: list[str] = []
     small = SmallDisks(_SMALL_DISK_MIB)
     try:
         with HeldPorts() as ports, _environment():
-            needs_library = not plan.script or any(name in FSYNC_FAULTS for name in plan.script)
+            needs_library = plan.draws_settings or not FSYNC_FAULTS.keys().isdisjoint(
+                plan.script or plan.kinds
+            )
             fsync = _faulty_fsync(directory, impossible) if needs_library else None
             os.environ.update({} if fsync is None else fsync.environment)
             guard = secured(plan.security, directory / "certificates")
@@ -106,10 +135,19 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
             behind = {node: ports.claim(rng) for node in files.controllers}
             for node, port in behind.items():
                 listen_behind_a_proxy(node, port)
-            if plan.slow_clock:
-                _append(files.controllers[-1], f'"controller.quorum.fetch.timeout.ms" = "{_SLOW_CLOCK_MS}"')
             on_small = _on_small_disks(files, plan, small, impossible)
-            finding = await _run(files, behind, plan, rng, fsync, on_small, say)
+            site = _Site(
+                files=files,
+                drawn=_configure(files, plan, on_small, deletes=fsync is not None),
+                behind=behind,
+                kafka_port=ports.claim(rng),
+                fsync=fsync,
+                on_small=on_small,
+                archive=_archive(directory, fsync),
+            )
+            for line in site.drawn.lines():
+                say(line)
+            finding = await _run(site, plan, say)
     finally:
         small.unmount(keep=True)
     finding.impossible = impossible
@@ -120,35 +158,53 @@ def _wanted(plan: Plan, guard: Secured) -> Wanted:
     both = {"quorate.log.format": "json"}
     controllers = both | {
         "quorate.free.space.floor.bytes": str(_FLOOR_BYTES),
-        "metadata.log.max.record.bytes.between.snapshots": str(_SNAPSHOT_AFTER_BYTES),
+        settings.SNAPSHOT_BYTES: str(_SNAPSHOT_AFTER_BYTES),
+        settings.RETENTION_BYTES: "-1",
     }
+    # A broker that cannot register in time exits by design, and faults may last longer than the default.
+    brokers = both | {"initial.broker.registration.timeout.ms": str(2**31 - 1)}
     return guard.wanted(
         controllers=plan.controllers,
         brokers=plan.brokers,
         controller_settings=controllers,
-        broker_settings=both,
+        broker_settings=brokers,
     )
+
+
+def _configure(files: ClusterFiles, plan: Plan, on_small: Sequence[NodeFiles], *, deletes: bool) -> Drawn:
+    """Draws the settings, and writes them into the nodes' files."""
+    drawn = Drawn(open_files=_OPEN_FILES if "idle-connections" in (plan.script or plan.kinds) else None)
+    if plan.draws_settings:
+        roles, small = {node.name: node.role for node in files.nodes}, {node.name for node in on_small}
+        drawn = settings.draw(plan.rng("settings"), roles, on_small_disks=small, deletes=deletes)
+    if plan.slow_clock:
+        last = files.controllers[-1].name
+        own = dict(drawn.nodes.get(last, {}))
+        own[settings.FETCH_TIMEOUT_MS] = _SLOW_CLOCK * own.get(settings.FETCH_TIMEOUT_MS, _FETCH_TIMEOUT_MS)
+        drawn = attrs.evolve(drawn, nodes={**drawn.nodes, last: own})
+    for node in files.nodes:
+        settings.configure(node, drawn.nodes.get(node.name, {}))
+    return drawn
 
 
 def listen_behind_a_proxy(node: NodeFiles, port: int) -> None:
     """The node listens there, and says that it is where its files say: at its proxy."""
-    lines = node.config.read_text().splitlines()
-    at = next(index for index, line in enumerate(lines) if line.startswith('"listeners"'))
-    lines[at] = f'"listeners" = "CONTROLLER://{LOOPBACK}:{port}"'
-    node.config.write_text("\n".join(lines) + "\n")
-    _append(node, f'"advertised.listeners" = "CONTROLLER://{node.address}"')
+    listeners = {"listeners": f"{LOOPBACK}:{port}", "advertised.listeners": node.address}
+    settings.configure(node, {key: f"CONTROLLER://{address}" for key, address in listeners.items()})
 
 
-def _append(node: NodeFiles, line: str) -> None:
-    with node.config.open("a") as file:
-        file.write(f"{line}\n")
+def _archive(directory: pathlib.Path, fsync: FaultyFsync | None) -> Archive:
+    if fsync is not None:
+        return Archive(fsync.keep_deleted_segments())
+    (directory / "deleted").mkdir()
+    return Archive(directory / "deleted")
 
 
 def _faulty_fsync(directory: pathlib.Path, impossible: list[str]) -> FaultyFsync | None:
     try:
         return FaultyFsync.build(directory)
     except Impossible as reason:
-        impossible.append(f"faults of fsync: {reason}")
+        impossible.append(f"faults of fsync and snapshots, and retention: {reason}")
         return None
 
 
@@ -179,61 +235,86 @@ def _environment() -> Iterator[None]:
         os.environ.update(before)
 
 
-async def _run(
-    files: ClusterFiles,
-    behind: Mapping[NodeFiles, int],
-    plan: Plan,
-    rng: random.Random,
-    fsync: FaultyFsync | None,
-    on_small: Sequence[NodeFiles],
-    say: Say,
-) -> Finding:
-    network = Network(random.Random(rng.random()))
-    async with trio.open_nursery() as proxies:
-        for node, port in behind.items():
-            await proxies.start(network.serve, Party(node.name), node.port, port)
-        async with running(files) as cluster:
-            disks = Disks(
-                fsync=fsync,
-                small=tuple(cluster.node(node.id) for node in on_small),
-                floor_bytes=_FLOOR_BYTES,
-            )
-            nemesis = Nemesis(
-                cluster, network, disks, holding=plan.holding, rng=random.Random(rng.random()), say=say
-            )
-            finding = Finding(plan, Record(random.Random(rng.random())), nemesis)
+@asynccontextmanager
+async def _running(site: _Site, network: Network) -> AsyncIterator[Cluster[PipedNode]]:
+    """The proxies, the nodes and the readers of their logs."""
+
+    def make_node(files: NodeFiles) -> PipedNode:
+        return PipedNode(files, port=site.behind.get(files, files.port), open_files=site.drawn.open_files)
+
+    cluster = Cluster(site.files, make_node)
+    async with trio.open_nursery() as helpers:
+        for node, port in site.behind.items():
+            await helpers.start(network.serve, Party(node.name), node.port, port)
+        for node in cluster.nodes.values():
+            helpers.start_soon(node.collect)
+        try:
+            await cluster.start()
+            yield cluster
+        finally:
+            cluster.kill_all()
+            with trio.CancelScope(shield=True):
+                await cluster.stop()
+        helpers.cancel_scope.cancel()
+
+
+async def _run(site: _Site, plan: Plan, say: Say) -> Finding:
+    files, network, record = site.files, Network(plan.rng("network")), Record(plan.rng("topics"))
+    kafka_broker = KafkaBroker(
+        files.cluster_id,
+        _addresses(files.controllers),
+        port=site.kafka_port,
+        rng=plan.rng("Kafka broker"),
+        security=files.login(),
+    )
+    async with _running(site, network) as cluster, trio.open_nursery() as background:
+        disks = Disks(
+            fsync=site.fsync,
+            small=tuple(cluster.node(node.id) for node in site.on_small),
+            floor_bytes=_FLOOR_BYTES,
+            archive=site.archive,
+        )
+        nemesis = Nemesis(
+            cluster, network, disks, record, holding=plan.holding, rng=plan.rng("victims"), say=say
+        )
+        finding = Finding(plan, site.drawn, record, nemesis, kafka_broker)
+        try:
             await cluster.ready(within_s=HEALED_WITHIN_S)
             say("all nodes serve")
-            try:
-                await _ask_under_fault(cluster, finding, rng, say)
-                await _judge(cluster, finding, say)
-            except (NoAnswer, Refused, trio.TooSlowError) as error:
-                finding.problems.append(f"the cluster did not come back: {error}")
-            finding.problems += finding.record.problems + nemesis.problems
-            finding.problems += _traces(files)
-        proxies.cancel_scope.cancel()
+            background.start_soon(kafka_broker.run)
+            await _ask_under_fault(cluster, finding, say)
+            await _judge(cluster, finding, say)
+        except* (NoAnswer, Refused, Stuck) as errors:
+            finding.problems.append(f"the cluster does not serve: {_first(errors)}")
+        background.cancel_scope.cancel()
+    finding.problems += record.problems + nemesis.problems + kafka_broker.problems + verdict.traces(files)
     return finding
 
 
-async def _ask_under_fault(
-    cluster: Cluster[NodeProcess], finding: Finding, rng: random.Random, say: Say
-) -> None:
+def _first(error: BaseException) -> str:
+    if isinstance(error, BaseExceptionGroup):
+        return _first(error.exceptions[0])
+    return error.text() if isinstance(error, NoAnswer | Refused) else str(error)
+
+
+def _addresses(nodes: Sequence[NodeFiles]) -> dict[int, Address]:
+    return {int(node.id): Address(LOOPBACK, node.port) for node in nodes}
+
+
+def _clients(files: ClusterFiles, finding: Finding) -> list[Client]:
+    plan, known = finding.plan, (finding.record, _addresses(files.controllers), _addresses(files.brokers))
+    options = {"pace": plan.pace, "security": files.login()}
+    numbers, last = range(1, plan.clients + 1), plan.clients + 1
+    return [
+        *(Client(number, *known, rng=plan.rng(f"client {number}"), **options) for number in numbers),
+        LongWriter(last, *known, wanted=finding.drawn.long_topics, rng=plan.rng("long values"), **options),
+    ]
+
+
+async def _ask_under_fault(cluster: Cluster[PipedNode], finding: Finding, say: Say) -> None:
     """Clients and nemesis, to the first quiet moment afterwards."""
     plan, record, nemesis = finding.plan, finding.record, finding.nemesis
-    controllers = {int(node.id): Address(LOOPBACK, node.port) for node in cluster.files.controllers}
-    brokers = {int(node.id): Address(LOOPBACK, node.port) for node in cluster.files.brokers}
-    clients = [
-        Client(
-            number,
-            record,
-            controllers,
-            brokers,
-            pace=plan.pace,
-            rng=random.Random(rng.random()),
-            security=cluster.files.login(),
-        )
-        for number in range(1, plan.clients + 1)
-    ]
+    clients = _clients(cluster.files, finding)
     async with trio.open_nursery() as background:
         background.start_soon(nemesis.watch)
         background.start_soon(_progress, finding, say)
@@ -241,11 +322,15 @@ async def _ask_under_fault(
             for client in clients:
                 asking.start_soon(client.run)
             await _befall(nemesis, plan)
+            finding.acknowledged_under_fault = len(record.acknowledged_s)
+            if not plan.script and not finding.acknowledged_under_fault:
+                finding.problems.append("no write was acknowledged until the faults ended")
             say("healing everything")
             await nemesis.heal()
             await cluster.ready(within_s=HEALED_WITHIN_S)
             say("all nodes serve again")
-            await _acknowledges_again(record)
+            if not await record.acknowledges(AFTERWARDS, HEALED_WITHIN_S):
+                raise Stuck(f"{AFTERWARDS} more writes were not acknowledged within {HEALED_WITHIN_S:g} s")
             for client in clients:
                 client.stopping = True
         say("all clients have their last answers")
@@ -255,19 +340,16 @@ async def _ask_under_fault(
 
 async def _befall(nemesis: Nemesis, plan: Plan) -> None:
     """The script, or for some time what is drawn: on processes and disks, and at once on the network."""
-    for kind in nemesis.possible(plan.script):
-        await nemesis.once(kind)
-    if plan.script:
-        return
-    kinds = nemesis.possible(plan.kinds)
+    kinds = possible(plan.script or plan.kinds, nemesis.disks)
     until_s = trio.current_time() + plan.seconds
     async with trio.open_nursery() as loops:
-        for some in (
-            [kind for kind in kinds if kind not in NETWORK_FAULTS],
-            [kind for kind in kinds if kind in NETWORK_FAULTS],
-        ):
-            if some:
-                loops.start_soon(nemesis.run, some, until_s)
+        for on_network in (False, True):
+            deeds = [FAULTS[kind] for kind in kinds if (kind in NETWORK_FAULTS) == on_network]
+            schedule = plan.rng("network faults" if on_network else "other faults")
+            if plan.script:
+                loops.start_soon(nemesis.play, deeds, schedule)
+            elif deeds:
+                loops.start_soon(nemesis.run, deeds, until_s, schedule)
 
 
 async def _progress(finding: Finding, say: Say) -> None:
@@ -280,16 +362,17 @@ async def _progress(finding: Finding, say: Say) -> None:
         )
 
 
-async def _acknowledges_again(record: Record) -> None:
-    wanted = len(record.acknowledged_s) + AFTERWARDS
-    with trio.fail_after(HEALED_WITHIN_S):
-        while len(record.acknowledged_s) < wanted:  # noqa: ASYNC110  others count
-            await trio.sleep(0.05)
+@contextmanager
+def _in_time(what: str) -> Iterator[None]:
+    with trio.move_on_after(HEALED_WITHIN_S) as waiting:
+        yield
+    if waiting.cancelled_caught:
+        raise Stuck(f"{what} took more than {HEALED_WITHIN_S:g} s")
 
 
 async def _read_at_rest(client: Client, record: Record) -> None:
     """What nobody changes any more is read once more, at the active controller."""
-    with trio.fail_after(HEALED_WITHIN_S):
+    with _in_time("reading at the active controller"):
         async with trio.open_nursery() as nursery:
             while not await client.final_reads(record.current_topics(), nursery):  # noqa: ASYNC110
                 await trio.sleep(0.1)
@@ -299,66 +382,32 @@ async def _read_at_rest(client: Client, record: Record) -> None:
 # --- the verdict
 
 
-async def _judge(cluster: Cluster[NodeProcess], finding: Finding, say: Say) -> None:
+async def _judge(cluster: Cluster[PipedNode], finding: Finding, say: Say) -> None:
     nodes = list(cluster.nodes.values())
     await cluster.ready(within_s=HEALED_WITHIN_S)
     end = await replicated_to(cluster.files, [node.files.id for node in nodes], within_s=HEALED_WITHIN_S)
+    with _in_time("the Kafka broker's catching up"):
+        await finding.kafka_broker.catch_up(end)
+    await cluster.ready(within_s=HEALED_WITHIN_S)
     await cluster.stop()
     say(f"all nodes are stopped; checking {len(finding.record.history.operations)} operations")
-    finding.problems += await trio.to_thread.run_sync(_check, cluster.files, finding, end)
-
-
-def _check(files: ClusterFiles, finding: Finding, end: int) -> list[str]:
-    last = Offset(end - 1)
-    problems: list[str] = []
-    digests = {node.name: digest(LogFiles.at(node.data).image(last)) for node in files.nodes}
-    if len(set(digests.values())) != 1:
-        problems.append(f"the images at offset {last} differ: {digests}")
-    whole, *others = files.controllers
-    batches = {batch.base_offset: batch for batch in LogFiles.at(whole.data).batches()}
-    for node in others:
-        problems += _other_batches(node, batches, last)
+    images = [verdict.Image("the Kafka broker", *noted) for noted in finding.kafka_broker.digests]
     try:
-        for batch in batches.values():
-            finding.last_epoch = batch.epoch
-            records = () if batch.is_control else batch.records()
-            for offset, record in enumerate(records, batch.base_offset):
-                finding.changes.on_record(record, offset)
-    except InvariantViolated as error:
-        problems.append(f"{whole.name}: {error}")
-    finding.checked_operations = len(finding.record.history.operations)
-    return problems + judge_history(finding.record, finding.changes)
+        finding.problems += await trio.to_thread.run_sync(_check, cluster.files, finding, end, images)
+    except (Gap, InvariantViolated) as error:
+        finding.problems.append(f"the log is wrong: {error}")
 
 
-def _other_batches(node: NodeFiles, batches: Mapping[Offset, RecordBatch], last: Offset) -> list[str]:
-    """Where a controller's log is not that of the first one, which has kept its disk; one with a new disk begins with a
-    snapshot."""
-    return [
-        f"the log of {node.name} has another batch at offset {batch.base_offset}"
-        for batch in LogFiles.at(node.data).batches()
-        if batch.end_offset <= last + 1
-        and (batch.base_offset not in batches or batches[batch.base_offset].data != batch.data)
-    ]
-
-
-def judge_history(record: Record, changes: ClientChanges) -> list[str]:
-    """What clients were told against what the log holds."""
-    problems = []
-    for one in record.history.operations:
-        written = changes.written[one.value]
-        if one.changes and one.ending is Ending.DONE and one.kind in (Kind.CREATE, Kind.SET) and not written:
-            problems.append(f"acknowledged, and not in the log: {one}")
-        if one.ending in (Ending.NOTHING_DONE, Ending.REFUSED) and written:
-            problems.append(f"the client was told that nothing was done, and it is in the log: {one}")
-    found = record.history.problem(changes.effects)
-    return problems if found is None else [*problems, f"the history is not linearizable: {found}"]
-
-
-def _traces(files: ClusterFiles) -> list[str]:
-    """Stack traces, and what nodes themselves call a bug."""
-    return [
-        f"{node.log} has {word!r}"
-        for node in files.nodes
-        for word in ("Traceback", '"bug"', '"unexpected error"')
-        if node.log.exists() and word in node.log.read_text(errors="replace")
-    ]
+def _check(files: ClusterFiles, finding: Finding, end: int, images: list[verdict.Image]) -> list[str]:
+    record, changes = finding.record, finding.changes
+    log = finding.log = whole_log(finding.nemesis.disks.archive.copies(files.nodes))
+    problems: list[str] = []
+    for node in files.nodes:
+        wrong, image = verdict.judge_disk(node, log, end)
+        problems, images = problems + wrong, images + image
+    finding.images = images
+    for offset, one in verdict.data_records(log):
+        changes.on_record(one, offset)
+    finding.checked_operations = len(record.history.operations)
+    problems += verdict.judge_images(log, images) + verdict.judge_long_values(record, changes, log)
+    return problems + verdict.judge_history(record, changes)

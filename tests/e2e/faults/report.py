@@ -9,7 +9,14 @@ import attrs
 
 from tests.e2e.faults.harness import Finding
 from tests.e2e.faults.nemesis import Fault
+from tests.e2e.faults.settings import Drawn
 
+_TABLES: Final = {
+    "faults": "faults",
+    "connections": "connections",
+    "operations": "outcomes",
+    "the broker that fetches in Kafka's form": "kafka_broker",
+}
 _LONGEST: Final = 5
 _A_MOMENT_S: Final = 0.5
 _LEAST_BLAMED_S: Final = 10.0
@@ -83,7 +90,12 @@ def document(finding: Finding) -> dict[str, Any]:
         "topics": len(record.topics_used),
         "writes_acknowledged": len(record.acknowledged_s),
         "changes_in_log": sum(map(len, finding.changes.effects.values())),
-        "last_epoch": finding.last_epoch,
+        "writes_acknowledged_under_fault": finding.acknowledged_under_fault,
+        "long_writes_in_log": sum(finding.changes.written[value] for value in record.long_writes),
+        "images_compared": len(finding.images),
+        "last_epoch": finding.log[-1].epoch if finding.log else 0,
+        "settings": attrs.asdict(finding.drawn),
+        "kafka_broker": dict(sorted(finding.kafka_broker.counts.items())),
         "faults": dict(sorted(Counter(_kind(one) for one in finding.nemesis.faults).items())),
         "connections": dict(sorted(finding.nemesis.network.counts.items())),
         "outcomes": {f"{what}: {ending}": count for (what, ending), count in sorted(record.endings.items())},
@@ -118,7 +130,13 @@ def lines(told: dict[str, Any]) -> Iterator[str]:
         f"{told['writes_acknowledged']} writes acknowledged, "
         f"{told['changes_in_log']} changes in the log, last epoch {told['last_epoch']} (seed {told['seed']})"
     )
-    for title, key in (("faults", "faults"), ("connections", "connections"), ("operations", "outcomes")):
+    yield (
+        f"{told['writes_acknowledged_under_fault']} writes acknowledged before the faults ended, "
+        f"{told['long_writes_in_log']} with long values in the log, {told['images_compared']} images compared"
+    )
+    yield "settings:"
+    yield from (f"  {line}" for line in Drawn(**told["settings"]).lines())
+    for title, key in _TABLES.items():
         yield f"{title}:"
         yield from (f"  {count:>8}  {name}" for name, count in told[key].items())
     shares = ", ".join(f"{name} {value:.3f} s" for name, value in told["gaps_s"].items() if value is not None)
@@ -132,7 +150,7 @@ def lines(told: dict[str, Any]) -> Iterator[str]:
     for problem in told["problems"]:
         yield f"VIOLATION: {problem}"
     if not told["problems"]:
-        yield "nothing acknowledged was lost, all images are equal"
+        yield "no node with a healthy disk exited, nothing acknowledged was lost, all images are equal"
         yield "the history is linearizable, with no old answer of an active controller forgiven"
 
 

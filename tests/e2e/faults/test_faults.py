@@ -11,15 +11,19 @@ import trio
 
 from quorate.lab.sim.history import Ending, Kind, Observed, Operation
 from tests.e2e.conftest import full, skip
-from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, judge_history, under_fault
+from tests.e2e.faults.clients import Pace
+from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault
 from tests.e2e.faults.nemesis import Fault, Holding
 from tests.e2e.faults.report import causes, document, lines, well_s
+from tests.e2e.faults.verdict import judge_history, judge_images, judge_long_values
 
 pytestmark = pytest.mark.e2e
 
 WITHIN_S = 240.0
 """Hours of a loaded machine aside; beyond it something hangs."""
 BRIEFLY = Holding(short_s=(0.2, 1.0), long_share=0.0)
+SHORT_RETENTION = 31769
+"""A seed whose settings let every controller delete its log all the time, and whose timeouts suit a loaded machine."""
 
 
 async def stands(directory: pathlib.Path, plan: Plan, within_s: float = WITHIN_S) -> Finding:
@@ -30,19 +34,34 @@ async def stands(directory: pathlib.Path, plan: Plan, within_s: float = WITHIN_S
     assert finding.problems == [], "\n".join(lines(told))
     assert told["operations"] == len(finding.record.history.operations) > len(finding.record.acknowledged_s)
     assert len(finding.record.acknowledged_s) >= AFTERWARDS
+    assert (
+        finding.kafka_broker.counts["heartbeats"] + finding.kafka_broker.counts["heartbeats while fenced"] > 0
+    )
     for read in ("Metadata", "DescribeConfigs", "DescribeTopicPartitions"):
         assert finding.record.endings[f"{read} at a controller", "done"] > 0
     return finding
 
 
-def briefly(*script: str, small_disks: bool = False) -> Plan:
-    return Plan(script=script, holding=BRIEFLY, small_disks=small_disks, brokers=1)
+def briefly(*script: str, small_disks: bool = False, seed: int | None = None) -> Plan:
+    """With a seed the settings are drawn."""
+    plan = Plan(script=script, holding=BRIEFLY, small_disks=small_disks, brokers=1, draws_settings=False)
+    return plan if seed is None else attrs.evolve(plan, draws_settings=True, seed=seed)
 
 
-async def test_killed_and_stopped_processes(tmp_path: pathlib.Path) -> None:
-    finding = await stands(tmp_path, briefly("pause-leader", "kill-all"))
+async def test_killed_and_stopped_processes_on_an_unreliable_network(tmp_path: pathlib.Path) -> None:
+    network = (
+        "resets",
+        "isolate-leader",
+        "one-way",
+        "half-closes",
+        "slow-network",
+        "clients-apart",
+        "flapping",
+    )
+    finding = await stands(tmp_path, briefly("pause-leader", "kill-all", *network))
 
-    assert len(finding.nemesis.faults) == 2
+    assert len(finding.nemesis.faults) == 2 + len(network)
+    assert finding.nemesis.network.counts["reset"] > 0
     _check_that_it_bites(finding)
 
 
@@ -75,20 +94,39 @@ def _check_that_it_bites(finding: Finding) -> None:
     assert "not linearizable" in told[1]
 
 
-async def test_a_network_that_is_not_to_be_relied_on(tmp_path: pathlib.Path) -> None:
-    script = (
-        "isolate-leader",
-        "one-way",
-        "resets",
-        "half-closes",
-        "slow-network",
-        "clients-apart",
-        "flapping",
-    )
-    finding = await stands(tmp_path, briefly(*script))
+async def test_drawn_settings_and_a_failing_host(tmp_path: pathlib.Path) -> None:
+    script = ("signals", "log-closed", "log-not-read", "idle-connections")
+    plan = attrs.evolve(briefly(*script, seed=SHORT_RETENTION), pace=Pace(long_share=0.3))
+    finding = await stands(tmp_path, plan)
 
+    _skip_what_is_impossible(finding)
     assert len(finding.nemesis.faults) == len(script)
-    assert finding.nemesis.network.counts["reset"] > 0
+    assert finding.kafka_broker.counts["snapshots"] > 0
+    _check_that_other_images_and_values_are_noticed(finding)
+
+
+def _check_that_other_images_and_values_are_noticed(finding: Finding) -> None:
+    """The verdict on a log that was real, with doctored digests and writes."""
+    record, changes, log = finding.record, finding.changes, finding.log
+    assert {one.whose for one in finding.images} >= {"the Kafka broker", "controller-1", "broker-101"}
+    image = finding.images[-1]
+    wrong = attrs.evolve(image, digest=image.digest[::-1])
+    assert judge_images(log, [image, wrong]) == [
+        f"the image of {image.whose} at offset {image.offset} is not that of the log"
+    ]
+
+    short = min(set(+changes.written) - record.long_writes)
+    record.long_writes.add(short)
+    assert judge_long_values(record, changes, log) == [f"only a part of the write of {short} is in the log"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["files-lost", "fsync-hangs", "snapshots-fail", "log-full", "reconfigure"])
+async def test_a_slower_fault_three_times(tmp_path: pathlib.Path, kind: str) -> None:
+    finding = await stands(tmp_path, briefly(kind, kind, kind, seed=SHORT_RETENTION))
+
+    _skip_what_is_impossible(finding)
+    assert len(finding.nemesis.faults) == 3
 
 
 async def test_a_disk_without_room(tmp_path: pathlib.Path) -> None:
