@@ -58,6 +58,12 @@ class KafkaCluster:
     def broker(self, id: int) -> KafkaProcess:
         return next(one for one in self.brokers if one.files.id == id)
 
+    async def start_brokers(self) -> None:
+        """Waits until they are unfenced."""
+        for one in self.brokers:
+            await one.start()
+        await self.serving()
+
     # ---- Kafka's own tools ---------------------------------------------------------------------------
 
     async def tool(self, name: str, *words: str, controllers: bool = False) -> Ran:
@@ -217,8 +223,9 @@ async def kafka_cluster(
     *,
     broker_settings: Mapping[str, str] | None = None,
     controller_settings: Mapping[str, str] | None = None,
+    start: bool = True,
 ) -> AsyncIterator[KafkaCluster]:
-    """A cluster whose brokers are all unfenced; taken down in order at the end, brokers first."""
+    """A cluster whose brokers are all unfenced, or not started; taken down in order at the end, brokers first."""
     rng = random.Random()
     with HeldPorts() as held:
         files = lay_out(directory / "quorum", held, rng, _wanted(cell, controller_settings or {}))
@@ -251,9 +258,8 @@ async def kafka_cluster(
                 )
                 try:
                     await quorum.ready(within_s=WITHIN_S)
-                    for one in brokers:
-                        await one.start()
-                    await cluster.serving()
+                    if start:
+                        await cluster.start_brokers()
                     yield cluster
                 finally:
                     with trio.CancelScope(shield=True):
