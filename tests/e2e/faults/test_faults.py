@@ -94,15 +94,27 @@ def _check_that_it_bites(finding: Finding) -> None:
     assert "not linearizable" in told[1]
 
 
-async def test_drawn_settings_and_a_failing_host(tmp_path: pathlib.Path) -> None:
-    script = ("signals", "log-closed", "log-not-read", "idle-connections")
-    plan = attrs.evolve(briefly(*script, seed=SHORT_RETENTION), pace=Pace(long_share=0.3))
-    finding = await stands(tmp_path, plan)
+async def test_drawn_settings_a_failing_host_and_a_disk_without_room(tmp_path: pathlib.Path) -> None:
+    script = (
+        "signals",
+        "log-closed",
+        "log-not-read",
+        "idle-connections",
+        "snapshots-fail",
+        "disk-low",
+        "disk-full",
+    )
+    plan = briefly(*script, small_disks=True, seed=SHORT_RETENTION)
+    finding = await stands(tmp_path, attrs.evolve(plan, pace=Pace(long_share=0.2)))
 
+    _check_that_other_images_and_values_are_noticed(finding)
     _skip_what_is_impossible(finding)
     assert len(finding.nemesis.faults) == len(script)
+    assert [fault.what for fault in finding.nemesis.faults[-2:]] == [
+        "disk below its floor",
+        "disk full to the last byte",
+    ]
     assert finding.kafka_broker.counts["snapshots"] > 0
-    _check_that_other_images_and_values_are_noticed(finding)
 
 
 def _check_that_other_images_and_values_are_noticed(finding: Finding) -> None:
@@ -121,22 +133,12 @@ def _check_that_other_images_and_values_are_noticed(finding: Finding) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("kind", ["files-lost", "fsync-hangs", "snapshots-fail", "log-full", "reconfigure"])
+@pytest.mark.parametrize("kind", ["files-lost", "fsync-hangs", "log-full", "reconfigure"])
 async def test_a_slower_fault_three_times(tmp_path: pathlib.Path, kind: str) -> None:
     finding = await stands(tmp_path, briefly(kind, kind, kind, seed=SHORT_RETENTION))
 
     _skip_what_is_impossible(finding)
     assert len(finding.nemesis.faults) == 3
-
-
-async def test_a_disk_without_room(tmp_path: pathlib.Path) -> None:
-    finding = await stands(tmp_path, briefly("disk-low", "disk-full", small_disks=True))
-
-    _skip_what_is_impossible(finding)
-    assert [fault.what for fault in finding.nemesis.faults] == [
-        "disk below its floor",
-        "disk full to the last byte",
-    ]
 
 
 @pytest.mark.full  # the default run has a failing fsync in test_bad_disks.py
