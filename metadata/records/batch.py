@@ -17,7 +17,7 @@ from typing import Final, Self
 import attrs
 from crc32c import crc32c
 
-from quorate.metadata.errors import InvariantViolated, check
+from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
@@ -77,8 +77,9 @@ class RecordBatch:
         """The records, decoded at each call.
 
         Raises:
-            MalformedRecord: an unknown type or version, bytes that the codec would not have written, or control
-                records in a data batch (or the reverse), which one reader would see and another not.
+            MalformedRecord: an unknown type or version, bytes that the codec would not have written, another count
+                than the header's, or control records in a data batch (or the reverse), which one reader would see
+                and another not.
         """
         found = decode_payload(self.payload)
         is_control = self.is_control
@@ -86,7 +87,7 @@ class RecordBatch:
             if (record.type_number < 0) is not is_control:
                 raise self._misplaced(found)
         if len(found) != self.record_count:
-            raise InvariantViolated(
+            raise MalformedRecord(
                 f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}"
             )
         return found

@@ -19,7 +19,6 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.log.errors import REPLACE, CorruptLog, LogStartsTooLate, UnknownRecord
 from quorate.metadata.raft.log.files import Files, Mode, failing_storage, read_whole, write_fully
@@ -362,7 +361,7 @@ class _Surveyor:
     def _check_records(self, segment: Segment, found: Found) -> None:
         try:
             found.batch.records()
-        except (MalformedRecord, InvariantViolated) as error:
+        except MalformedRecord as error:
             raise UnknownRecord(
                 f"The records at offset {found.batch.base_offset} cannot be read",
                 path=segment.path,

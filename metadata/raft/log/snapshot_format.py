@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 
 import attrs
 
-from quorate.metadata.errors import InvariantViolated, check
+from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records import (
     AnyRecord,
@@ -169,7 +169,7 @@ class SnapshotChecker:
 def _records_of(batch: RecordBatch) -> tuple[AnyRecord, ...]:
     try:
         return batch.records()
-    except (MalformedRecord, InvariantViolated) as error:
+    except MalformedRecord as error:
         raise BadSnapshot(
             f"the control batch at offset {batch.base_offset} cannot be read: {error}"
         ) from error

@@ -136,7 +136,7 @@ def test_an_impossible_length_is_refused_before_anything_is_read(size: int) -> N
 
 def test_a_header_that_counts_other_records_than_there_are_is_noticed_when_they_are_read() -> None:
     found = RecordBatch.decode(forged(22, (3).to_bytes(4, "big")))
-    with pytest.raises(InvariantViolated, match="holds 2 records, its header says 3"):
+    with pytest.raises(MalformedRecord, match="holds 2 records, its header says 3"):
         found.records()
 
 
