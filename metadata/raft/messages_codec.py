@@ -539,7 +539,8 @@ def _endpoint_from_wire(text: str) -> Endpoint | None:
     """None: empty or invalid."""
     name, _, address = text.partition("://")
     host, _, port = address.rpartition(":")
-    return Endpoint(name, host, int(port)) if host and port.isascii() and port.isdigit() else None
+    is_port = port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 0xFFFF
+    return Endpoint(name, host, int(port)) if host and is_port else None
 
 
 def _snapshot_id(snapshot_id: OffsetAndEpoch | None) -> wire.SnapshotId:
