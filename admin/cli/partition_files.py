@@ -105,7 +105,7 @@ def _document(path: pathlib.Path) -> Any:
         text = printed[-1]
     try:
         document = json.loads(text)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise _unusable(path, f"it is not valid JSON: {error}") from error
     if isinstance(document, dict):
         return next((document[one] for one in ("proposed", "previous") if one in document), document)

@@ -314,7 +314,7 @@ def _asked_at(request: EnvelopeRequest) -> ForwardingBroker | None:
     try:
         if request.broker_configs:
             configs = json.loads(request.broker_configs)
-    except ValueError:
+    except (ValueError, RecursionError):
         configs = None
     if not isinstance(configs, dict) or not all(isinstance(value, str) for value in configs.values()):
         raise RequestRejected(ErrorCode.invalid_request, "the broker's configs are no JSON object of texts")

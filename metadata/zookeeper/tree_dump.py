@@ -72,5 +72,5 @@ def _znode(number: int, line: str) -> Znode:
         if any(type(value) is not int for value in numbers.values()):
             raise DumpUnreadable(number, f"{path}: everything in stat is a whole number")
         return Znode(path, None if data is None else base64.b64decode(data, validate=True), Stat(**numbers))
-    except (ValueError, KeyError, TypeError, binascii.Error) as e:
+    except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
         raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None
