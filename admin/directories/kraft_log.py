@@ -224,20 +224,27 @@ def _quorum_state(directory: Path) -> tuple[ElectionState | None, VoterSet]:
     """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
     try:
         state = json.loads((directory / QUORUM_STATE).read_bytes())
-        leader, voted = NodeId(int(state.get("leaderId", -1))), NodeId(int(state.get("votedId", -1)))
+        leader, voted = NodeId(_int32(state.get("leaderId", -1))), NodeId(_int32(state.get("votedId", -1)))
         disk = uuid_from_text(state["votedDirectoryId"]) if "votedDirectoryId" in state else ZERO_UUID
         election = ElectionState(
-            Epoch(int(state["leaderEpoch"])),
+            Epoch(_int32(state["leaderEpoch"])),
             None if leader < 0 else leader,
             None if voted < 0 else ReplicaKey(voted, None if disk == ZERO_UUID else disk),
         )
-        ids = {NodeId(int(voter["voterId"])) for voter in state.get("currentVoters") or ()}
-    except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
+        ids = {NodeId(_int32(voter["voterId"])) for voter in state.get("currentVoters") or ()}
+    except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None, VoterSet.empty()
     return election, VoterSet.of(
         Voter(voter_id=id, voter_directory_id=ZERO_UUID, endpoints=(), kraft_version_feature=KRAFT_VERSIONS)
         for id in ids
     )
+
+
+def _int32(value: object) -> int:
+    number = int(str(value))
+    if not -(2**31) <= number < 2**31:
+        raise ValueError(f"{number} is no int32")
+    return number
 
 
 def check_votes(directory: Path, info: DirectoryInfo) -> None:

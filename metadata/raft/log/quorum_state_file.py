@@ -112,20 +112,30 @@ def _decode(content: bytes) -> ElectionState:
     """Raises: ValueError, with the reason."""
     try:
         fields = json.loads(content)
-    except ValueError:
+    except (ValueError, RecursionError):
         raise ValueError("its content is no JSON") from None
     if not isinstance(fields, dict) or fields.get("data_version") != DATA_VERSION:
         raise ValueError(f"it is not of data_version {DATA_VERSION}")
     crc = fields.pop("crc32c", None)
     if crc != _crc(fields):
         raise ValueError("its content does not fit its crc")
-    leader, voted, directory = fields["leaderId"], fields["votedId"], fields["votedDirectoryId"]
+    leader, voted = _number(fields, "leaderId", -1), _number(fields, "votedId", -1)
+    directory = fields.get("votedDirectoryId", False)
+    if not isinstance(directory, str | None):
+        raise ValueError("it has no valid votedDirectoryId")  # noqa: TRY004
     key = None
     if voted >= 0:
         key = ReplicaKey(NodeId(voted), None if directory is None else uuid_from_text(directory))
     return ElectionState(
-        Epoch(fields["leaderEpoch"]),
+        Epoch(_number(fields, "leaderEpoch", 0)),
         NodeId(leader) if leader >= 0 else None,
         key,
-        was_voter=fields.get("wasVoter", False),
+        was_voter=fields.get("wasVoter") is True,
     )
+
+
+def _number(fields: dict[str, Any], name: str, lowest: int) -> int:
+    value = fields.get(name)
+    if type(value) is not int or not lowest <= value < 2**31:
+        raise ValueError(f"it has no valid {name}")
+    return value
