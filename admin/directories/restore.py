@@ -27,6 +27,7 @@ from quorate.admin.directories.new_quorum import (
     sealed,
     with_recovery,
 )
+from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import (
     FIRST_FREE_UUID,
     ZERO_UUID,
@@ -153,8 +154,12 @@ def read_backup(path: pathlib.Path) -> Backup:
         point = head["snapshot_id"]
         snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
         cluster_id, expected = head["cluster_id"], (head["sha256"], head["image_digest"])
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise _bad(path, "it does not begin with a backup's header line") from error
+    if not (type(cluster_id) is str and cluster_id.isprintable()):
+        raise _bad(path, "its header line has no valid cluster_id")
+    if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
+        raise _bad(path, "its header line has no valid snapshot_id")
     content = data[len(first) + 1 :]
     sha256 = hashlib.sha256(content).hexdigest()
     if sha256 != expected[0]:
@@ -184,10 +189,10 @@ def _loaded(
         for batch in batches:
             checker.add(batch)
         checker.finish()
-    except (CorruptBatch, BadSnapshot) as error:
+        for _ in load.steps(batches):
+            pass
+    except (CorruptBatch, BadSnapshot, InvariantViolated) as error:
         raise _bad(path, str(error)) from error
-    for _ in load.steps(batches):
-        pass
     return load.image(), batches
 
 
