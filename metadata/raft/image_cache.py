@@ -123,7 +123,7 @@ class ImageCache:
                 _check_in_log(log, end)  # the node has run meanwhile
         except FileNotFoundError:
             return None
-        except (OSError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - whatever is wrong with it, the snapshot has the same image
             _log.info("the image cache is not used", file=str(self._path), why=str(error))
             self._remove(self._path)
             return None
