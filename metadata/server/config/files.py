@@ -183,7 +183,8 @@ _LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?:[^\\\r\n]|\\(?:\r\n|[\s\S]
 _KEY = re.compile(r"((?:[^\\:= \t\f]|\\.)*)[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
 _CONTINUATION = re.compile(r"\\(?:\r\n|\r|\n)[ \t\f]*")
 _HARDLY_CONTINUED = re.compile(r"[^\\\s](?:\\\\)*\\[ \t]+$")
-_ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.DOTALL)
+_SURROGATE_PAIR = r"u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
+_ESCAPE = re.compile(rf"\\({_SURROGATE_PAIR}|u[0-9a-fA-F]{{4}}|.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
@@ -231,6 +232,11 @@ def _unescaped(text: str) -> str:
             raise ValueError(
                 "After \\u four hexadecimal digits are needed; a backslash itself is written \\\\"
             )
-        return chr(int(code[1:], 16)) if len(code) == 5 else _ESCAPED.get(code, code)
+        if len(code) == 1:
+            return _ESCAPED.get(code, code)
+        try:
+            return bytes.fromhex(code[1:].replace("\\u", "")).decode("utf-16-be")
+        except UnicodeDecodeError:
+            raise ValueError("A \\u escape is half of a surrogate pair; add the other half") from None
 
     return _ESCAPE.sub(plain, text)
