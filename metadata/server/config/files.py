@@ -100,8 +100,19 @@ def _check_letters(texts: Mapping[str, Text]) -> None:
 
 # --- TOML
 
+_MAY_END_VALUE = re.compile(r"[\]}]|\"{3}|'{3}")
+
 
 def _parse_toml(content: str, file: str) -> RawSettings:
+    try:
+        return _toml_settings(content, file)
+    except RecursionError:
+        raise unreadable(file, "Its lists or tables are nested too deeply.") from None
+    except ValueError as error:  # Python's limit on the digits of an integer
+        raise unreadable(file, "A number in it has too many digits.") from error
+
+
+def _toml_settings(content: str, file: str) -> RawSettings:
     try:
         tables = tomllib.loads(_LINE_END.sub("\n", content))
     except tomllib.TOMLDecodeError as error:
@@ -142,6 +153,8 @@ def _toml_lines(content: str) -> Mapping[str, int]:
                 continue
             first = number
         statement += line + "\n"
+        if number > first and not _MAY_END_VALUE.search(line):
+            continue
         try:
             found = tomllib.loads(table + statement)
         except tomllib.TOMLDecodeError:
