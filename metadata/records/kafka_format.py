@@ -36,7 +36,15 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.metadata.records.declare import UNCHANGED, ArrayOf, Field, Kind, Scalar, StructOf
+from quorate.metadata.records.declare import (
+    MAX_STRING_BYTES,
+    UNCHANGED,
+    ArrayOf,
+    Field,
+    Kind,
+    Scalar,
+    StructOf,
+)
 
 FRAME_VERSION: Final = 1
 _CONTROL_KEY: Final = Struct(">hh")
@@ -120,7 +128,7 @@ class _Pair:
 def _scalar(kind: Scalar) -> _Pair:
     match kind:
         case Scalar.STRING:
-            return _sized(lambda text: cast(bytes, text.encode()), bytes.decode)
+            return _sized(lambda text: cast(bytes, text.encode()), _text)
         case Scalar.BYTES:
             return _sized(bytes, bytes)
         case Scalar.UUID:
@@ -130,6 +138,12 @@ def _scalar(kind: Scalar) -> _Pair:
         case _:
             form = _FIXED[kind]
             return _Pair(lambda out, value: out.extend(form.pack(value)), lambda r: r.fixed(form))
+
+
+def _text(raw: bytes) -> str:
+    if len(raw) > MAX_STRING_BYTES:
+        raise MalformedRecord(f"a text has at most {MAX_STRING_BYTES} bytes, not {len(raw)}")
+    return raw.decode()
 
 
 def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any]) -> _Pair:
@@ -159,7 +173,10 @@ def _array(item: _Pair) -> _Pair:
 
     def read(r: _Reader) -> Any:
         count = r.varint()
-        return tuple(item.read(r) for _ in range(count - 1)) if count else None
+        items = tuple(item.read(r) for _ in range(count - 1))
+        if None in items:
+            raise MalformedRecord("an item of an array is null")
+        return items if count else None
 
     return _Pair(write, read)
 
@@ -214,10 +231,11 @@ def _said_otherwise(field: Field) -> dict[Any, Any]:
 class _Body:
     """The fields of a record or struct at one version."""
 
-    untagged: tuple[tuple[str, bool, _Pair], ...]
-    """(name, nullable, form)."""
+    untagged: tuple[tuple[str, _Pair], ...]
+    """(name, form)."""
     tagged: tuple[tuple[int, str, Any, _Pair], ...]
     """(tag, name, default, form), by tag."""
+    never_null: frozenset[str]
 
     @classmethod
     def of(cls, fields: Sequence[Field], version: int) -> "_Body":
@@ -228,16 +246,13 @@ class _Body:
             if f.declared.tag is not None
         ]
         return cls(
-            tuple(
-                (f.name, f.declared.nullable, _field_pair(f, version))
-                for f in there
-                if f.declared.tag is None
-            ),
+            tuple((f.name, _field_pair(f, version)) for f in there if f.declared.tag is None),
             tuple(sorted(tagged, key=lambda t: t[0])),
+            frozenset(f.name for f in there if not f.declared.nullable),
         )
 
     def write(self, out: bytearray, source: Any) -> None:
-        for name, _, pair in self.untagged:
+        for name, pair in self.untagged:
             pair.write(out, getattr(source, name))
         values = [(tag, getattr(source, name), default, pair) for tag, name, default, pair in self.tagged]
         said = [(tag, value, pair) for tag, value, default, pair in values if value != default]
@@ -250,11 +265,7 @@ class _Body:
             out += raw
 
     def read(self, r: _Reader) -> dict[str, Any]:
-        found: dict[str, Any] = {}
-        for name, nullable, pair in self.untagged:
-            found[name] = pair.read(r)
-            if found[name] is None and not nullable:
-                raise MalformedRecord(f"{name} is null")
+        found = {name: pair.read(r) for name, pair in self.untagged}
         known = {tag: (name, pair) for tag, name, _, pair in self.tagged}
         last = -1
         for _ in range(r.varint()):
@@ -266,6 +277,9 @@ class _Body:
             inner = _Reader(r.take(size))
             found[name] = pair.read(inner)
             inner.finish()
+        for name, value in found.items():
+            if value is None and name in self.never_null:
+                raise MalformedRecord(f"{name} is null")
         return found
 
 
