@@ -45,6 +45,7 @@ _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
 """For a partition with more than 254 replicas in a list: the mark 255, then the counts as u16."""
 _LEADERS: Final = Struct(">7xi8xi")
 """Of a row with `_HEAD`: its leader, and its first broker behind the head."""
+LAST_EPOCH: Final = 2**31 - 1
 _WIDE: Final = 255
 _REMOVING_AT: Final = 2
 """The place of the count of removing replicas among the counts; that of the adding ones follows."""
@@ -177,9 +178,14 @@ def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
 
 
 def with_isr(row: bytes, isr: tuple[int, ...] | None, leader: int | None) -> bytes | None:
-    """The row after a change of its ISR and its leader, where they are named. None: the row is too wide for this."""
+    """The row after a change of its ISR and its leader, where they are named.
+
+    None: the row is too wide for this, or one of its epochs is the last.
+    """
     a, b, c, d, e, f, recovery, old_leader, leader_epoch, partition_epoch = _HEAD.unpack_from(row)
     if a == _WIDE or (isr is not None and len(isr) >= _WIDE):
+        return None
+    if partition_epoch == LAST_EPOCH or leader_epoch == LAST_EPOCH:
         return None
     if leader is None:
         leader = old_leader

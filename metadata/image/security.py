@@ -60,6 +60,8 @@ class AclsDelta:
             operation=record.operation,
             permission_type=record.permission_type,
         )
+        if record.operation < 0:
+            raise ReplayError(f"{record} has a negative operation")
         if self._of(record.id) is not None:
             raise ReplayError(f"{record} makes a second ACL with that id")
         same = self._ids[acl] if acl in self._ids else self._base.ids.get(acl)

@@ -20,6 +20,7 @@ from quorate.metadata.image.rows import (
     HAS_ELR,
     IN_SYNC,
     INDEX_KEYS,
+    LAST_EPOCH,
     OUT_OF_SYNC,
     PartitionRegistration,
     chunk_content,
@@ -457,8 +458,12 @@ def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> Parti
     the same one again, is a new leader epoch.
 
     Raises:
-        ReplayError: not one directory per replica, or an unknown recovery state.
+        ReplayError: not one directory per replica, an unknown recovery state, or an epoch that overflows.
     """
+    if before.partition_epoch == LAST_EPOCH or (
+        before.leader_epoch == LAST_EPOCH and change.leader is not UNCHANGED
+    ):
+        raise ReplayError(f"{change} raises an epoch above {LAST_EPOCH}")
     replicas = before.replicas if change.replicas is UNCHANGED else change.replicas
     directories = directories_for(_named_directories(before, change), len(replicas))
     if len(directories) != len(replicas):
