@@ -19,7 +19,7 @@ from crc32c import crc32c
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.records import AnyRecord
+from quorate.metadata.records import AnyRecord, VotersRecord
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
 from quorate.metadata.values import value_class
 
@@ -90,7 +90,16 @@ class RecordBatch:
             raise MalformedRecord(
                 f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}"
             )
+        if is_control:
+            self._check_voters(found)
         return found
+
+    def _check_voters(self, records: Sequence[AnyRecord]) -> None:
+        for record in records:
+            if isinstance(record, VotersRecord) and len({one.voter_id for one in record.voters}) < len(
+                record.voters
+            ):
+                raise MalformedRecord(f"the batch at {self.base_offset} names a voter twice")
 
     def _misplaced(self, records: Sequence[AnyRecord]) -> MalformedRecord:
         index, record = next(

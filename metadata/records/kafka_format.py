@@ -433,6 +433,8 @@ class KafkaRecordBatch(RecordBatch):
             r.finish()
         except MalformedRecord as error:
             raise MalformedRecord(f"the batch at offset {self.base_offset}: {error}") from error
+        if self.is_control:
+            self._check_voters(records)
         return records
 
 
