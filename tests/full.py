@@ -2,6 +2,7 @@
 
     pytest       with TESTS_FULL=1 (sizes and repetitions of the real thing) and nothing skipped in tests/e2e
     simulator    thousands of fresh seeds; --first-seed repeats a run
+    fuzzer       every parser under atheris (the extra `fuzz`)
 
 Everything runs, whatever failed before it; the exit code is the worst one.
 """
@@ -18,6 +19,7 @@ from typing import Final
 import attrs
 
 SEEDS: Final = 10_000
+FUZZ_SECONDS: Final = 300.0
 _LAST_SEED: Final = 2**31
 
 
@@ -33,12 +35,16 @@ class Run:
         return shlex.join([*settings, *self.words])
 
 
-def matrix(first_seed: int, seeds: int, pytest_options: Sequence[str] = ()) -> tuple[Run, ...]:
+def matrix(
+    first_seed: int, seeds: int, pytest_options: Sequence[str] = (), fuzz_seconds: float = FUZZ_SECONDS
+) -> tuple[Run, ...]:
     """What is run, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
+    fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((sys.executable, "-m", "tests.sim", "--seed", str(first_seed), "--count", str(seeds))),
+        *([fuzzer] if fuzz_seconds else []),
     )
 
 
@@ -53,12 +59,18 @@ def main(words: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--first-seed", type=int, default=None, help="instead of a fresh one")
     parser.add_argument("--seeds", type=int, default=SEEDS, help=f"for the simulator (default {SEEDS})")
+    parser.add_argument(
+        "--fuzz-seconds",
+        type=float,
+        default=FUZZ_SECONDS,
+        help=f"for each target (default {FUZZ_SECONDS:g}; 0: none)",
+    )
     parser.add_argument("pytest_options", nargs="*", help="handed on to pytest, behind a --")
     arguments = parser.parse_args(words)
     first_seed = arguments.first_seed
     if first_seed is None:
         first_seed = random.SystemRandom().randrange(_LAST_SEED)
-    runs = matrix(first_seed, arguments.seeds, arguments.pytest_options)
+    runs = matrix(first_seed, arguments.seeds, arguments.pytest_options, arguments.fuzz_seconds)
     codes = []
     for run in runs:
         _say(f"== {run.text()}")

@@ -8,15 +8,16 @@ from tests import full
 
 
 def test_nothing_is_small_and_nothing_is_skipped() -> None:
-    tests, _ = full.matrix(first_seed=3, seeds=2_000)
+    tests, _, fuzzer = full.matrix(first_seed=3, seeds=2_000)
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
+    assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
 
 
 def test_the_simulator_takes_these_words(capfd: pytest.CaptureFixture[str]) -> None:
     """The real simulator, with few seeds; pytest is only asked for its version."""
-    code = full.main(["--first-seed", "11", "--seeds", "2", "--", "--version"])
+    code = full.main(["--first-seed", "11", "--seeds", "2", "--fuzz-seconds", "0", "--", "--version"])
 
     said = capfd.readouterr()
     assert code == 0, said
@@ -26,7 +27,7 @@ def test_the_simulator_takes_these_words(capfd: pytest.CaptureFixture[str]) -> N
 
 
 def test_all_of_it_runs_and_the_worst_code_is_the_answer(capfd: pytest.CaptureFixture[str]) -> None:
-    code = full.main(["--first-seed", "1", "--seeds", "1", "--", "--no-such-option"])
+    code = full.main(["--first-seed", "1", "--seeds", "1", "--fuzz-seconds", "0", "--", "--no-such-option"])
 
     said = capfd.readouterr()
     assert code == 4  # pytest's "usage"

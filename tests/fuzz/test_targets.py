@@ -1,0 +1,22 @@
+"""Every target accepts its seeds, and survives the inputs that once broke it. This needs no atheris."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.fuzz import findings
+from tests.fuzz.target import NAMES, load
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_every_parser_accepts_its_seeds(name: str, tmp_path: Path) -> None:
+    for parser in load(name).parsers:
+        seeds = [*parser.seeds()]
+
+        assert seeds
+        assert [seed for seed in seeds if not parser.accepts(seed, tmp_path)] == [], parser.name
+
+
+@pytest.mark.parametrize("finding", findings.read(), ids=lambda finding: finding.title)
+def test_a_kept_input_raises_no_foreign_error(finding: findings.Finding, tmp_path: Path) -> None:
+    load(finding.target).parser(finding.parser).accepts(finding.data, tmp_path)
