@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.metadata.server.config import files
 from tests.fuzz import findings
 from tests.fuzz.target import NAMES, load
 
@@ -20,3 +21,10 @@ def test_every_parser_accepts_its_seeds(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("finding", findings.read(), ids=lambda finding: finding.title)
 def test_a_kept_input_raises_no_foreign_error(finding: findings.Finding, tmp_path: Path) -> None:
     load(finding.target).parser(finding.parser).accepts(finding.data, tmp_path)
+
+
+def test_an_escaped_surrogate_pair_is_one_character(tmp_path: Path) -> None:
+    path = tmp_path / "node.properties"
+    path.write_text("a=\\ud83d\\ude00\\uD83D\\uDCA9")
+
+    assert files.read(path).texts["a"].value == "\U0001f600\U0001f4a9"
