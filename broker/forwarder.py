@@ -32,12 +32,16 @@ from quorate.broker.forwarding import (
 from quorate.broker.loader import Publication
 from quorate.broker.step_driver import Driver
 from quorate.metadata.clock import now_ms
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.network.connection import Failure, FailureKind
+from quorate.metadata.network.connection_limits import Limits
 from quorate.metadata.network.request import Call, ForwardingBroker, envelope_of
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
+_ENVELOPE_BYTES: Final = 256
+"""More than the header, the address and the lengths of an Envelope take."""
 _NO_OFFSET_IS_HIGHER: Final = Offset(2**63 - 1)
 
 
@@ -50,9 +54,12 @@ class Relay:
         forwarded_by: Callable[[Call], ForwardingBroker | None] = lambda _: None,
         *,
         await_commit: Callable[[], None] = lambda: None,
+        max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
         """`forwarded_by`: what the controller needs to answer reads for this broker, if this broker has no image.
-        `await_commit` is called for each write: its response will wait for this broker's image."""
+        `await_commit` is called for each write: its response will wait for this broker's image.
+        `max_frame_bytes`: the controllers' limit, taken to be this broker's."""
+        self._max_frame_bytes = max_frame_bytes
         self._await_commit = await_commit
         self._sender = sender
         self._asked_at = forwarded_by
@@ -80,6 +87,14 @@ class Relay:
         is_read = APIS[call.api_key].reads
         patience = patience_ms(getattr(call.request, "timeout_ms", None))
         envelope = envelope_of(call, self._asked_at(call))
+        size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
+        if size + len(envelope.listener_name) + _ENVELOPE_BYTES > self._max_frame_bytes:
+            # The controller would close the connection, which the requests of other clients share.
+            call.reject(
+                ErrorCode.invalid_request,
+                f"In its envelope the request is over the limit of {self._max_frame_bytes} bytes. Split it.",
+            )
+            return
         ticket = Ticket(next(self._tickets))
         self._waiting[ticket] = call
         if not is_read:

@@ -121,7 +121,11 @@ class _Broker:
         login = certificates.login()
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), distrust_silence=True)
         self._forwarding = ControllerLinks(opener(f"{client_id}-forwarding", login))
-        self._relay = Relay(self._forwarding, await_commit=lambda: self._parts.node.await_commit())
+        self._relay = Relay(
+            self._forwarding,
+            await_commit=lambda: self._parts.node.await_commit(),
+            max_frame_bytes=config.max_frame_bytes,
+        )
         self._slow = SlowReads()
         self._life = BrokerLife(
             _identity(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng

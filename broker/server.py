@@ -112,10 +112,7 @@ class BrokerServer:
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
         elif self._gate.admits(call):
-            image = self._image()
-            for name in self._reads.topics_to_make(call, image):
-                self._topic_maker.make(name, call)
-            self._reads.answer(call, image)
+            self._reads.answer(call, self._image(), lambda name: self._topic_maker.make(name, call))
 
     def _forward(self, call: Call) -> None:
         """Forwards without authorization: the controller does that."""

@@ -3,6 +3,8 @@
 They apply to this process only, without records or the active controller.
 """
 
+from typing import Final
+
 import structlog
 
 from quorate.controller.handlers.result import reject
@@ -18,6 +20,9 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResponse,
 )
 from quorate.metadata.server.log_levels import LEVELS, ROOT, LogLevels
+
+MAX_CHANGES: Final = 200
+"""Each change is logged, and a node has far fewer loggers."""
 
 _log = structlog.get_logger("controller")
 
@@ -35,7 +40,16 @@ def is_about_loggers(request: object) -> bool:
 def alter_log_levels(
     levels: LogLevels, node_id: NodeId, request: IncrementalAlterConfigsRequest, permits: Permits
 ) -> IncrementalAlterConfigsResponse:
-    """Makes all changes of a resource, or none."""
+    """Makes all changes of a resource, or none.
+
+    Raises:
+        RequestRejected: INVALID_REQUEST; too many changes.
+    """
+    if (
+        len(request.resources) > MAX_CHANGES
+        or sum(len(one.configs) for one in request.resources) > MAX_CHANGES
+    ):
+        reject(ErrorCode.invalid_request, f"One request may change {MAX_CHANGES} log levels; split it.")
     results = []
     for resource in request.resources:
         code, message = ErrorCode.none, None

@@ -111,7 +111,9 @@ async def _run(
     tell: Callable[[Running], None],
 ) -> None:
     rng = random.Random()
-    active = ActiveController(config=config, cluster_id=directory.meta.cluster_id, rng=rng, policies=policies)
+    active = ActiveController(
+        config=config, cluster_id=directory.meta.cluster_id, rng=rng, policies=policies, has_worker=True
+    )
     machine = ControllerMachine(active, wall_ms=wall_ms)
     parts = assemble(
         config,

@@ -22,7 +22,7 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, open_envelope
+from quorate.metadata.network.request import Call, answer_read, handle_envelope
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
 from quorate.metadata.raft.core.messages import FetchResponse, Response
 from quorate.metadata.raft.fetch_codec import AnswerWriter
@@ -97,7 +97,7 @@ class _FetchAnswers:
             frame = call.answer(response_to_wire(response))
         else:
             call.answer_written(response, frame)
-        self._last = (response, call.api_version, frame)
+        self._last = None if frame is None else (response, call.api_version, frame)
 
 
 class ControllerServer:
@@ -174,7 +174,7 @@ class ControllerServer:
             self._to_quorum(call)
         elif not call.forwarded and is_about_loggers(request):
             permits = self._gate.permits(call)
-            call.answer(alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits))
+            answer_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits))
         elif type(request) in HANDLERS:
             self._to_active_controller(call)
         elif self._kafka.is_meant(request):
@@ -184,9 +184,7 @@ class ControllerServer:
         elif isinstance(request, _RAFT_REQUESTS):
             self._to_quorum(call)
         elif isinstance(request, envelope.EnvelopeRequest):
-            inner = open_envelope(call, self.serves, lambda: self._machine.image.offset)
-            if inner is not None:
-                self.handle(inner)
+            handle_envelope(call, self.serves, lambda: self._machine.image.offset, self.handle)
         elif isinstance(request, migration.SteerMigrationRequest):
             if self._migration_requests is not None:
                 self._migration_requests.submit(call)
@@ -263,6 +261,8 @@ class ControllerServer:
             permits=self._gate.permits(call),
             connected=call.connected,
             observers=self._observers,
+            size_bytes=len(call.frame),
+            elements=call.elements,
         )
         self._machine.submit(pending)
 

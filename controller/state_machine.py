@@ -1,7 +1,7 @@
 """The state machine of a controller's Raft node (shell).
 
 It passes the node's events to `ActiveController.step` and executes the effects: answers go to the waiting calls,
-publications to the followers of the committed image, a resignation to the node.
+publications to the followers of the committed image, a resignation to the node, a long request to a thread.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -26,6 +26,7 @@ from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.snapshot_writer import SnapshotSource
@@ -135,6 +136,8 @@ class ControllerMachine:
             self.node.resign(self.node.leader.epoch, effects.resign)
         if effects.publications:
             self._moved()
+        if effects.run is not None:
+            Worker.WRITES.submit(effects.run.run, lambda _: self.node.request_turn())
         for answer in effects.answers:
             if answer.unless_replaced is None:
                 answer.token.answer(answer.response)

@@ -202,7 +202,7 @@ class _ZooKeeperBroker:
         self._links = ControllerLinks(opener(f"{client_id}-forwarding", between))
         self._quorum_links = ControllerLinks(opener(f"{client_id}-forwarding", to_controllers))
         sender = LocalControllerFirst(self._links, self._quorum_links, self.controller, own)
-        self._relay = Relay(sender, ForwardingContext(config))
+        self._relay = Relay(sender, ForwardingContext(config), max_frame_bytes=config.max_frame_bytes)
         self._relay.shows_nothing()
         self._quorum: QuorumFollower | None = None
         self._membership: HybridMembership | None = None

@@ -18,7 +18,7 @@ from quorate.metadata.network.connection import OnReply
 from quorate.metadata.network.request import Call, ForwardingBroker, answer_read
 from quorate.metadata.protocol import cluster, configs, log_dirs
 from quorate.metadata.protocol.envelope import EnvelopeRequest
-from quorate.metadata.protocol.table import encode_request, offered
+from quorate.metadata.protocol.table import decode_response, encode_request, offered
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.queries.api_versions import refuse_api_versions
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
@@ -118,6 +118,7 @@ class LocalControllerFirst:
             listener_name=endpoint.name,
             connection_id=0,
             received_ms=now_ms(),
+            uses_workers=True,
         )
         self._controller.handle(envelope, own=True)
 
@@ -129,4 +130,4 @@ class _Reply:
         self._on_reply = on_reply
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self._on_reply(response)
+        self._on_reply(response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:]))

@@ -14,6 +14,7 @@ import random
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Set
+from concurrent.futures import Future
 from functools import partial
 from typing import Any, Final
 
@@ -32,7 +33,8 @@ from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.network.request import Call, open_envelope
+from quorate.metadata.network.request import Call, handle_envelope
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.server.metrics.declared import Sample
 from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.zookeeper.controller_fence import Fence
@@ -42,7 +44,7 @@ from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.live_tree import read_tree
-from quorate.metadata.zookeeper.znodes import MultiFailed, SessionState, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import MultiFailed, Op, SessionState, ZooKeeperError
 from quorate.zookeeper_mode.claim import Taken, claim_controller, resign
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.controller_server import ZooKeeperControllerServer
@@ -50,6 +52,9 @@ from quorate.zookeeper_mode.core import Turn, ZooKeeperCore
 from quorate.zookeeper_mode.loading import Loaded, is_left_out, load
 from quorate.zookeeper_mode.watcher import Watcher
 from quorate.zookeeper_mode.writes import KnownZnodes, Unwritable, check_room, multis
+
+_Plan = list[list[Op]]
+"""The multis of a turn."""
 
 CANDIDATES: Final = "/quorate/candidates"
 """Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
@@ -196,12 +201,17 @@ class ZooKeeperController:
         """
         if not own and not self._server.gate.admits(envelope):
             return
+        if self._serving is None:
+            envelope.reject(ErrorCode.not_controller)
+        else:
+            handle_envelope(envelope, self.serves, lambda: -1, partial(self._handle_forwarded, envelope))
+
+    def _handle_forwarded(self, envelope: Call, call: Call) -> None:
         active = self._serving
-        if active is None:
+        if active is None:  # it ended while a large request was decoded
             envelope.reject(ErrorCode.not_controller)
             return
-        call = open_envelope(envelope, self.serves, lambda: -1)
-        if call is None or not self._server.gate.admits(call):
+        if not self._server.gate.admits(call):
             return
         if self._server.is_change(call):
             self._submit(self._server.pending(call))
@@ -404,19 +414,29 @@ class ZooKeeperController:
                 return
             turn = core.turn(now_ms(), wall_ms())
             if turn is not None:
-                _log_turn(turn)
-                await self._write(active, turn, watcher)
+                await self._write(active, turn, partial(_plan, active, turn), watcher)
+            if await self._take_long_turn(active, watcher) or turn is not None:
                 continue
             wait_s = max(0, core.next_deadline_ms(now_ms()) - now_ms() + 0.5) / 1000
             with trio.move_on_after(min(wait_s, watcher.due_in_s())):
                 await watcher.or_wanted(active.wanted)
 
-    async def _write(self, active: _Active, turn: Turn, watcher: Watcher) -> None:
+    async def _take_long_turn(self, active: _Active, watcher: Watcher) -> bool:
+        """Runs the next request in a worker thread if it is a long one; returns whether it was."""
+        long_turn = None if active.is_over else active.core.long_turn(now_ms(), wall_ms())
+        if long_turn is None:
+            return False
+        with trio.CancelScope(shield=True):  # its request has left the queue, and needs a response
+            turn, plan = await Worker.WRITES.run(partial(_run_and_plan, active, long_turn))
+        await self._write(active, turn, plan, watcher)
+        return True
+
+    async def _write(self, active: _Active, turn: Turn, plan: Callable[[], _Plan], watcher: Watcher) -> None:
         """Writes a turn and sends its responses, or ends serving."""
+        _log_turn(turn)
         claim = active.claim
         try:
-            check_room(turn.steps, active.known)
-            planned = [*multis(turn.steps, active.known, active.options, claim.check)]
+            planned = plan()
         except Unwritable as error:
             active.end(str(error), resigned=False)
             self._retry_alone(active, turn, RequestRejected(error.code, f"{error}. Nothing was done."))
@@ -506,6 +526,23 @@ def _refuse_all(turn: Turn, situation: Situation) -> None:
     for pending in turn.waiting:
         answer = pending.refuse_for(situation)
         answer.token.answer(answer.response)
+
+
+def _plan(active: _Active, turn: Turn) -> _Plan:
+    """Raises: Unwritable."""
+    check_room(turn.steps, active.known)
+    return [*multis(turn.steps, active.known, active.options, active.claim.check)]
+
+
+def _run_and_plan(active: _Active, long_turn: Callable[[], Turn]) -> tuple[Turn, Callable[[], _Plan]]:
+    """The turn, and a function that returns its plan or raises the error of planning."""
+    turn = long_turn()
+    plan: Future[_Plan] = Future()
+    try:
+        plan.set_result(_plan(active, turn))
+    except Exception as error:  # noqa: BLE001  `_write` handles it
+        plan.set_exception(error)
+    return turn, plan.result
 
 
 def _log_turn(turn: Turn) -> None:

@@ -79,14 +79,14 @@ class ZooKeeperControllerServer:
             client_id=call.client_id,
             client_host=call.client_host,
             permits=self.gate.permits(call),
+            size_bytes=len(call.frame),
+            elements=call.elements,
         )
 
     def read(self, call: Call, image: MetadataImage, submit: Submit) -> None:
         """Answers from the image. `submit` takes the auto-creation of missing topics: the client gets
         UNKNOWN_TOPIC_OR_PARTITION, and retries."""
-        for name in self._reads.topics_to_make(call, image):
-            self._make_topic(name, call, submit)
-        self._reads.answer(call, image)
+        self._reads.answer(call, image, lambda name: self._make_topic(name, call, submit))
 
     def _viewpoint(self, call: Call) -> AtBroker:
         forwarded_by = call.forwarded_by
@@ -112,6 +112,8 @@ class ZooKeeperControllerServer:
                 token=_OnDemand(name, self._making),
                 deadline_ms=now_ms() + DEFAULT_TIMEOUT_MS,
                 api_version=NEWEST_API_VERSION,
+                size_bytes=0,
+                elements=0,
             )
         )
 

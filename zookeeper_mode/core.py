@@ -12,7 +12,6 @@ as its broker epoch.
 """
 
 import random
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -22,12 +21,13 @@ import attrs
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import Fault
 from quorate.controller.engine.faults import Situation
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import Answer, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task
 from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.cost import LONG
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
@@ -167,7 +167,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         """The last image that is written to ZooKeeper."""
         self._validate = partial(refuse_unwritable, with_secret=config.password_encoder_secret is not None)
         self._live: Mapping[NodeId, RegisterBrokerRecord] | None = None
-        self._alone: deque[PendingRequest] = deque()
+        self._alone = RequestQueue()
         self._turn: Turn | None = None
 
     @property
@@ -178,7 +178,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
 
     def submit(self, pending: PendingRequest) -> Answer | None:
         """Queues a request; returns a response if it is refused at once."""
-        if len(self.queue) >= self._config.max_queued_requests:
+        if self.queue.is_full(self._config.max_queued_requests):
             self.counters.requests_turned_away += 1
             return pending.refuse_for(Situation.TOO_BUSY)
         self.queue.append(pending)
@@ -191,7 +191,8 @@ class ZooKeeperCore(Operations[_Unwritten]):
     def take_back(self, waiting: Sequence[PendingRequest]) -> None:
         """Retries requests after a turn of which nothing was written. Each gets its own turn, so that the one that
         cannot be written does not fail the others."""
-        self._alone += waiting
+        for pending in waiting:
+            self._alone.append(pending)
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next turn is due: now if requests wait."""
@@ -200,23 +201,35 @@ class ZooKeeperCore(Operations[_Unwritten]):
         return self.tasks.next_deadline_ms(now_ms)
 
     def turn(self, now_ms: int, wall_ms: int) -> Turn | None:
-        """Runs due tasks and waiting requests; None: there were none. `written` must be called before the next turn."""
+        """Runs due tasks and waiting requests, up to a long one; None: there were none. `written` must be called before
+        the next turn."""
         check(self._turn is None, "a turn is already in progress")
         outcome = Outcome(now_ms, wall_ms)
+        waiting: list[PendingRequest] = []
         if self._alone:
-            waiting = [self._take(self._alone, outcome)]
+            if self.cost(self._alone.first) <= LONG:
+                waiting.append(self._run(self._alone.popleft(), outcome))
         else:
             self.run_tasks(self._broker_tasks(), outcome)
             self.run_tasks(self.tasks.due(self.uncommitted.image, now_ms), outcome)
-            waiting = []
-            while (
-                self.queue
-                and outcome.operations < MAX_OPERATIONS_PER_TURN
-                and outcome.records < MAX_RECORDS_PER_TURN
-            ):
-                waiting.append(self._take(self.queue, outcome))
-        if not outcome.operations:
+            while self.queue and outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
+                if (cost := self.cost(self.queue.first)) > LONG:
+                    break
+                outcome.cost += cost
+                waiting.append(self._run(self.queue.popleft(), outcome))
+        return self._end_turn(outcome, waiting) if outcome.operations else None
+
+    def long_turn(self, now_ms: int, wall_ms: int) -> Callable[[], Turn] | None:
+        """The turn of the next request, if that is too long for the event loop. The function may run in another thread
+        while requests are submitted."""
+        check(self._turn is None, "a turn is already in progress")
+        queue = self._alone or self.queue
+        if not queue or self.cost(queue.first) <= LONG:
             return None
+        pending, outcome = queue.popleft(), Outcome(now_ms, wall_ms)
+        return lambda: self._end_turn(outcome, [self._run(pending, outcome)])
+
+    def _end_turn(self, outcome: Outcome, waiting: Sequence[PendingRequest]) -> Turn:
         self.counters.records_appended += outcome.records
         steps, self.uncommitted.steps = self.uncommitted.steps, []
         self._turn = Turn(
@@ -239,23 +252,19 @@ class ZooKeeperCore(Operations[_Unwritten]):
 
     def leave(self) -> tuple[Answer, ...]:
         """On resignation: NOT_CONTROLLER responses for all waiting requests."""
-        waiting = (*self._alone, *self.queue)
-        self._alone.clear()
-        self.queue.clear()
+        waiting = (*self._alone.take_all(), *self.queue.take_all())
         return tuple(pending.refuse_for(Situation.NOT_ACTIVE) for pending in waiting)
 
     def hand_over(self, successor: "ZooKeeperCore") -> None:
         """On reload, in the same controller epoch: moves the waiting requests to the new core."""
-        successor._alone += self._alone
-        successor.queue += self.queue
-        self._alone.clear()
-        self.queue.clear()
+        successor.take_back(self._alone.take_all())
+        for pending in self.queue.take_all():
+            successor.queue.append(pending)
 
     # ---- operations --------------------------------------------------------------------------------------
 
-    def _take(self, queue: deque[PendingRequest], outcome: Outcome) -> PendingRequest:
-        """Runs the first request of the queue."""
-        pending = queue.popleft()
+    def _run(self, pending: PendingRequest, outcome: Outcome) -> PendingRequest:
+        """Runs a request, and returns it."""
         if pending.deadline_ms <= outcome.now_ms:
             outcome.operations += 1
             outcome.answers.append(self.expire(pending))

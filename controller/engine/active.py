@@ -10,6 +10,8 @@ Handler, replay and append happen in one step. A turn processes the queued reque
 of their records. A response that depends on uncommitted records waits until they are committed. Heartbeats that change
 nothing are answered at once.
 
+A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`).
+
 On loss of leadership the uncommitted state is dropped; responses whose records were appended wait until the next
 leader commits or replaces these (`purgatory`). `faults` has the table of errors and their consequences.
 """
@@ -36,6 +38,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
+from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import Answer, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
@@ -43,9 +46,11 @@ from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.cost import LONG
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.refused_brokers import RefusedBrokers
 from quorate.controller.handlers.registration import has_address_of
+from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
@@ -59,16 +64,24 @@ from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, descr
 from quorate.metadata.server.shared_ids import first_address, shared_ids
 
 MAX_OPERATIONS_PER_TURN: Final = 128
-MAX_RECORDS_PER_TURN: Final = 20_000
+MAX_RECORDS_PER_TURN: Final = 2_500
 """Beyond either limit the rest of the queue waits for the next turn, so that votes and heartbeats are not delayed."""
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
+_REFUSED_PER_UNIT: Final = 10
+"""The elements of an error response that cost as much as one record."""
+_WATCH_MS: Final = 100
+"""The interval of turns while a long request runs. They only notice pauses of the process."""
 
 
 class _Leadership(Operations[UncommittedState]):
     """State that exists only while this node is the active controller."""
 
     activated = False
+    running: LongRequest | None = None
+    """The first request of the queue, while a worker thread has it."""
+    long_requests_wait_until_ms = 0
+    """During a failover long requests get half of the time at most."""
 
     @cached_property
     def refused(self) -> RefusedBrokers:
@@ -92,11 +105,40 @@ class _Leadership(Operations[UncommittedState]):
             result = request.run(context)
             if request.changes_partitions:
                 self._check_partitions(context.image)
-        elif (why := migration_guard.why_closed(context.image, request)) is not None:
-            raise RequestRejected(ErrorCode.not_controller, why)
         else:
-            result = HANDLERS[type(request)](context, request)
+            result = _run_handler(context, request)
         return result, self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+
+    def start_long_request(self, outcome: Outcome) -> None:
+        """Leaves the first request of the queue to a worker thread."""
+        pending = self.queue.first
+        context = self.context(outcome.now_ms, outcome.wall_ms, pending)
+
+        def prepare() -> Prepared:
+            result = _run_handler(context, pending.request)
+            return result, self.uncommitted.prepare(
+                result.records, atomic=result.atomic, wall_ms=context.wall_ms
+            )
+
+        self.running = LongRequest(context, prepare)
+
+    def finish_long_request(
+        self, done: LongRequest, outcome: Outcome
+    ) -> tuple[PendingRequest, Answer] | None:
+        """Adds its records as batches of their own. None: Raft has appended records meanwhile, so it runs again."""
+        self.running, context = None, done.context
+        self.long_requests_wait_until_ms = 2 * outcome.now_ms - context.now_ms
+        if context.next_offset != self.uncommitted.next_offset:
+            return None
+
+        def add(_context: Context, _request: Any) -> Handled:
+            result, groups = done.result()
+            return result, self.uncommitted.add_groups(groups, context.wall_ms)
+
+        pending = self.queue.popleft()
+        answer = self._conclude(pending, context, add, outcome)
+        self.uncommitted.seal(context.wall_ms)  # the time in the provenance of its images
+        return pending, answer
 
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
         request, now_ms = pending.request, outcome.now_ms
@@ -124,6 +166,12 @@ class _Leadership(Operations[UncommittedState]):
             outcome.warnings.append(refusal.message)
 
 
+def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
+    if (why := migration_guard.why_closed(context.image, request)) is not None:
+        raise RequestRejected(ErrorCode.not_controller, why)
+    return HANDLERS[type(request)](context, request)
+
+
 class ActiveController:
     """See the module's docstring."""
 
@@ -134,7 +182,10 @@ class ActiveController:
         cluster_id: str,
         rng: random.Random,
         policies: Policies = NO_POLICIES,
+        has_worker: bool = False,
     ) -> None:
+        """`has_worker`: whether the caller executes `ControllerEffects.run`; if not, all requests run in turns."""
+        self._has_worker = has_worker
         self._policies = policies
         self.counters = Counters()
         self._config = config
@@ -202,6 +253,8 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return unresolved_ms
+        if leadership.running is not None and not leadership.running.is_done:
+            return self._now_ms + _WATCH_MS
         if leadership.queue or not leadership.activated:
             return self._now_ms
         task_ms = leadership.tasks.next_deadline_ms(self._now_ms)
@@ -251,7 +304,7 @@ class ActiveController:
                 return ControllerEffects(answers=(answer,), warnings=warnings)
         config = self._config
         if (
-            len(leadership.queue) >= config.max_queued_requests
+            leadership.queue.is_full(config.max_queued_requests)
             or len(self._purgatory) >= config.max_parked_requests
         ):
             self.counters.requests_turned_away += 1
@@ -317,6 +370,7 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return ControllerEffects(answers=tuple(outcome.answers))
+        running = leadership.running
         try:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
@@ -327,6 +381,7 @@ class ActiveController:
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),
             faults=tuple(outcome.faults),
+            run=None if leadership.running is running else leadership.running,
         )
 
     def _work(self, leadership: _Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
@@ -335,16 +390,16 @@ class ActiveController:
         leadership.uncommitted.follow_log_end(turn.log_end)
         if not leadership.activated:
             leadership.activate(self._bootstrap, self._committed.transaction_open, outcome)
+        if leadership.running is not None:
+            if not leadership.running.is_done:
+                return ()
+            if (finished := leadership.finish_long_request(leadership.running, outcome)) is not None:
+                self._send_or_park(leadership, *finished, outcome)
         image = leadership.uncommitted.image
         if not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
-        while (
-            leadership.queue
-            and outcome.operations < MAX_OPERATIONS_PER_TURN
-            and outcome.records < MAX_RECORDS_PER_TURN
-        ):
-            self._run_request(leadership, leadership.queue.popleft(), outcome)
-        if outcome.records == 0:
+        self._run_requests(leadership, outcome)
+        if outcome.records == 0 and leadership.running is None:
             idle = leadership.tasks.no_op_due(outcome.now_ms)
             if idle is not None:
                 leadership.run_task(idle, outcome)
@@ -356,11 +411,28 @@ class ActiveController:
             self.counters.records_appended += outcome.records
         return batches
 
-    def _run_request(self, leadership: _Leadership, pending: PendingRequest, outcome: Outcome) -> None:
-        if pending.deadline_ms <= outcome.now_ms:
-            outcome.answers.append(leadership.expire(pending))
-            return
-        answer = leadership.run_request(pending, outcome)
+    def _run_requests(self, leadership: _Leadership, outcome: Outcome) -> None:
+        queue = leadership.queue
+        while queue and outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
+            pending = queue.first
+            if pending.deadline_ms <= outcome.now_ms:
+                outcome.answers.append(leadership.expire(queue.popleft()))
+                outcome.cost += 1 + pending.elements // _REFUSED_PER_UNIT
+                continue
+            cost = leadership.cost(pending)
+            if cost > LONG and self._has_worker:
+                if (
+                    not leadership.tasks.is_failing_over
+                    or outcome.now_ms >= leadership.long_requests_wait_until_ms
+                ):
+                    leadership.start_long_request(outcome)
+                return
+            outcome.cost += cost
+            self._send_or_park(leadership, pending, leadership.run_request(queue.popleft(), outcome), outcome)
+
+    def _send_or_park(
+        self, leadership: _Leadership, pending: PendingRequest, answer: Answer, outcome: Outcome
+    ) -> None:
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer.response)

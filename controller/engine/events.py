@@ -4,6 +4,7 @@ from typing import TypeAlias
 
 import attrs
 
+from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import Answer, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedStep
@@ -101,6 +102,8 @@ class ControllerEffects:
     warnings: tuple[str, ...] = ()
     """Problems that an operator has to fix, for logs."""
     faults: tuple[Fault, ...] = ()
+    run: LongRequest | None = None
+    """To run in a worker thread."""
 
 
 NOTHING = ControllerEffects()

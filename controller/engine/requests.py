@@ -1,6 +1,7 @@
 """A request in the controller, and its response."""
 
-from collections.abc import Callable, Collection
+from collections import deque
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
 import attrs
@@ -12,10 +13,13 @@ from quorate.metadata.acls.permissions import Permits, permit_everything
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, ReplicaKey
 from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.sizes import MAX_ELEMENTS_OF_SMALL_API
 from quorate.metadata.protocol.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
 from quorate.metadata.values import value_class
 
 DEFAULT_TIMEOUT_MS: Final = 30_000
+MAX_QUEUED_BYTES: Final = 128 * 1024 * 1024
+_ELEMENT_BYTES: Final = 100
 _WITHOUT_WAITING: Final = (CreateTopicsRequest, CreatePartitionsRequest, DeleteTopicsRequest)
 
 
@@ -76,6 +80,14 @@ class PendingRequest:
     """Whether the request's connection is still open; callable at any later time."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The observers that the leader knows of, without Apache Kafka's brokers."""
+    size_bytes: int = 0
+    elements: int = 0
+    """See `protocol.sizes`."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """About what the request keeps alive: its frame, and its decoded form."""
+        return 2 * self.size_bytes + self.elements * _ELEMENT_BYTES
 
     def answer(self, response: Any) -> Answer:
         return Answer(self.token, response)
@@ -85,8 +97,8 @@ class PendingRequest:
         return Answer(self.token, response, self.refuse_for(Situation.NOT_ACTIVE, who_leads).response)
 
     def refuse(self, why: RequestRejected) -> Answer:
-        """The error response of the request's API."""
-        if isinstance(self.request, OwnOperation):
+        """The error response of the request's API. That of a large request is built by its call, in a thread."""
+        if isinstance(self.request, OwnOperation) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
             return Answer(self.token, why)
         return Answer(self.token, refusal(self.request, why.code, why.message))
 
@@ -99,3 +111,36 @@ class PendingRequest:
             return self.request.name
         who = f"{self.principal} at {self.client_host or 'this node'}, client {self.client_id!r}"
         return f"{type(self.request).__name__} version {self.api_version} of {who}"
+
+
+class RequestQueue:
+    """Requests in the order of their arrival, and the memory that they keep alive."""
+
+    def __init__(self) -> None:
+        self._requests: deque[PendingRequest] = deque()
+        self._memory_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._requests)
+
+    def __iter__(self) -> Iterator[PendingRequest]:
+        return iter(self._requests)
+
+    def is_full(self, max_requests: int) -> bool:
+        return len(self._requests) >= max_requests or self._memory_bytes >= MAX_QUEUED_BYTES
+
+    @property
+    def first(self) -> PendingRequest:
+        return self._requests[0]
+
+    def append(self, pending: PendingRequest) -> None:
+        self._requests.append(pending)
+        self._memory_bytes += pending.memory_bytes
+
+    def popleft(self) -> PendingRequest:
+        pending = self._requests.popleft()
+        self._memory_bytes -= pending.memory_bytes
+        return pending
+
+    def take_all(self) -> list[PendingRequest]:
+        return [self.popleft() for _ in range(len(self))]

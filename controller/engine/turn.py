@@ -6,8 +6,7 @@ the log, or into writes to znodes.
 
 import abc
 import random
-from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 import attrs
@@ -18,11 +17,12 @@ from quorate.controller.engine.events import (
     Fault,
 )
 from quorate.controller.engine.faults import Situation
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import Answer, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
+from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.handlers.result import ControllerResult
@@ -34,6 +34,8 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import AnyDataRecord
+
+MAX_COST_PER_TURN: Final = 3 * LONG
 
 _OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
 """Stands for the request in the context of the controller's own tasks; it has all permissions."""
@@ -69,6 +71,14 @@ class Outcome:
     warnings: list[str] = attrs.Factory(list)
     operations: int = 0
     records: int = 0
+    cost: int = 0
+    """Of the requests; see `handlers.cost`."""
+
+    def has_room(self, max_operations: int, max_records: int) -> bool:
+        """Whether the turn takes another request."""
+        return (
+            self.operations < max_operations and self.records < max_records and self.cost < MAX_COST_PER_TURN
+        )
 
 
 class Operations(abc.ABC, Generic[U]):
@@ -92,7 +102,7 @@ class Operations(abc.ABC, Generic[U]):
         self.sessions = sessions
         sessions.restart(uncommitted.image.cluster.brokers.values(), now_ms)
         self.tasks = Tasks(config, sessions, now_ms)
-        self.queue: deque[PendingRequest] = deque()
+        self.queue = RequestQueue()
         self.voters = NO_VOTERS
         self.counters = counters
         self._config = config
@@ -113,11 +123,24 @@ class Operations(abc.ABC, Generic[U]):
     def _on_rejected(self, request: Any, refusal: RequestRejected, outcome: Outcome) -> None:
         """The request changed nothing."""
 
+    def cost(self, pending: PendingRequest) -> int:
+        """The estimated work of a request on the newest image."""
+        return cost_of(pending.request, pending.size_bytes, self.uncommitted.image, self._config)
+
     def run_request(self, pending: PendingRequest, outcome: Outcome) -> Answer:
         """The response depends on all uncommitted records."""
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
+        return self._conclude(pending, context, self._handle, outcome)
+
+    def _conclude(
+        self,
+        pending: PendingRequest,
+        context: Context,
+        handle: Callable[[Context, Any], Handled],
+        outcome: Outcome,
+    ) -> Answer:
         try:
-            result, deltas = self._handle(context, pending.request)
+            result, deltas = handle(context, pending.request)
         except RequestRejected as refusal:
             self.counters.requests_rejected += 1
             self._on_rejected(pending.request, refusal, outcome)

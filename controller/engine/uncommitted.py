@@ -97,7 +97,10 @@ class UncommittedState:
         """
         if not records:
             return ()
-        groups = self._record_groups(records, atomic, wall_ms)
+        return self.add_groups(self.prepare(records, atomic=atomic, wall_ms=wall_ms), wall_ms)
+
+    def add_groups(self, groups: Sequence[RecordGroup], wall_ms: int) -> tuple[MetadataDelta, ...]:
+        """Adds what `prepare` returned for the present image and offset."""
         for group in groups:
             self._append(group, wall_ms)
         return tuple([group.delta for group in groups])
@@ -139,9 +142,10 @@ class UncommittedState:
             return None
         return self._chain.popleft()
 
-    def _record_groups(
-        self, records: Sequence[AnyDataRecord], atomic: bool, wall_ms: int
-    ) -> list[RecordGroup]:
+    def prepare(self, records: Sequence[AnyDataRecord], *, atomic: bool, wall_ms: int) -> list[RecordGroup]:
+        """The costly part of `add`, with its exceptions. It changes nothing, so it may run in another thread."""
+        if not records:
+            return []
         image, end = self.image, self.next_offset
         groups: list[RecordGroup] = []
         for part, encoded, size in _parts(records, atomic):

@@ -7,7 +7,7 @@ are carried out.
 The request's authorization has already checked that an authorizer is configured.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Mapping
 from typing import Final
 from uuid import UUID
 
@@ -18,6 +18,7 @@ from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import random_uuid
+from quorate.metadata.image.security import AclsImage
 from quorate.metadata.image.writer import acl_record
 from quorate.metadata.protocol.acls import (
     AclCreation,
@@ -32,6 +33,9 @@ from quorate.metadata.protocol.acls import (
 )
 from quorate.metadata.records import AnyDataRecord, RemoveAccessControlEntryRecord
 
+MAX_COMPARISONS: Final = 10_000_000
+MAX_LISTED: Final = 100_000
+"""Of the filters of one request together; other writes wait for it."""
 _NETWORKS_SINCE: Final = 32
 """The metadata.version since which ACLs for networks can be created (KIP-1276); existing ones apply at any version."""
 
@@ -39,6 +43,7 @@ _NETWORKS_SINCE: Final = 32
 def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResult[CreateAclsResponse]:
     """Adds ACLs. A duplicate, also within the request, is a success without a record, whatever its host is."""
     made: dict[Acl, UUID] = {}
+    taken: set[UUID] = set()
     results = []
     for creation in request.creations:
         acl = _acl(creation)
@@ -51,7 +56,8 @@ def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResul
             results.append(AclCreationResult(error_code=refusal.code, error_message=refusal.message))
             continue
         if not exists:
-            made[acl] = _fresh_id(context, made.values())
+            made[acl] = _fresh_id(context, taken)
+            taken.add(made[acl])
         results.append(AclCreationResult())
     records = [acl_record(acl_id, acl) for acl, acl_id in made.items()]
     context.require_room(records, 0, "this creation of ACLs")
@@ -66,6 +72,7 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
         RequestRejected: INVALID_REQUEST, if they exceed the limit of one request.
     """
     gone: dict[UUID, None] = {}
+    compared = listed = 0
     results = []
     for one in request.filters:
         wanted = _filter(one)
@@ -74,7 +81,15 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
         except RequestRejected as refusal:
             results.append(DeleteAclsFilterResult(error_code=refusal.code, error_message=refusal.message))
             continue
-        found = [(acl_id, acl) for acl_id, acl in context.image.acls.by_id.items() if wanted.matches(acl)]
+        candidates = _candidates(context.image.acls, wanted)
+        found = [(acl_id, acl) for acl_id, acl in candidates.items() if wanted.matches(acl)]
+        compared, listed = compared + len(candidates), listed + len(found)
+        if results and (compared > MAX_COMPARISONS or listed > MAX_LISTED):
+            raise RequestRejected(
+                ErrorCode.invalid_request,
+                f"The filters are compared with more than {MAX_COMPARISONS} ACLs, or match more than {MAX_LISTED} "
+                "in total. Nothing was changed. Split the request.",
+            )
         gone.update((acl_id, None) for acl_id, _ in found)
         try:
             context.require_room((), len(gone), "this deletion of ACLs")
@@ -85,11 +100,18 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
     return ControllerResult(records, DeleteAclsResponse(filter_results=tuple(results)))
 
 
-def _fresh_id(context: Context, taken: Iterable[UUID]) -> UUID:
-    used = set(taken)
+def _candidates(acls: AclsImage, wanted: AclFilter) -> Mapping[UUID, Acl]:
+    """The ACLs that may match. Tools mostly delete single ACLs, and those are looked up."""
+    exact = wanted.exact()
+    if exact is None:
+        return acls.by_id
+    return {acls.ids[exact]: exact} if exact in acls.ids else {}
+
+
+def _fresh_id(context: Context, taken: Container[UUID]) -> UUID:
     while True:
         acl_id = random_uuid(context.rng)
-        if acl_id not in used and acl_id not in context.image.acls.by_id:
+        if acl_id not in taken and acl_id not in context.image.acls.by_id:
             return acl_id
 
 

@@ -5,7 +5,6 @@ records of a topic are in the order topic, configs, partitions, so that its conf
 replayed.
 """
 
-import itertools
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -233,20 +232,14 @@ def _collision_form(name: str) -> str:
 
 def colliding_topic(topics: TopicsImage, name: str) -> str | None:
     """An existing topic whose name differs from this one only in "." and "_"."""
-    parts = re.split(r"[._]", name)
-    if len(parts) == 1:
-        return None
-    if 2 ** (len(parts) - 1) > topics.topic_count:
-        form = _collision_form(name)
-        return min(
-            (t.name for t in topics.unordered() if _collision_form(t.name) == form and t.name != name),
-            default=None,
-        )
-    for separators in itertools.product("._", repeat=len(parts) - 1):
-        other = parts[0] + "".join(s + part for s, part in zip(separators, parts[1:], strict=True))
-        if other != name and topics.by_name(other) is not None:
-            return other
-    return None
+    first, *parts = re.split(r"[._]", name)
+    beginnings = [first]
+    for part in parts:  # only beginnings of existing names are continued
+        longer = [beginning + separator + part for beginning in beginnings for separator in "._"]
+        beginnings = [one for one in longer if next(topics.names_from(one), "").startswith(one)]
+        if not beginnings:
+            return None
+    return next((one for one in beginnings if one != name and topics.by_name(one) is not None), None)
 
 
 def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) -> list[tuple[int, ...]]:

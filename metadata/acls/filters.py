@@ -40,6 +40,27 @@ class AclFilter:
             and self._matches_pattern(acl)
         )
 
+    def exact(self) -> Acl | None:
+        """The only ACL that matches; None if several may."""
+        if self.resource_name is None or self.principal is None or self.host is None:
+            return None
+        if self.pattern_type == Pattern.MATCH or ANY in (
+            self.resource_type,
+            self.pattern_type,
+            self.operation,
+            self.permission_type,
+        ):
+            return None
+        return Acl(
+            resource_type=self.resource_type,
+            resource_name=self.resource_name,
+            pattern_type=self.pattern_type,
+            principal=self.principal,
+            host=self.host,
+            operation=self.operation,
+            permission_type=self.permission_type,
+        )
+
     def _matches_pattern(self, acl: Acl) -> bool:
         if self.pattern_type not in (ANY, Pattern.MATCH, acl.pattern_type):
             return False

@@ -12,10 +12,8 @@ def append_to_list(resource_type: int, name: str, current: str | None, additions
         RequestRejected: INVALID_CONFIG; the key is not a list.
     """
     members = _members(resource_type, name, current, "APPEND")
-    for word in _words(additions):
-        if word not in members:
-            members.append(word)
-    return ",".join(members)
+    present = set(members)
+    return ",".join([*members, *(word for word in dict.fromkeys(_words(additions)) if word not in present)])
 
 
 def subtract_from_list(resource_type: int, name: str, current: str | None, removals: str) -> str:

@@ -90,6 +90,9 @@ class QuotasImage:
         """(entity, quotas) of all, sorted."""
         return ((entity, self._entities[entity]) for entity in sorted(self._entities, key=_by_name))
 
+    def __len__(self) -> int:
+        return len(self._entities)
+
 
 QuotasImage.EMPTY = QuotasImage(Map())
 

@@ -9,44 +9,45 @@ caught up: so all memory is bounded (`connection_limits`). After throttling, a c
 time (KIP-219).
 
 Pipelining does not delay other clients: a connection with more requests than its share waits for a later turn of the
-event loop, and each turn continues one such connection.
+event loop, and each turn continues one such connection. Large requests are decoded in a thread (`intake`), and
+their client is not read from until it has the response. Envelopes are exempt: many clients share their connection.
 
 A client that violates the protocol loses its connection; nothing else is affected.
 """
 
 import itertools
 from collections import deque
-from collections.abc import Callable, Sequence, Set
-from typing import Any, Final, Protocol
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
 
-import attrs
 import structlog
 import trio
 
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.accepting import RareWarnings, accept, close_now
+from quorate.metadata.network.authentication import Renewals, Security, ServerPlaintext
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits, Refusal, Standing
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
+from quorate.metadata.network.intake import SMALL_REQUEST_BYTES, Intake
 from quorate.metadata.network.poller import READ_BYTES
-from quorate.metadata.network.request import ANONYMOUS, Call, Service, advertised
+from quorate.metadata.network.request import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import FrameBuffer
+from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
     THROTTLED,
-    RequestFrame,
     UnsupportedRequest,
     decode_request,
     encode_response,
     throttle_ms_of,
     unsupported_api_versions,
 )
-
-Decode = Callable[[bytes], RequestFrame]
-"""As `decode_request`, with the same exceptions."""
 
 _OF_PEERS: Final = frozenset(
     kind.api_key
@@ -75,67 +76,10 @@ _SHARE_MS: Final = 2
 _ACCEPTED_AT_ONCE: Final = 64
 """In one turn of the loop."""
 _LINGER_S: Final = 0.25
+_WRITE_BYTES: Final = 1024 * 1024
+"""Of one write: copying or encrypting a whole response may take long."""
 
 _log = structlog.get_logger(__name__)
-
-
-class Renewals(Protocol):
-    """Reauthentication on an open connection (KIP-368)."""
-
-    @property
-    def keys(self) -> Set[int]:
-        """The API keys that `step` handles."""
-        ...
-
-    @property
-    def ends_ms(self) -> float:
-        """When the session expires, on the clock of `trio.current_time`; infinity: never."""
-        ...
-
-    def extend(self, answer: ApiVersionsResponse) -> ApiVersionsResponse:
-        """Adds the APIs of authentication to what the service advertises."""
-        ...
-
-    def step(self, call: Call) -> str | None:
-        """Answers a request of an authentication; returns why the connection must then be closed, or None."""
-        ...
-
-
-@attrs.frozen
-class AuthenticatedStream:
-    """An authenticated connection: its stream, and the client's principal."""
-
-    stream: trio.abc.Stream
-    principal: str
-    renewals: Renewals | None = None
-    by_token: bool = False
-    """Whether the client authenticated with a delegation token."""
-
-
-class Security(Protocol):
-    """The step between accepting a connection and its first request: TLS, SASL, or nothing."""
-
-    async def authenticate(
-        self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
-    ) -> AuthenticatedStream:
-        """Authenticates the client. Frames that arrived early stay in `buffer`.
-
-        A SASL exchange uses Kafka frames itself, ApiVersions among them, hence the service.
-
-        Raises:
-            RemoteProtocolError: authentication failed.
-        """
-        ...
-
-
-class ServerPlaintext:
-    """No authentication: every client is `User:ANONYMOUS`."""
-
-    async def authenticate(
-        self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
-    ) -> AuthenticatedStream:
-        await trio.lowlevel.checkpoint()
-        return AuthenticatedStream(stream, ANONYMOUS)
 
 
 class Listener:
@@ -161,7 +105,7 @@ class Listener:
         self._limiter = ConnectionLimiter(Limits()) if room is None else room
         self._decoder = decoder
         self._warnings = RareWarnings(name)
-        self._turns = trio.Lock()  # fair: connections with more requests than their share continue in turn
+        self._intake = Intake(self._limiter.limits.frame_bytes)
         self._connections: set[_Connection] = set()
         self._ids = itertools.count(1)
         self._accepting = trio.CancelScope()
@@ -224,7 +168,7 @@ class Listener:
 
     def _accept_stream(self, stream: trio.abc.Stream, nursery: trio.Nursery) -> None:
         connection = _Connection(
-            next(self._ids), stream, self.name, self._service, self._limiter, self._turns, self._decoder()
+            next(self._ids), stream, self.name, self._service, self._limiter, self._intake, self._decoder()
         )
         refusal = self._limiter.refusal(connection.client_host)
         if refusal is not None:
@@ -282,7 +226,7 @@ class _Connection:
         listener_name: str,
         service: Service,
         limiter: ConnectionLimiter,
-        turns: trio.Lock,
+        intake: Intake,
         decode: Decode,
     ) -> None:
         self.client_host = host_of(stream)
@@ -304,7 +248,10 @@ class _Connection:
         """The size of unwritten responses; the limiter counts it."""
         self.in_progress = 0
         """Requests without a response; the limiter counts them."""
-        self._turns = turns
+        self._intake = intake
+        self._received_bytes = 0  # as the intake knows them
+        self._large: set[Call] = set()  # without a response; each has room in the intake
+        self._awaited: Call | None = None  # the one of them that stops reading
         self._pending: deque[Call | _Written] = deque()  # in request order, including answered ones
         self._ready = trio.lowlevel.ParkingLot()  # the writer, while the first of them has no response
         self._reader_waits = trio.lowlevel.ParkingLot()  # the reader, while there are too many
@@ -368,6 +315,9 @@ class _Connection:
             pass  # the client disconnected during authentication
         finally:
             self._over = True
+            self._intake.set_received(self, 0)
+            while self._large:
+                self._intake.give_room_back(len(self._large.pop().frame))
             pending, self._pending = self._pending, deque()
             for call in pending:
                 call.gone()
@@ -381,13 +331,18 @@ class _Connection:
         if self._over:
             return  # the connection is closed
         self._limiter.request_answered(self)
+        if self._large and call in self._large:
+            self._large.remove(call)
+            self._intake.give_room_back(len(call.frame))
+            if call is self._awaited:
+                self._awaited = None
         if call.api_key in THROTTLED:
             self._mute(throttle_ms_of(call.api_key, call.api_version, data))
         if not self._pending or self._pending[0] is not call:
             call.data = data
             self._limiter.add_unread(self, len(data))
             return
-        if len(self._pending) == 1 and self._idle and not self._bursting:
+        if len(self._pending) == 1 and self._idle and not self._bursting and len(data) <= _WRITE_BYTES:
             taken = self._direct.write(data)
             if taken == len(data):
                 self._pending.popleft()
@@ -439,7 +394,14 @@ class _Connection:
     def _take_arrived(self, data: bytes) -> bool:
         self._buffer.feed(data)
         self._take_frames()
+        self._count_received()
         return self._held_back is None
+
+    def _count_received(self) -> None:
+        count = len(self._buffer) + len(self._held_back or b"")
+        if (count > LARGE_REQUEST_BYTES or self._received_bytes) and not self._over:
+            self._received_bytes = count
+            self._intake.set_received(self, count)
 
     def _take_frames(self) -> None:
         """Handles complete frames until the client must wait, or has had its share of the turn."""
@@ -450,10 +412,11 @@ class _Connection:
             had_its_share = taken == self._limits.share or (
                 taken > 0 and self._now_ms() - self.active_ms > _SHARE_MS
             )
-            if had_its_share or self._muted_until_ms or self._clogged:
+            waits = had_its_share or self._muted_until_ms or self._clogged
+            if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.fits_this_turn(len(frame))):
                 self._held_back = frame
                 return
-            self._take(frame)
+            self._take(frame, self._decode)
             taken += 1
             frame = self._buffer.next_frame()
         self._bursting = False
@@ -464,8 +427,27 @@ class _Connection:
             await self._reader_waits.park()
         if self._muted_until_ms:
             await self._stay_muted()
-        async with self._turns:
-            self._take_frames()
+        if self._held_back is not None and len(self._held_back) > LARGE_REQUEST_BYTES:
+            await self._take_large(self._held_back)
+        else:
+            await self._intake.next_turn()
+        self._take_frames()
+        self._count_received()
+
+    async def _take_large(self, frame: bytes) -> None:
+        await self._intake.take_room(len(frame))
+        try:
+            decode = await Worker.DECODER.run(partial(decoded_ahead, frame))
+            self._held_back, self.active_ms = None, self._now_ms()
+            call = self._take(frame, decode)
+        except BaseException:
+            self._intake.give_room_back(len(frame))
+            raise
+        if call is None or not self._pending or self._pending[-1] is not call or call.data is not None:
+            self._intake.give_room_back(len(frame))  # it has its response already
+        else:
+            self._large.add(call)
+            self._awaited = None if call.api_key == EnvelopeRequest.api_key else call
 
     def _mute(self, quiet_ms: int) -> None:
         if quiet_ms > 0:
@@ -476,7 +458,7 @@ class _Connection:
             await trio.sleep(rest_ms / 1000)
         self._muted_until_ms = 0
 
-    def _take(self, frame: bytes) -> None:
+    def _take(self, frame: bytes, decode: Decode) -> Call | None:
         self._bursting = len(self._buffer) > 0
         try:
             call = Call(
@@ -488,8 +470,9 @@ class _Connection:
                 listener_name=self._listener_name,
                 connection_id=self._number,
                 received_ms=self.active_ms,
-                decode=self._decode,
+                decode=decode,
                 connected=self.is_open,
+                uses_workers=True,
             )
         except UnsupportedRequest as error:
             if error.header.api_key != API_VERSIONS:
@@ -499,10 +482,10 @@ class _Connection:
             self._pending.append(_Written(data))
             self._limiter.add_unread(self, len(data))
             self._ready.unpark()
-            return
+            return None
         self._limiter.request_started(self)
         if self._renewals is not None and self._take_login(call, self._renewals):
-            return
+            return call
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
             call.answer(self._advertised(call))
@@ -510,7 +493,9 @@ class _Connection:
             raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
         elif self._standing is Standing.PEER or self._has_place(call):
             self._pending.append(call)
-            self._service.handle(call)
+            if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
+                self._service.handle(call)
+        return call
 
     def _has_place(self, call: Call) -> bool:
         """Tells the limiter what the request shows; a full node may refuse the connection now."""
@@ -553,6 +538,7 @@ class _Connection:
             len(self._pending) >= limits.pipelined
             or self.unread_bytes > limits.unread_bytes
             or self._limiter.has_its_share(self)
+            or self._awaited is not None
         )
 
     async def _write(self) -> None:
@@ -563,7 +549,8 @@ class _Connection:
                     if not self._clogged:
                         self._reader_waits.unpark()
                     self._idle = False
-                    await self._stream.send_all(ready)
+                    for start in range(0, len(ready), _WRITE_BYTES):
+                        await self._stream.send_all(memoryview(ready)[start : start + _WRITE_BYTES])
                     self._idle = True
                     self._limiter.release_unread(self, len(ready))
                     if not self._clogged:
@@ -577,9 +564,13 @@ class _Connection:
             self.close()
 
     def _take_ready(self) -> bytes:
-        """The next responses in request order, joined."""
-        ready = []
+        """The next responses in request order, joined; a large one alone."""
+        ready: list[bytes] = []
+        size = 0
         while self._pending and (data := self._pending[0].data) is not None:
+            size += len(data)
+            if ready and size > _WRITE_BYTES:
+                break
             ready.append(data)
             self._pending.popleft()
         return ready[0] if len(ready) == 1 else b"".join(ready)

@@ -2,12 +2,14 @@
 
 The receiver of a request (a connection of `listener`, or an opened envelope) creates a `Call` and passes it to a
 `Service`, which answers it immediately or later, at most once. Nothing here waits: requests have no tasks.
+Large responses are encoded in a worker thread, and so are large requests in envelopes decoded.
 """
 
 import ipaddress
 import json
 import socket
 from collections.abc import Callable, Mapping, Set
+from functools import partial
 from typing import Any, Final, Protocol
 
 import attrs
@@ -15,16 +17,37 @@ import structlog
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import NodeId
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.framing import framed, readdressed
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
 from quorate.metadata.protocol.refusals import refusal
-from quorate.metadata.protocol.table import APIS, RequestFrame, decode_request, encode_response, says_moved
+from quorate.metadata.protocol.sizes import (
+    LARGE_REQUEST_BYTES,
+    LARGE_RESPONSE_BYTES,
+    MAX_ELEMENTS_OF_SMALL_API,
+)
+from quorate.metadata.protocol.table import (
+    APIS,
+    RequestFrame,
+    check_elements,
+    decode_request,
+    encode_response,
+    says_moved,
+)
+from quorate.metadata.protocol.writing import TooLongToWrite
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of clients on a listener without authentication."""
+
+_MAX_MESSAGES_BYTES: Final = 32 * 1024 * 1024
+"""An error response may repeat its message for each element of the request. Beyond this it has none."""
+_MAX_BROKER_CONFIGS_BYTES: Final = 1024 * 1024
+
+Decode = Callable[[bytes], RequestFrame]
+"""As `decode_request`, with the same exceptions."""
 
 _log = structlog.get_logger(__name__)
 
@@ -56,6 +79,7 @@ class Call:
         "connection_id",
         "correlation_id",
         "data",
+        "elements",
         "forwarded",
         "forwarded_by",
         "frame",
@@ -65,6 +89,7 @@ class Call:
         "raft_message",
         "received_ms",
         "request",
+        "uses_workers",
     )
 
     def __init__(
@@ -80,10 +105,11 @@ class Call:
         received_ms: int,
         forwarded: bool = False,
         forwarded_by: "ForwardingBroker | None" = None,
-        decode: Callable[[bytes], RequestFrame] = decode_request,
+        decode: Decode = decode_request,
         connected: Callable[[], bool] = lambda: True,
+        uses_workers: bool = False,
     ) -> None:
-        """Decodes the frame.
+        """Decodes the frame. `uses_workers`: whether large responses are encoded in a thread, and so sent later.
 
         Raises:
             UnsupportedRequest: an unsupported API or version.
@@ -97,6 +123,9 @@ class Call:
         self.request: Any = decoded.body
         self.raft_message: Any = decoded.raft_message
         """The request as a message of `raft.core.messages`, if the decoder created it; otherwise None."""
+        self.elements: int = decoded.elements
+        """The size of the request in list elements (`protocol.sizes`)."""
+        self.uses_workers: bool = uses_workers
         self.frame: bytes = frame
         """The received request, header and body, without its length prefix: a broker forwards it."""
         self.principal: str = principal
@@ -120,20 +149,80 @@ class Call:
         self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
         self._sink = sink
 
-    def answer(self, response: Any) -> bytes:
-        """Sends the response. Callable at any later time, at most once. Returns its frame.
+    def answer(self, response: Any) -> bytes | None:
+        """Sends the response, or the error response for a `RequestRejected`. Callable at any later time, at most once.
 
-        A response that cannot be encoded (a bug) becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the
-        node, and then the next node.
+        Returns the frame; None if a worker thread encodes it.
         """
-        try:
-            data = encode_response(self.api_key, self.api_version, self.correlation_id, response)
-        except UnencodableValue as error:
-            _log.exception("an answer could not be written", request=repr(self.request)[:500], why=str(error))
-            response = refusal(self.request, ErrorCode.unknown_server_error, str(error)[:200])
-            data = encode_response(self.api_key, self.api_version, self.correlation_id, response)
+        if isinstance(response, RequestRejected):
+            self.reject(response.code, response.message)
+            return None
+        if not self.uses_workers:
+            response, data = self.encode(response)
+        else:
+            try:
+                data = encode_response(
+                    self.api_key, self.api_version, self.correlation_id, response, LARGE_RESPONSE_BYTES
+                )
+            except UnencodableValue as error:
+                if isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
+                    self.answer_from_worker(lambda: response)
+                    return None
+                response, data = self.encode(response)
         self._deliver(response, data)
         return data
+
+    def answer_from_worker(self, make: Callable[[], Any]) -> None:
+        """Sends the response that `make` returns in a worker thread."""
+
+        def work() -> tuple[Any, bytes]:
+            response, data = self.encode(make())
+            # Only an envelope needs the value, and searches it for this error.
+            return response if self.forwarded and says_moved(self.api_key, response) else None, data
+
+        self._mark_answered()
+        Worker.ENCODER.submit(work, lambda encoded: self._sink.deliver(self, *encoded))
+
+    def encode(self, response: Any) -> tuple[Any, bytes]:
+        """The response and its frame, or an error response in its place. Callable in any thread."""
+        encode = partial(encode_response, self.api_key, self.api_version, self.correlation_id)
+        try:
+            return response, encode(response)
+        except TooLongToWrite as error:
+            response = self.too_large(error)
+        except UnencodableValue as error:
+            response = self._unencodable(error)
+        return response, encode(response)
+
+    def too_large(self, error: TooLongToWrite) -> Any:
+        """The error response in place of one that exceeds the limit."""
+        return self.refusal(ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less.")
+
+    def _unencodable(self, error: UnencodableValue) -> Any:
+        """A bug becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the node, and then the next node."""
+        _log.error("an answer could not be written", request=self.shown(), why=str(error), exc_info=error)
+        return self.refusal(ErrorCode.unknown_server_error, str(error)[:200])
+
+    def refusal(self, code: ErrorCode, message: str | None) -> Any:
+        """The error response."""
+        if message is not None and len(message) * self.elements > _MAX_MESSAGES_BYTES:
+            message = None
+        return refusal(self.request, code, message)
+
+    def shown(self) -> str:
+        """The beginning of the request, for logs."""
+        if len(self.frame) > LARGE_REQUEST_BYTES:
+            return f"{type(self.request).__name__} of {len(self.frame)} bytes"
+        return repr(self.request)[:500]
+
+    def is_within_limits(self) -> bool:
+        """Whether the request has no more elements than its API allows; if not, it has been rejected."""
+        try:
+            check_elements(self.api_key, self.elements)
+        except RequestRejected as error:
+            self.reject(error.code, error.message)
+            return False
+        return True
 
     def answer_alike(self, response: Any, frame: bytes) -> None:
         """Sends the response of another call with the same API and version: this value, in this frame."""
@@ -145,7 +234,10 @@ class Call:
 
     def reject(self, code: ErrorCode, message: str | None = None) -> None:
         """Sends an error response; with the message if the version has a field for it."""
-        self.answer(refusal(self.request, code, message))
+        if self.uses_workers and self.elements > MAX_ELEMENTS_OF_SMALL_API:
+            self.answer_from_worker(partial(self.refusal, code, message))
+        else:
+            self.answer(self.refusal(code, message))
 
     def answer_frame(self, data: bytes) -> None:
         """Sends a response from another node: header and body, without length prefix."""
@@ -158,10 +250,14 @@ class Call:
             callback()
 
     def _deliver(self, response: Any, data: bytes) -> None:
+        self._mark_answered()
+        self._sink.deliver(self, response, data)
+
+    def _mark_answered(self) -> None:
         if self.answered:
             raise InvariantViolated(f"{self} is answered twice")
         self.answered = True
-        self._sink.deliver(self, response, data)
+        self.on_gone = None  # it may refer to this call, and the cycle would keep the request alive
 
     def __repr__(self) -> str:
         api = APIS[self.api_key].name
@@ -228,7 +324,7 @@ def answer_read(call: Call, read: Callable[[Call], Any]) -> None:
     except RequestRejected as refusal_:
         call.reject(refusal_.code, refusal_.message)
     except Exception:  # noqa: BLE001  one unusual request must not crash one node after another
-        _log.exception("unexpected error", operation=repr(call), request=repr(call.request)[:500])
+        _log.exception("unexpected error", operation=repr(call), request=call.shown())
         call.reject(
             ErrorCode.unknown_server_error,
             "The request failed because of a bug; the node's log has the details.",
@@ -254,7 +350,41 @@ def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> Env
     )
 
 
-def open_envelope(outer: Call, served: Set[int], rests_on: Callable[[], int]) -> Call | None:
+def decoded_ahead(frame: bytes) -> Decode:
+    """Decodes now, in any thread. The returned decoder gives the result, or raises the error."""
+    try:
+        decoded = decode_request(frame)
+    except RemoteProtocolError as error:
+        return partial(_raise, error.with_traceback(None))  # its frames hold what was decoded
+    return lambda _: decoded
+
+
+def _raise(error: Exception, _frame: bytes) -> RequestFrame:
+    raise error
+
+
+def handle_envelope(
+    outer: Call, served: Set[int], rests_on: Callable[[], int], handle: Callable[[Call], None]
+) -> None:
+    """Passes the call of `open_envelope` to `handle`: now, or after a worker thread has decoded it."""
+
+    def open_with(decode: Decode) -> None:
+        inner = open_envelope(outer, served, rests_on, decode) if outer.connected() else None
+        if inner is not None and inner.is_within_limits():
+            handle(inner)
+
+    frame = outer.request.request_data
+    if outer.uses_workers and len(frame) > LARGE_REQUEST_BYTES:
+        Worker.DECODER.submit(
+            lambda: decoded_ahead(frame) if outer.connected() else decode_request, open_with
+        )
+    else:
+        open_with(decode_request)
+
+
+def open_envelope(
+    outer: Call, served: Set[int], rests_on: Callable[[], int], decode: Decode = decode_request
+) -> Call | None:
     """The client's call inside a broker's envelope; None if the envelope is invalid and was rejected.
 
     `served`: the supported APIs. A broker forwards all forwardable requests, and may be newer than this node.
@@ -263,7 +393,7 @@ def open_envelope(outer: Call, served: Set[int], rests_on: Callable[[], int]) ->
     NOT_CONTROLLER: the broker handles that, and retries at the next controller.
     """
     try:
-        inner = _inner_call(outer, served, rests_on)
+        inner = _inner_call(outer, served, rests_on, decode)
     except RequestRejected as error:
         _log.warning("an envelope was refused", why=str(error), sender=outer.client_host)
         outer.reject(error.code)
@@ -272,7 +402,7 @@ def open_envelope(outer: Call, served: Set[int], rests_on: Callable[[], int]) ->
     return inner
 
 
-def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int]) -> Call:
+def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int], decode: Decode) -> Call:
     request: EnvelopeRequest = outer.request
     try:
         principal, by_token = decode_principal(request.request_principal or b"")
@@ -294,6 +424,8 @@ def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int]) -> C
             received_ms=outer.received_ms,
             forwarded=True,
             forwarded_by=_asked_at(request),
+            decode=decode,
+            uses_workers=outer.uses_workers,
         )
     except RemoteProtocolError as error:
         raise RequestRejected(ErrorCode.unsupported_version, str(error)) from None
@@ -310,6 +442,11 @@ def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int]) -> C
 def _asked_at(request: EnvelopeRequest) -> ForwardingBroker | None:
     if request.broker_id < 0:
         return None
+    if len(request.broker_configs) > _MAX_BROKER_CONFIGS_BYTES:
+        raise RequestRejected(
+            ErrorCode.invalid_request,
+            f"the broker's configs have more than {_MAX_BROKER_CONFIGS_BYTES} bytes",
+        )
     configs: object = {}
     try:
         if request.broker_configs:
@@ -336,8 +473,14 @@ class _EnvelopeSink:
         moved = response is not None and says_moved(call.api_key, response)
         if moved:
             self._outer.answer(EnvelopeResponse(error_code=ErrorCode.not_controller))
+        elif self._outer.uses_workers and len(data) > LARGE_RESPONSE_BYTES:
+            self._outer.answer_from_worker(partial(_enveloped, data, self._rests_on()))
         else:
-            self._outer.answer(EnvelopeResponse(response_data=data[4:], rests_on=self._rests_on()))
+            self._outer.answer(_enveloped(data, self._rests_on()))
+
+
+def _enveloped(frame: bytes, rests_on: int) -> EnvelopeResponse:
+    return EnvelopeResponse(response_data=frame[4:], rests_on=rests_on)
 
 
 # Nearly all addresses are IPv4, and each forwarded request has one: the C library parses them ten times as fast.

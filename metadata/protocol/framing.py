@@ -12,6 +12,7 @@ from quorate.metadata.errors import RemoteProtocolError
 MAX_FRAME_BYTES: Final = 100 * 1024 * 1024
 """Kafka's own limit (socket.request.max.bytes); a listener is given its own."""
 
+_KEPT_BYTES: Final = 64 * 1024
 _LENGTH: Final = struct.Struct(">i")
 
 _STRANGERS: Final = {
@@ -67,7 +68,10 @@ class FrameBuffer:
         begin = self._start + _LENGTH.size
         self._start = begin + length
         with memoryview(self._data) as view:
-            return bytes(view[begin : self._start])
+            frame = bytes(view[begin : self._start])
+        if length > _KEPT_BYTES:  # the connection may be idle for long
+            self._data, self._start = self._data[self._start :], 0
+        return frame
 
     def rest(self) -> bytes:
         """Removes and returns the buffered bytes."""
@@ -95,7 +99,9 @@ class FrameBuffer:
 
 def readdressed(frame: bytes, correlation_id: int) -> bytes:
     """A response frame with another correlation id."""
-    return frame[: _LENGTH.size] + _LENGTH.pack(correlation_id) + frame[2 * _LENGTH.size :]
+    return b"".join(
+        (frame[: _LENGTH.size], _LENGTH.pack(correlation_id), memoryview(frame)[2 * _LENGTH.size :])
+    )
 
 
 def framed(data: bytes) -> bytes:

@@ -10,6 +10,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.protocol.convert import StructPlan, data_plan
 from quorate.metadata.protocol.envelope import DefaultPrincipalData
 from quorate.metadata.protocol.reading import read_data
+from quorate.metadata.protocol.sizes import MAX_ELEMENTS_OF_SMALL_API, ElementCount
 from quorate.metadata.protocol.writing import write_data
 
 _VERSION: Final = struct.Struct(">h")
@@ -34,7 +35,9 @@ def decode_principal(data: bytes) -> tuple[str, bool]:
     (version,) = _VERSION.unpack_from(data)
     if version != 0:
         raise RemoteProtocolError(f"principal of version {version}; only 0 is known")
-    found: DefaultPrincipalData = read_data(_plan(), data, _VERSION.size)
+    found: DefaultPrincipalData = read_data(
+        _plan(), data, _VERSION.size, ElementCount(MAX_ELEMENTS_OF_SMALL_API)
+    )
     return f"{found.type}:{found.name}", found.token_authenticated
 
 

@@ -4,10 +4,12 @@ A reader is Python source made field by field, as attrs makes its constructors: 
 become one `struct` call, and nothing is looked up by name while reading. It trusts no length: an array must have
 room for its elements before the first is read, and a string or a structure that runs past the end leaves a
 position behind it, which the next read or the final comparison with the frame's size finds. Bytes left over are
-an error too, so a message that was written in another version is refused rather than half understood.
+an error too, so a message that was written in another version is refused rather than half understood. The elements of
+each list are counted before they are read (`sizes`).
 """
 
 import struct
+import sys
 import uuid
 from collections.abc import Callable
 from functools import cache
@@ -16,8 +18,9 @@ from typing import Any, Final
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID, uuid_from_bytes
 from quorate.metadata.protocol.convert import Source, StructPlan, WireField, message_plan
+from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
 
-Read = Callable[[bytes, int], tuple[Any, int]]
+Read = Callable[[bytes, int, ElementCount], tuple[Any, int]]
 
 MAX_STRING_BYTES: Final = 0x7FFF
 """Kafka refuses longer strings in every version, whatever the length field could hold."""
@@ -46,32 +49,48 @@ class Malformed(Exception):
     """Invalid bytes for this message; callers of `table` get RemoteProtocolError."""
 
 
-def read_message(value_class: type, version: int, buffer: bytes, position: int, *, is_request: bool) -> Any:
+def read_message(
+    value_class: type,
+    version: int,
+    buffer: bytes,
+    position: int,
+    *,
+    is_request: bool,
+    elements: ElementCount | None = None,
+) -> Any:
     """The message that begins at `position` and fills the rest of the buffer.
 
     Bytes behind a request are ignored, as Kafka does: librdkafka's `list_topics` sends three of them.
 
     Raises:
-        RemoteProtocolError: these bytes are not such a message.
+        RemoteProtocolError: these bytes are not such a message, or it has too many `elements`.
     """
     read = message_reader(value_class, version, is_request)
-    return _read_whole(read, value_class, version, buffer, position, lenient=is_request)
+    elements = elements or ElementCount(sys.maxsize)
+    return _read_whole(read, value_class, version, buffer, position, elements, lenient=is_request)
 
 
-def read_data(plan: StructPlan, buffer: bytes, position: int) -> Any:
+def read_data(plan: StructPlan, buffer: bytes, position: int, elements: ElementCount) -> Any:
     """Reads a standalone structure.
 
     Raises:
         RemoteProtocolError: these bytes are not such a structure.
     """
-    return _read_whole(_data_reader(plan), plan.value_class, 0, buffer, position)
+    return _read_whole(_data_reader(plan), plan.value_class, 0, buffer, position, elements)
 
 
 def _read_whole(
-    read: Read, value_class: type, version: int, buffer: bytes, position: int, *, lenient: bool = False
+    read: Read,
+    value_class: type,
+    version: int,
+    buffer: bytes,
+    position: int,
+    elements: ElementCount,
+    *,
+    lenient: bool = False,
 ) -> Any:
     try:
-        value, end = read(buffer, position)
+        value, end = read(buffer, position, elements)
     except (Malformed, IndexError, UnicodeDecodeError, struct.error) as error:
         raise RemoteProtocolError(f"these bytes are no {value_class.__name__} v{version}: {error}") from None
     if end > len(buffer) or (end < len(buffer) and not lenient):
@@ -109,7 +128,7 @@ def read_varint(buffer: bytes, position: int) -> tuple[int, int]:
             raise Malformed("a length has more than five bytes")
 
 
-def skip_tags(buffer: bytes, position: int) -> int:
+def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None) -> int:
     """The end of a section of tagged fields none of which is known.
 
     Raises:
@@ -118,15 +137,18 @@ def skip_tags(buffer: bytes, position: int) -> int:
     try:
         if buffer[position] == 0:  # nearly always: there is none at all
             return position + 1
-        _, position = _read_tags(buffer, position, {})
+        _, position = _read_tags(buffer, position, elements or ElementCount(sys.maxsize), {})
     except (Malformed, IndexError) as error:
         raise RemoteProtocolError(f"tagged fields that do not end: {error}") from None
     return position
 
 
-def _read_tags(buffer: bytes, position: int, readers: dict[int, Read]) -> tuple[dict[int, Any], int]:
+def _read_tags(
+    buffer: bytes, position: int, elements: ElementCount, readers: dict[int, Read]
+) -> tuple[dict[int, Any], int]:
     found = {}
     count, position = read_varint(buffer, position)
+    elements.add(min(count, len(buffer) - position))
     for _ in range(count):
         tag, position = read_varint(buffer, position)
         size, position = read_varint(buffer, position)
@@ -134,7 +156,7 @@ def _read_tags(buffer: bytes, position: int, readers: dict[int, Read]) -> tuple[
         if end > len(buffer):
             raise Malformed(f"tagged field {tag} runs past the end")
         if tag in readers:
-            found[tag], position = readers[tag](buffer, position)
+            found[tag], position = readers[tag](buffer, position, elements)
             if position != end:
                 raise Malformed(f"tagged field {tag} says {size} bytes and has another size")
         position = end
@@ -165,7 +187,7 @@ class _Source(Source):
             "too_long": _too_long,
             "unpack_from": struct.unpack_from,
         }
-        text = "\n".join(["def read(buf, pos):", *self.lines, f"    return {result}, pos"])
+        text = "\n".join(["def read(buf, pos, elements):", *self.lines, f"    return {result}, pos"])
         exec(text, scope)
         read: Read = scope["read"]
         return read
@@ -217,9 +239,9 @@ def _add_field(source: _Source, field: WireField, local: str) -> None:
         read = source.bind("read", _struct_reader(field.nested))
         if field.nullable:  # KIP-893: a byte says whether there is one
             source.add(f"{local} = None", "pos += 1", "if buf[pos - 1] < 128:")
-            source.add(f"    {local}, pos = {read}(buf, pos)")
+            source.add(f"    {local}, pos = {read}(buf, pos, elements)")
         else:
-            source.add(f"{local}, pos = {read}(buf, pos)")
+            source.add(f"{local}, pos = {read}(buf, pos, elements)")
     elif field.kind in FIXED_FORMATS:
         _add_run(source, [(local, field)])
     else:
@@ -252,6 +274,8 @@ def _add_array(source: _Source, field: WireField, local: str) -> None:
     least = _least_size(field, source.flexible)
     _add_length(source, field, nullable=field.nullable, wide=True, local=local)
     source.add(f"elif n * {least} > len(buf) - pos:", f"    raise too_long({field.name!r}, n)", "else:")
+    are_numbers = field.kind in FIXED_FORMATS and field.kind != "uuid"
+    source.add("    if n:", f"        elements.add({f'n // {NUMBERS_PER_ELEMENT}' if are_numbers else 'n'})")
     if field.kind in FIXED_FORMATS:
         letter = FIXED_FORMATS[field.kind]
         if field.kind == "uuid":
@@ -263,7 +287,7 @@ def _add_array(source: _Source, field: WireField, local: str) -> None:
             source.add(f"    {local} = unpack_from(f'>{{n}}{letter}', buf, pos)", f"    pos += n * {least}")
         return
     read = source.bind("read", _element_reader(field, source.flexible))
-    source.add("    items = []", "    for _ in range(n):", f"        item, pos = {read}(buf, pos)")
+    source.add("    items = []", "    for _ in range(n):", f"        item, pos = {read}(buf, pos, elements)")
     source.add("        items.append(item)", f"    {local} = tuple(items)")
 
 
@@ -300,13 +324,13 @@ def _add_tagged(source: _Source, tagged: tuple[WireField, ...]) -> dict[str, str
     readers = source.bind("readers", {field.tag: _tagged_reader(field) for field in tagged})
     source.add("n = buf[pos]", "pos += 1")
     if not tagged:
-        source.add("if n:", f"    _, pos = read_tags(buf, pos - 1, {readers})")
+        source.add("if n:", f"    _, pos = read_tags(buf, pos - 1, elements, {readers})")
         return {}
     values, defaults = {}, {}
     for field in tagged:
         local = f"t{field.tag}"
         values[field.name], defaults[local] = local, source.bind("default", field.default)
-    source.add("if n:", f"    found, pos = read_tags(buf, pos - 1, {readers})")
+    source.add("if n:", f"    found, pos = read_tags(buf, pos - 1, elements, {readers})")
     source.add(*(f"    {local} = found.get({local[1:]}, {default})" for local, default in defaults.items()))
     source.add("else:", *(f"    {local} = {default}" for local, default in defaults.items()))
     return values

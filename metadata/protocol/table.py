@@ -19,8 +19,8 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.protocol import cluster
+from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
+from quorate.metadata.protocol import cluster, sizes
 from quorate.metadata.protocol.api_names import api_called
 from quorate.metadata.protocol.convert import message_plan
 from quorate.metadata.protocol.reading import message_reader, read_message, skip_tags
@@ -194,6 +194,8 @@ class RequestFrame:
     body: Any
     raft_message: Any = attrs.field(default=None, eq=False)
     """The body as a Raft message, if the decoder has already created it."""
+    elements: int = attrs.field(default=0, eq=False)
+    """See `sizes`."""
 
 
 class UnsupportedRequest(RemoteProtocolError):
@@ -246,27 +248,55 @@ def prepare_codecs(*api_keys: int) -> None:
             message_writer(kind, api.last, is_request)
 
 
-def decode_request(frame: bytes | memoryview) -> RequestFrame:
-    """A whole request, without its length.
+def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -> RequestFrame:
+    """A whole request, without its length. `max_elements`: a lower limit than the usual one.
 
     Raises:
         UnsupportedRequest: an API or a version that is not in the table.
-        RemoteProtocolError: bytes that are no such request.
+        RemoteProtocolError: bytes that are no such request, or too many elements.
     """
     data = bytes(frame)
     key, version, correlation_id, client_id, position = _read_head(data)
     api = APIS.get(key)
     if api is None or not api.first <= version <= api.last:
         raise UnsupportedRequest(decode_header(data)[0])
+    elements = sizes.ElementCount(max_elements or sizes.max_elements(len(data)))
     if _is_flexible(api.request, version, is_request=True):
-        position = skip_tags(data, position)
+        position = skip_tags(data, position, elements)
     return RequestFrame(
         api_key=key,
         api_version=version,
         correlation_id=correlation_id,
         client_id=client_id,
-        body=read_message(api.request, version, data, position, is_request=True),
+        body=read_message(api.request, version, data, position, is_request=True, elements=elements),
+        elements=elements.count,
     )
+
+
+_UNSPLITTABLE: Final = frozenset({"AlterPartition", "AssignReplicasToDirs"})
+"""A broker sends all that it has, and would repeat a refused request for ever."""
+_OF_THE_QUORUM: Final = "raft"
+
+
+def check_elements(api_key: int, elements: int) -> None:
+    """Checks a decoded request against the limit of its API, which bounds the work of its handler.
+
+    Raises:
+        RequestRejected: POLICY_VIOLATION for a write, as for too many records; otherwise INVALID_REQUEST.
+    """
+    api = APIS[api_key]
+    if api.family == _OF_THE_QUORUM or api.access is Access.CLUSTER_ACTION:
+        if api.name not in _UNSPLITTABLE and elements > sizes.MAX_ELEMENTS_OF_SMALL_API:
+            raise RequestRejected(
+                ErrorCode.invalid_request,
+                f"{api.name} has {elements} list elements; the limit is {sizes.MAX_ELEMENTS_OF_SMALL_API}.",
+            )
+    elif not api.reads and elements > sizes.MAX_ELEMENTS_OF_WRITE:
+        raise RequestRejected(
+            ErrorCode.policy_violation,
+            f"Unable to perform excessively large batch operation: it has {elements} list elements, one request may "
+            f"have {sizes.MAX_ELEMENTS_OF_WRITE}. Nothing was changed. Split the request.",
+        )
 
 
 def encode_request(value: Any, version: int, correlation_id: int, client_id: str | None) -> bytes:
@@ -287,18 +317,21 @@ def encode_request(value: Any, version: int, correlation_id: int, client_id: str
     return bytes(out)
 
 
-def encode_response(api_key: int, version: int, correlation_id: int, value: Any) -> bytes:
+def encode_response(
+    api_key: int, version: int, correlation_id: int, value: Any, max_bytes: int = sizes.MAX_RESPONSE_BYTES
+) -> bytes:
     """A whole response with its length in front.
 
     Raises:
         UnencodableValue: a value of the wrong shape. A field that the version lacks is left out.
+        TooLongToWrite: its lists have more than `max_bytes`.
     """
     out = bytearray(_SIZE_AND_ID.size)
     if api_key == API_VERSIONS:
         value = _readable_by(version, value)
     elif _is_flexible(APIS[api_key].response, version, is_request=False):
         out.append(0)
-    write_message(out, version, value, is_request=False)
+    write_message(out, version, value, is_request=False, max_bytes=max_bytes)
     _SIZE_AND_ID.pack_into(out, 0, len(out) - _SIZE.size, correlation_id)
     return bytes(out)
 

@@ -12,19 +12,26 @@ from typing import Any, Final
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
 
-Write = Callable[[bytearray, Any], None]
+Write = Callable[[bytearray, Any, int], None]
 
 _MAX_LENGTH: Final = 2**31 - 1
 
 
-def write_message(out: bytearray, version: int, value: Any, *, is_request: bool) -> None:
+class TooLongToWrite(UnencodableValue):
+    """The lists of a message exceed the limit of bytes."""
+
+
+def write_message(
+    out: bytearray, version: int, value: Any, *, is_request: bool, max_bytes: int = _MAX_LENGTH
+) -> None:
     """Appends a value as its version writes it. After an error `out` holds a part of it.
 
     Raises:
         UnencodableValue: the version cannot express the value, or a field is not of its type.
+        TooLongToWrite: `out` has more than `max_bytes`, and another element of a list follows.
     """
     value_class: type = type(value)
-    _write_whole(message_writer(value_class, version, is_request), out, version, value)
+    _write_whole(message_writer(value_class, version, is_request), out, version, value, max_bytes)
 
 
 def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
@@ -33,12 +40,12 @@ def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
     Raises:
         UnencodableValue: a field is not of its type.
     """
-    _write_whole(_data_writer(plan), out, 0, value)
+    _write_whole(_data_writer(plan), out, 0, value, _MAX_LENGTH)
 
 
-def _write_whole(write: Write, out: bytearray, version: int, value: Any) -> None:
+def _write_whole(write: Write, out: bytearray, version: int, value: Any, max_bytes: int) -> None:
     try:
-        write(out, value)
+        write(out, value, max_bytes)
     except (struct.error, TypeError, AttributeError, UnicodeEncodeError) as error:
         raise UnencodableValue(f"{type(value).__name__} v{version} cannot be written: {error}") from error
 
@@ -81,6 +88,10 @@ def _dropped(name: str, value: object) -> UnencodableValue:
     return UnencodableValue(f"this version has no field {name}, which is {value!r}")
 
 
+def _over_limit(max_bytes: int) -> TooLongToWrite:
+    return TooLongToWrite(f"the message has more than {max_bytes} bytes")
+
+
 class _Source(Source):
     def compiled(self) -> Write:
         scope: dict[str, Any] = self.names | {
@@ -89,9 +100,10 @@ class _Source(Source):
             "null": _null,
             "too_long": _too_long,
             "dropped": _dropped,
+            "over_limit": _over_limit,
             "pack": struct.pack,
         }
-        exec("\n".join(["def write(out, value):", *self.lines, "    return"]), scope)
+        exec("\n".join(["def write(out, value, limit):", *self.lines, "    return"]), scope)
         write: Write = scope["write"]
         return write
 
@@ -135,9 +147,9 @@ def _add_field(source: _Source, field: WireField) -> None:
         write = source.bind("write", _struct_writer(field.nested))
         if field.nullable:  # KIP-893: a byte says whether there is one
             source.add("if x is None:", "    out.append(255)", "else:")
-            source.add("    out.append(1)", f"    {write}(out, x)")
+            source.add("    out.append(1)", f"    {write}(out, x, limit)")
         else:
-            source.add(f"{write}(out, x)")
+            source.add(f"{write}(out, x, limit)")
     elif field.kind in FIXED_FORMATS:
         layout = struct.Struct(">" + FIXED_FORMATS[field.kind])
         suffix = ".bytes" if field.kind == "uuid" else ""
@@ -170,11 +182,14 @@ def _add_text(source: _Source, field: WireField, *, nullable: bool) -> None:
     _add_null(source, field, nullable=nullable, wide=not is_text)
     if is_text:
         source.add("    x = x.encode()")
-    source.add("    n = len(x)")
-    source.add(
-        f"    if n > {MAX_STRING_BYTES if is_text else _MAX_LENGTH}:",
-        f"        raise too_long({field.name!r}, n)",
-    )
+    limit = MAX_STRING_BYTES if is_text else _MAX_LENGTH
+    source.add("    n = len(x)", f"    if n > {limit}:")
+    if (
+        field.name == "error_message"
+    ):  # it may quote a value of the request that is as long as a string can be
+        source.add(f"        x = x[:{limit}].decode(errors='ignore').encode()", "        n = len(x)")
+    else:
+        source.add(f"        raise too_long({field.name!r}, n, {limit})")
     _add_length(source, wide=not is_text)
     source.add("    out += x")
 
@@ -189,7 +204,10 @@ def _add_array(source: _Source, field: WireField) -> None:
         source.add(f"    out += pack(f'>{{n}}{FIXED_FORMATS[field.kind]}', *x)")
     else:
         write = source.bind("write", _element_writer(field, source.flexible))
-        source.add("    for item in x:", f"        {write}(out, item)")
+        source.add(
+            "    for item in x:", "        if len(out) > limit:", "            raise over_limit(limit)"
+        )
+        source.add(f"        {write}(out, item, limit)")
 
 
 def _element_writer(field: WireField, flexible: bool) -> Write:
@@ -210,7 +228,9 @@ def _add_tagged(source: _Source, tagged: tuple[WireField, ...]) -> None:
         default = source.bind("default", field.default)
         write = source.bind("write", _tagged_writer(field))
         source.add(f"x = value.{field.name}", f"if x is not {default} and x != {default}:")
-        source.add("    data = bytearray()", f"    {write}(data, x)", f"    tags.append(({field.tag}, data))")
+        source.add(
+            "    data = bytearray()", f"    {write}(data, x, limit)", f"    tags.append(({field.tag}, data))"
+        )
     source.add("put_tags(out, tags)")
 
 

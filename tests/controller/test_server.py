@@ -18,7 +18,7 @@ from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, envelope_of
+from quorate.metadata.network.request import Call, answer_read, envelope_of
 from quorate.metadata.protocol import brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, encode_response
@@ -89,6 +89,9 @@ class Behind:
 
     def answer(self, call: Call, work: Callable[[], Any], sources: Any) -> None:
         call.answer(work())
+
+    def answer_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
+        answer_read(call, read)
 
 
 class Sent:

@@ -13,8 +13,8 @@ import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
+from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.handshakes import explain_handshake
-from quorate.metadata.network.listener import AuthenticatedStream
 from quorate.metadata.network.request import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.security.principals import distinguished_name
 from quorate.metadata.network.security.sasl_mechanisms import Identity, Known, server_mechanism
@@ -37,6 +37,8 @@ from quorate.metadata.protocol.table import (
 )
 
 _READ_BYTES: Final = 16 * 1024
+_MAX_ELEMENTS: Final = 100
+"""Of a request before authentication. Those of authentication have no lists."""
 
 
 class ListenerSecurity:
@@ -65,7 +67,7 @@ class ListenerSecurity:
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
     ) -> AuthenticatedStream:
-        """See `listener.Security`."""
+        """See `authentication.Security`."""
         principal = ANONYMOUS
         if self._tls is not None:
             stream, principal = await self._secure(stream, self._tls)
@@ -136,7 +138,7 @@ class ListenerSecurity:
     def _answer(self, frame: bytes, login: SaslLogin, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""
         try:
-            request = decode_request(frame)
+            request = decode_request(frame, _MAX_ELEMENTS)
         except UnsupportedRequest as error:
             if error.header.api_key != API_VERSIONS:
                 raise

@@ -2,7 +2,7 @@
 
 Each server has one gate and asks it once per call, before anything else. What `Access` demands is refused here, in
 the API's own shape; rights on single topics and configs are asked for later, through `permits`. Every refusal leaves
-one line in the log.
+one line in the log, up to a limit for each request.
 """
 
 from collections.abc import Callable, Hashable
@@ -29,6 +29,9 @@ _ABOUT_ACLS: Final = frozenset(
     kind.api_key for kind in (CreateAclsRequest, DescribeAclsRequest, DeleteAclsRequest)
 )
 
+MAX_DENIALS_LOGGED: Final = 20
+"""Of one request, which may name a million topics."""
+
 _log = structlog.get_logger("authorizer")
 
 
@@ -51,6 +54,11 @@ class RequestAuthorizer:
             if at_controller
             else self._at_brokers
         )
+
+    @property
+    def authorizes(self) -> bool:
+        """Whether an authorizer is configured."""
+        return self._authorizer is not None
 
     def admits(self, call: Call) -> bool:
         """Whether the call may go on; if not, it has been refused."""
@@ -89,7 +97,7 @@ class RequestAuthorizer:
 class _Rights:
     """The rights of one caller."""
 
-    __slots__ = ("_api_key", "_authorizer", "_host", "_image", "_principal")
+    __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal")
 
     def __init__(self, authorizer: Authorizer, image: Callable[[], MetadataImage | None], call: Call) -> None:
         self._authorizer = authorizer
@@ -97,6 +105,7 @@ class _Rights:
         self._principal = call.principal
         self._host = call.client_host
         self._api_key = call.api_key
+        self._denials = 0
 
     def __call__(
         self, operation: Operation, resource: Resource, name: str, *, log_if_denied: bool = True
@@ -105,7 +114,14 @@ class _Rights:
             return True
         image = self._image()
         decision = self._authorizer.decide(image, self._principal, self._host, operation, resource, name)
-        if log_if_denied and not decision.allowed:
+        if decision.allowed or not log_if_denied:
+            return decision.allowed
+        self._denials += 1
+        if self._denials == MAX_DENIALS_LOGGED + 1:
+            _log.info(
+                "further denials of this request are not logged", principal=self._principal, host=self._host
+            )
+        elif self._denials <= MAX_DENIALS_LOGGED:
             _log.info(
                 "denied",
                 principal=self._principal,
@@ -115,7 +131,7 @@ class _Rights:
                 api=APIS[self._api_key].name,
                 because=_why(image, decision.forbidden_by),
             )
-        return decision.allowed
+        return False
 
 
 def _why(image: MetadataImage | None, acl: object) -> str:

@@ -4,7 +4,7 @@ What a topic inherits comes from the answering node's own file and dynamic confi
 BROKER, which only the node itself can describe. Controllers answer for themselves in the same way (KIP-919).
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -38,6 +38,12 @@ from quorate.metadata.server.queries.partitions import unknown_topic
 _CLUSTER_DEFAULT: Final = ""
 """The name of the resource BROKER that stands for all of them."""
 
+
+MAX_CONFIGS_MADE: Final = 2_000_000
+"""Of one response. What resources inherit alike is made once."""
+_ALIKE_WITHOUT_OVERRIDES: Final = frozenset(
+    {ResourceType.TOPIC, ResourceType.GROUP, ResourceType.CLIENT_METRICS}
+)
 
 _OF_NAMES: Final[Mapping[int, Resource]] = {
     ResourceType.TOPIC: Resource.TOPIC,
@@ -78,7 +84,11 @@ def answer_describe_configs(
     node: DescribingNode,
     permits: Permits = permit_everything,
 ) -> DescribeConfigsResponse:
-    """One result per resource; one that cannot be described does not keep the others from it."""
+    """One result per resource; one that cannot be described does not keep the others from it.
+
+    Raises:
+        RequestRejected: INVALID_REQUEST; the response would have more than `MAX_CONFIGS_MADE` different configs.
+    """
     describer = _Describer(image, request, node, permits)
     return DescribeConfigsResponse(results=tuple(map(describer.result, request.resources)))
 
@@ -94,9 +104,16 @@ class _Describer:
         self._node = node
         self._permits = permits
         self._node_configs = node.configs(image)
-        self._inherited: dict[tuple[str, ...], dict[str, DescribeConfigsResourceResult]] = {}
+        self._inherited: dict[frozenset[str], dict[str, DescribeConfigsResourceResult]] = {}
+        self._described: dict[Hashable, tuple[DescribeConfigsResourceResult, ...]] = {}
+        self._made = 0
 
     def result(self, resource: DescribeConfigsResource) -> DescribeConfigsResult:
+        if self._made > MAX_CONFIGS_MADE:
+            raise RequestRejected(
+                ErrorCode.invalid_request,
+                f"The response would have over {MAX_CONFIGS_MADE} configs. Ask for less.",
+            )
         try:
             configs = self._configs(resource)
         except RequestRejected as refusal:
@@ -123,12 +140,24 @@ class _Describer:
     def _configs(self, resource: DescribeConfigsResource) -> tuple[DescribeConfigsResourceResult, ...]:
         kind, name, keys = resource.resource_type, resource.resource_name, resource.configuration_keys
         self._check_permitted(kind, name)
+        if kind == ResourceType.TOPIC and self._image.topics.by_name(name) is None:
+            raise RequestRejected(unknown_topic(name), f"There is no topic named {name!r}.")
+        is_alike = kind in _ALIKE_WITHOUT_OVERRIDES and name and not self._image.configs.of(kind, name)
+        key = (kind, None if is_alike else name, keys)
+        found = self._described.get(key)
+        if found is None:
+            found = self._described[key] = self._describe(
+                kind, name, None if keys is None else frozenset(keys)
+            )
+        return found
+
+    def _describe(
+        self, kind: int, name: str, keys: frozenset[str] | None
+    ) -> tuple[DescribeConfigsResourceResult, ...]:
         overrides = _set_on(self._image, kind, name)
         match kind:
             case ResourceType.TOPIC:
-                if self._image.topics.by_name(name) is None:
-                    raise RequestRejected(unknown_topic(name), f"There is no topic named {name!r}.")
-                return self._of_topic(overrides, keys or ())
+                return self._of_topic(overrides, keys or frozenset())
             case ResourceType.BROKER:
                 return self._shown(self._of_broker(name, keys))
             case ResourceType.GROUP:
@@ -146,7 +175,7 @@ class _Describer:
                 )
 
     def _of_topic(
-        self, overrides: Mapping[str, str], keys: tuple[str, ...]
+        self, overrides: Mapping[str, str], keys: frozenset[str]
     ) -> tuple[DescribeConfigsResourceResult, ...]:
         inherited = self._inherited.get(keys)
         if inherited is None:
@@ -187,7 +216,9 @@ class _Describer:
             )
 
     def _shown(self, configs: Iterable[EffectiveConfig]) -> tuple[DescribeConfigsResourceResult, ...]:
-        return tuple(_shown(config, self._request) for config in configs)
+        shown = tuple(_shown(config, self._request) for config in configs)
+        self._made += max(len(shown), 1)
+        return shown
 
 
 def _set_on(image: MetadataImage, kind: int, name: str) -> dict[str, str]:

@@ -4,6 +4,8 @@ Metadata of all partitions of a large cluster takes seconds. In the event loop i
 leader would be deposed because a client listed topics. An image is immutable, so a thread can read it while the node
 continues; the interpreter switches between the two every few milliseconds.
 
+Quick reads are answered at once, until their sum would make a turn of the loop long; the others wait for later turns.
+
 Tools repeat the same requests while little changes. The last responses are cached as bytes, and sent again for an equal
 request as long as the parts of the image that they depend on are the same objects. An entry keeps neither the request
 nor the image alive: it has a digest of the one, and weak references to the other.
@@ -13,6 +15,7 @@ import hashlib
 import weakref
 from collections import deque
 from collections.abc import Callable, Hashable
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -21,56 +24,28 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.request import Call, answer_read
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, ListConfigResourcesRequest
 from quorate.metadata.protocol.convert import UnencodableValue
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.framing import readdressed
 from quorate.metadata.protocol.table import decode_header, encode_response
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
+from quorate.metadata.protocol.writing import TooLongToWrite
+from quorate.metadata.server.queries.cost import SLOW_PARTITIONS
 
-SLOW_PARTITIONS: Final = 2_000
-"""An answer about more partitions than that (about 20 ms of work) is a slow one."""
-SLOW_RESOURCES: Final = 50
-"""The configs of more resources than that are a slow answer; `kafka-topics --describe` asks for those of all topics."""
-SLOW_ACLS: Final = 500
-"""Filtering and telling more ACLs than that is a slow answer."""
-SLOW_NAMES: Final = 2_000
-"""Sorting and listing more resources than that is a slow answer."""
+MAX_COST_PER_TURN: Final = 3 * SLOW_PARTITIONS
+"""Of quick reads."""
+_COST_OF_ANY_READ: Final = 5
 MAX_WAITING: Final = 100
 """Further slow reads are refused; each answer may be a hundred megabytes."""
 MAX_KEPT_BYTES: Final = 32 * 1024 * 1024
 """Of cached responses and their keys."""
 MAX_KEPT_ANSWERS: Final = 64
-_LENGTH_BYTES: Final = 4
-_CORRELATION_BYTES: Final = 4
 
 _log = structlog.get_logger(__name__)
-
-
-def is_slow(request: Any, image: MetadataImage) -> bool:
-    """Whether answering takes longer than the loop may stand still."""
-    if isinstance(request, DescribeConfigsRequest):
-        return len(request.resources) > SLOW_RESOURCES
-    if isinstance(request, ListPartitionReassignmentsRequest):
-        asked = image.topics.partition_count
-        if request.topics is not None:
-            asked = sum(len(topic.partition_indexes) for topic in request.topics)
-        return asked > SLOW_PARTITIONS
-    if isinstance(request, DescribeAclsRequest):
-        return len(image.acls) > SLOW_ACLS
-    if isinstance(request, ListConfigResourcesRequest):
-        return image.topics.topic_count + len(image.configs) > SLOW_NAMES
-    if not isinstance(request, MetadataRequest) or image.topics.partition_count <= SLOW_PARTITIONS:
-        return False
-    if not request.topics:  # all of them, or (but for version 0) none: that is quick anywhere
-        return True
-    named = (
-        image.topics.by_name(topic.name or "") or image.topics.by_id(topic.topic_id)
-        for topic in request.topics
-    )
-    return sum(topic.partition_count for topic in named if topic is not None) > SLOW_PARTITIONS
 
 
 @attrs.frozen(kw_only=True)
@@ -127,8 +102,7 @@ class _Question:
 @attrs.frozen
 class _Entry:
     parts: tuple[weakref.ref[object], ...]
-    rest: bytes
-    """The response after its correlation id."""
+    frame: bytes
     size_bytes: int
 
     def is_from(self, parts: tuple[object, ...]) -> bool:
@@ -155,7 +129,7 @@ class _Kept:
         entry = None if question.key is None else self._entries.get(question.key)
         if entry is None or not entry.is_from(question.parts):
             return None
-        return question.call.correlation_id.to_bytes(_CORRELATION_BYTES, "big", signed=True) + entry.rest
+        return readdressed(entry.frame, question.call.correlation_id)
 
     def keep(self, question: _Question, data: bytes) -> None:
         key = question.key
@@ -166,7 +140,7 @@ class _Kept:
         if size_bytes > MAX_KEPT_BYTES:
             return
         parts = tuple(map(weakref.ref, question.parts))
-        self._entries[key] = _Entry(parts, data[_CORRELATION_BYTES:], size_bytes)
+        self._entries[key] = _Entry(parts, data, size_bytes)
         while len(self._entries) > MAX_KEPT_ANSWERS or self.size_bytes > MAX_KEPT_BYTES:
             del self._entries[next(iter(self._entries))]
 
@@ -180,6 +154,35 @@ class SlowReads:
         self._waiting: deque[_Question] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
         self._kept = _Kept()
+        self._cost = 0
+        """Of the quick reads since `_answer_postponed` last ran."""
+        self._postponed: dict[Call, tuple[Callable[[Call], Any], int]] = {}
+        """Each is a request in progress, and the listeners limit those."""
+        self._turn_is_full = trio.lowlevel.ParkingLot()
+
+    def answer_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
+        """Answers in the event loop: now, or in a later turn if this one is long enough."""
+        if self._cost < MAX_COST_PER_TURN:
+            self._cost += _COST_OF_ANY_READ + cost
+            answer_read(call, read)
+            return
+        self._postponed[call] = read, cost
+        call.on_gone = lambda: self._drop_postponed(call)
+        self._turn_is_full.unpark()
+
+    def _drop_postponed(self, call: Call) -> None:
+        self._postponed.pop(call, None)
+
+    async def _answer_postponed(self) -> None:
+        while True:
+            if self._postponed:
+                await trio.lowlevel.checkpoint()
+            else:
+                await self._turn_is_full.park()
+            self._cost = 0
+            while self._postponed and self._cost < MAX_COST_PER_TURN:
+                call = next(iter(self._postponed))
+                self.answer_quick(call, *self._postponed.pop(call))
 
     def answer(self, call: Call, work: Callable[[], Any], sources: Sources | None = None) -> None:
         """Has the call answered with what `work` returns, which shares no state and may raise RequestRejected.
@@ -192,7 +195,7 @@ class SlowReads:
             question = _Question(call, work, _Key.of(call, sources), sources.parts)
         kept = self._kept.find(question)
         if kept is not None:
-            call.answer_frame(kept)
+            call.answer_written(None, kept)
             return
         if len(self._waiting) >= MAX_WAITING:
             call.reject(
@@ -209,32 +212,33 @@ class SlowReads:
 
     async def run(self) -> None:
         """Runs until cancelled; a running thread is then abandoned."""
-        while True:
-            if not self._waiting:
-                await self._wanted.park()
-                continue
-            await self._work_out(self._waiting.popleft())
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._answer_postponed)
+            while True:
+                if self._waiting:
+                    await self._work_out(self._waiting.popleft())
+                else:
+                    await self._wanted.park()
 
     async def _work_out(self, question: _Question) -> None:
         call = question.call
-        call.on_gone = None  # it refers to the call, and the cycle would keep the request alive
         kept = self._kept.find(question)  # the one before may have asked the same
         if kept is not None:
-            call.answer_frame(kept)
+            call.answer_written(None, kept)
+            await trio.lowlevel.checkpoint()
             return
-        worked_out = await trio.to_thread.run_sync(_answer, call, question.work, abandon_on_cancel=True)
+        worked_out = await Worker.READS.run(partial(_answer, call, question.work))
         if worked_out.bug is not None:
             self.faults += 1
-            _log.error("unexpected error", request=repr(call.request)[:500], exc_info=worked_out.bug)
+            _log.error("unexpected error", request=call.shown(), exc_info=worked_out.bug)
         if worked_out.is_answer:
-            self._kept.keep(question, worked_out.data)
-        call.answer_frame(worked_out.data)
+            self._kept.keep(question, worked_out.frame)
+        call.answer_written(None, worked_out.frame)
 
 
 @attrs.frozen
 class _WorkedOut:
-    data: bytes
-    """The response frame without its length."""
+    frame: bytes
     is_answer: bool = False
     """And no refusal."""
     bug: Exception | None = None
@@ -243,16 +247,12 @@ class _WorkedOut:
 def _answer(call: Call, work: Callable[[], Any]) -> _WorkedOut:
     """Runs in the thread."""
     try:
-        return _WorkedOut(_frame(call, work()), is_answer=True)
+        frame = encode_response(call.api_key, call.api_version, call.correlation_id, work())
     except RequestRejected as error:
-        return _WorkedOut(_frame(call, refusal(call.request, error.code, error.message)))
+        return _WorkedOut(call.encode(call.refusal(error.code, error.message))[1])
+    except TooLongToWrite as error:
+        return _WorkedOut(call.encode(call.too_large(error))[1])
     except Exception as error:  # noqa: BLE001  a request that trips us must not take one node down after the other
         text = type(error).__name__ if not isinstance(error, UnencodableValue) else str(error)[:200]
-        return _WorkedOut(
-            _frame(call, refusal(call.request, ErrorCode.unknown_server_error, text)), bug=error
-        )
-
-
-def _frame(call: Call, response: Any) -> bytes:
-    data = encode_response(call.api_key, call.api_version, call.correlation_id, response)
-    return data[_LENGTH_BYTES:]
+        return _WorkedOut(call.encode(call.refusal(ErrorCode.unknown_server_error, text))[1], bug=error)
+    return _WorkedOut(frame, is_answer=True)

@@ -3,14 +3,17 @@
 The servers decide which clients may read at which time; this module knows what each response depends on.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+import itertools
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final
 
 import attrs
 
 from quorate.metadata.acls.permissions import permit_everything
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, answer_read, described_by
+from quorate.metadata.network.request import Call, described_by
+from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import cluster, configs, tokens, topics
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
@@ -22,8 +25,9 @@ from quorate.metadata.server.queries.acls import answer_describe_acls
 from quorate.metadata.server.queries.cluster import answer_describe_cluster
 from quorate.metadata.server.queries.config_resources import answer_list_config_resources
 from quorate.metadata.server.queries.configs import DescribingNode, answer_describe_configs
+from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
 from quorate.metadata.server.queries.credentials import answer_user_scram_credentials
-from quorate.metadata.server.queries.large_queries import SlowReads, is_slow, sources_of
+from quorate.metadata.server.queries.large_queries import SlowReads, sources_of
 from quorate.metadata.server.queries.metadata import answer_metadata, may_make, unknown_names
 from quorate.metadata.server.queries.quotas import answer_client_quotas
 from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
@@ -40,6 +44,8 @@ SAME_EVERYWHERE: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
 }
 """Responses that depend on the image only, not on the node or the client."""
 
+MAX_TOPICS_MADE: Final = 100
+"""For one Metadata request; its client asks again for the others."""
 
 Read = Callable[[Call, MetadataImage], Any]
 """A response. May raise RequestRejected."""
@@ -77,25 +83,44 @@ class ImageReads:
         self.kinds: Final = frozenset(self._reads)
         """The requests that are answered here."""
 
-    def answer(self, call: Call, image: MetadataImage) -> None:
-        """From one image; in a thread what would hold up elections and sessions."""
-        read = self._reads[type(call.request)]
-        if is_slow(call.request, image):
-            reader = self._reader
-            asked_from = (reader.viewpoint(call), reader.gate.sees(call), described_by(call))
-            self._slow.answer(call, lambda: read(call, image), sources_of(call.request, image, asked_from))
-        else:
-            answer_read(call, lambda call: read(call, image))
+    def answer(
+        self, call: Call, image: MetadataImage, make_topic: Callable[[str], None] | None = None
+    ) -> None:
+        """From one image; in a thread what would hold up elections and sessions.
 
-    def topics_to_make(self, call: Call, image: MetadataImage) -> Iterator[str]:
-        """The names that a call asks for, that are no topics yet, and that its caller may have made."""
-        request = call.request
-        if not isinstance(request, cluster.MetadataRequest) or not self._makes_topics(request):
-            return
+        `make_topic` is called for names that the call asks for, that are no topics yet, and that its client may create.
+        """
+        request, reader = call.request, self._reader
+        read = self._reads[type(request)]
+        if (
+            make_topic is not None
+            and isinstance(request, cluster.MetadataRequest)
+            and self._makes_topics(request)
+        ):
+            self._make_topics(call, image, make_topic)
+        cost = cost_of(request, image, authorizes=reader.gate.authorizes)
+        if cost > SLOW_PARTITIONS:
+            asked_from = (reader.viewpoint(call), reader.gate.sees(call), described_by(call))
+            self._slow.answer(call, lambda: read(call, image), sources_of(request, image, asked_from))
+        else:
+            self._slow.answer_quick(call, lambda call: read(call, image), cost + call.elements)
+
+    def _make_topics(self, call: Call, image: MetadataImage, make_topic: Callable[[str], None]) -> None:
+        def make_all(names: list[str]) -> None:
+            for name in names:
+                make_topic(name)
+
+        find = partial(self._topics_to_make, call, image)
+        if call.uses_workers and call.elements > SLOW_PARTITIONS:
+            Worker.DECODER.submit(find, make_all)  # the next large request waits for it, which bounds these
+        else:
+            make_all(find())
+
+    def _topics_to_make(self, call: Call, image: MetadataImage) -> list[str]:
         permits = self._reader.gate.permits(call)
-        for name in unknown_names(image, request, permits):
-            if may_make(permits, name, log_if_denied=False):
-                yield name
+        names = unknown_names(image, call.request, permits)
+        allowed = (name for name in names if may_make(permits, name, log_if_denied=False))
+        return [*itertools.islice(allowed, MAX_TOPICS_MADE)]
 
     def _makes_topics(self, request: cluster.MetadataRequest) -> bool:
         return self._reader.makes_topics and request.allow_auto_topic_creation

@@ -155,15 +155,15 @@ def test_a_broker_epoch_is_the_offset_of_its_record_within_a_shared_batch(desk: 
 
 
 def test_operations_that_do_not_fit_together_make_two_batches(desk: Desk) -> None:
-    desk.submit(create("a", partitions=6_000))
-    desk.submit(create("b", partitions=6_000))
+    desk.submit(create("a", partitions=2_000))
+    desk.submit(create("b", partitions=9_000))
 
     effects = desk.turn()
 
-    assert [batch.record_count for batch in effects.append] == [6_001, 6_001]
+    assert [batch.record_count for batch in effects.append] == [2_001, 9_001]
     assert effects.append[1].base_offset == effects.append[0].end_offset
     desk.commit()
-    assert desk.controller.committed_image.topics.partition_count == 12_000
+    assert desk.controller.committed_image.topics.partition_count == 11_000
 
 
 def test_an_atomic_operation_is_never_cut(desk: Desk) -> None:

@@ -13,8 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError
+from quorate.metadata.network.authentication import AuthenticatedStream, Security
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
-from quorate.metadata.network.listener import AuthenticatedStream, Listener, Security
+from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.request import Call, Service
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, MetadataRequest

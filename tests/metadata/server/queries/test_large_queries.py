@@ -28,15 +28,13 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsTopics,
 )
+from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, SLOW_RESOURCES, cost_of
 from quorate.metadata.server.queries.large_queries import (
     MAX_KEPT_ANSWERS,
     MAX_KEPT_BYTES,
     MAX_WAITING,
-    SLOW_PARTITIONS,
-    SLOW_RESOURCES,
     SlowReads,
     Sources,
-    is_slow,
     sources_of,
 )
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
@@ -72,6 +70,10 @@ class Answers:
             connection_id=1,
             received_ms=0,
         )
+
+
+def is_slow(request, image) -> bool:
+    return cost_of(request, image) > SLOW_PARTITIONS
 
 
 def asking_for(*names: str | None) -> MetadataRequest:
@@ -289,3 +291,22 @@ async def test_beyond_the_limit_reads_are_refused_early() -> None:
     assert answers.values == []
     reads.answer(answers.call(), MetadataResponse)
     assert [value.error_code for value in answers.values] == [ErrorCode.request_timed_out]
+
+
+async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads: SlowReads) -> None:
+    answers = Answers()
+    calls = [answers.call() for _ in range(10)]
+    for call in calls:
+        reads.answer_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
+    calls[-1].gone()
+    counts = [len(answers.values)]
+    for _ in range(20):
+        await trio.lowlevel.checkpoint()
+        counts.append(len(answers.values))
+
+    assert (counts[0], counts[-1]) == (3, 9)
+    assert 6 in counts
+
+
+def test_many_unknown_names_are_a_slow_read() -> None:
+    assert is_slow(asking_for(*["nowhere"] * (SLOW_PARTITIONS + 1)), Cluster(brokers={}, topics={}).image())

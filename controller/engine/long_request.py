@@ -1,0 +1,47 @@
+"""A request whose handler runs outside the event loop.
+
+The handler and the replay of its records read immutable values only. The controller runs no other operation meanwhile,
+so the result still fits when it arrives. Raft, reads, and heartbeats that change nothing go on.
+"""
+
+from collections.abc import Callable
+
+from quorate.controller.engine.uncommitted import RecordGroup
+from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.result import ControllerResult
+from quorate.metadata.errors import InvariantViolated
+
+Prepared = tuple[ControllerResult[object], list[RecordGroup]]
+"""The result of a handler, and its records after their replay."""
+
+
+class LongRequest:
+    """The shell calls `run` once, in any thread, and then gives the controller a turn."""
+
+    def __init__(self, context: Context, prepare: Callable[[], Prepared]) -> None:
+        self.context = context
+        self._prepare = prepare
+        self._result: Prepared | Exception | None = None
+
+    def run(self) -> None:
+        try:
+            self._result = self._prepare()
+        except Exception as error:  # noqa: BLE001  `result` raises it in the controller's turn
+            self._result = error
+
+    @property
+    def is_done(self) -> bool:
+        return self._result is not None
+
+    def result(self) -> Prepared:
+        """What the handler returned, or its exception. Callable once."""
+        try:
+            if self._result is None:
+                raise InvariantViolated("the result of a request that still runs")
+            if isinstance(self._result, Exception):
+                raise self._result
+            return self._result
+        finally:
+            self._result = (
+                None  # a traceback refers to this object, and the cycle would keep the request alive
+            )

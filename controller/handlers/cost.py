@@ -1,0 +1,107 @@
+"""An estimate of the work of a request, before its handler runs.
+
+The unit is the work of one record, some tens of microseconds. The estimate bounds what one turn takes, and decides
+which requests run in a worker thread. It counts the request's bytes, and what its handler visits in the image.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers import isr
+from quorate.controller.handlers.context import MIN_ISR
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import key_for
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol import acls, brokers, configs, features, tokens, topics
+
+LONG: Final = 1_000
+"""A request that costs more runs in a worker thread."""
+
+_BYTES_PER_UNIT: Final = 8
+_VALUE_BYTES_PER_UNIT: Final = 64
+_VISITS_PER_UNIT: Final = 10
+_REPLICAS_PER_UNIT: Final = 3
+_PER_SUGGESTION: Final = 200
+_PER_NEW_TOPIC: Final = 5
+"""Its response has some forty configs."""
+_OF_SESSIONS: Final = (
+    brokers.BrokerHeartbeatRequest,
+    brokers.BrokerRegistrationRequest,
+    brokers.UnregisterBrokerRequest,
+    brokers.ControllerRegistrationRequest,
+    brokers.UnregisterControllerRequest,
+)
+"""Their handlers read state that the event loop changes, and limit their own work."""
+
+
+def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
+    """The estimate; making it takes little time for any request."""
+    of_bytes = size_bytes // _BYTES_PER_UNIT
+    if isinstance(request, _OF_SESSIONS):
+        visits = min(image.topics.partition_count, isr.PARTITIONS_AT_ONCE)
+        return min(LONG, of_bytes + visits // _VISITS_PER_UNIT)
+    return of_bytes if of_bytes > LONG else of_bytes + _of_image(request, image, config)
+
+
+def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> int:
+    match request:
+        case configs.IncrementalAlterConfigsRequest() | configs.AlterConfigsRequest():
+            return sum([_of_resource(resource, image) for resource in request.resources])
+        case topics.CreateTopicsRequest():
+            return sum([_of_new_topic(topic, image, config) for topic in request.topics])
+        case topics.CreatePartitionsRequest():
+            return sum([_of_new_partitions(topic, image) for topic in request.topics])
+        case topics.DeleteTopicsRequest():
+            found = [
+                image.topics.by_name(one.name or "") or image.topics.by_id(one.topic_id)
+                for one in request.topics
+            ]
+            return sum([topic.partition_count for topic in found if topic is not None]) // _VISITS_PER_UNIT
+        case topics.ElectLeadersRequest() if request.topic_partitions is None:
+            return image.topics.partition_count
+        case acls.DeleteAclsRequest():
+            return len(request.filters) * len(image.acls)
+        case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():
+            return len(image.tokens.by_id)
+        case features.UpdateFeaturesRequest():
+            return (len(image.configs) + image.topics.partition_count) // _VISITS_PER_UNIT
+        case _:
+            return 0
+
+
+def _of_resource(
+    resource: configs.AlterConfigsResource | configs.IncrementalAlterConfigsResource, image: MetadataImage
+) -> int:
+    """Its present configs are validated too. A change of min.insync.replicas clears eligible leader replicas."""
+    if resource.resource_type == ResourceType.CLIENT_METRICS:
+        return LONG + 1  # its regular expressions are compiled
+    current = image.configs.of(resource.resource_type, resource.resource_name)
+    cost = len(current) + _of_unknown_keys(resource.resource_type, resource.configs)
+    if cost <= LONG:
+        cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT
+    if MIN_ISR in current or MIN_ISR in [one.name for one in resource.configs]:
+        topic = image.topics.by_name(resource.resource_name)
+        cost += (topic or image.topics).partition_count // _VISITS_PER_UNIT
+    return cost
+
+
+def _of_unknown_keys(resource_type: int, given: Sequence[Any]) -> int:
+    """The error for the first of them suggests a similar key."""
+    for config in given:
+        if key_for(resource_type, config.name) is None:
+            return _PER_SUGGESTION
+    return 0
+
+
+def _of_new_topic(topic: topics.CreatableTopic, image: MetadataImage, config: ControllerConfig) -> int:
+    count = topic.num_partitions if topic.num_partitions > 0 else config.num_partitions
+    factor = topic.replication_factor if topic.replication_factor > 0 else config.default_replication_factor
+    placement = len(image.cluster.brokers) // _VISITS_PER_UNIT
+    of_configs = _of_unknown_keys(ResourceType.TOPIC, topic.configs)
+    return _PER_NEW_TOPIC + placement + of_configs + count * max(1, factor // _REPLICAS_PER_UNIT)
+
+
+def _of_new_partitions(wanted: topics.CreatePartitionsTopic, image: MetadataImage) -> int:
+    topic = image.topics.by_name(wanted.name)
+    return 0 if topic is None else max(0, wanted.count - topic.partition_count)

@@ -1,0 +1,84 @@
+"""What the connections of one listener share when they take requests: the turns of the loop, and memory (shell).
+
+    a small request     is decoded at once
+    a larger one        too, unless this turn has decoded enough; then its connection waits for a turn of its own
+    a large one         waits for room among the large requests in progress, and is decoded in a worker thread
+
+Bytes that wait for this, or for the rest of their frame, have a limit too.
+"""
+
+from typing import Final, Protocol
+
+import trio
+
+from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
+
+SMALL_REQUEST_BYTES: Final = 512
+"""Votes, heartbeats and Fetch requests are smaller, so they never wait for the requests of others."""
+TURN_BYTES: Final = 64 * 1024
+ROOM_BYTES: Final = 8 * 1024 * 1024
+"""Of the large requests in progress. Decoded, they may take fifty times as much."""
+MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
+"""Of requests that are not decoded yet; at least four frames."""
+_MAX_CHARGE_BYTES: Final = ROOM_BYTES // 4
+"""A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
+
+
+class Sender(Protocol):
+    """A connection."""
+
+    def cut(self, why: str) -> None:
+        """Closes it, because of its client's behaviour."""
+        ...
+
+
+class Intake:
+    """See the module's docstring."""
+
+    def __init__(self, frame_bytes: int) -> None:
+        self._turns = trio.Lock()  # fair: connections continue in turn
+        self._turn_bytes = 0
+        self._first = trio.Lock()
+        self._freed = trio.lowlevel.ParkingLot()
+        self._used_bytes = 0
+        self._received: dict[Sender, int] = {}
+        self._received_bytes = 0
+        self._max_received_bytes = max(MAX_RECEIVED_BYTES, 4 * frame_bytes)
+
+    def fits_this_turn(self, frame_bytes: int) -> bool:
+        """Whether a request above `SMALL_REQUEST_BYTES` is decoded now."""
+        if frame_bytes > LARGE_REQUEST_BYTES or self._turn_bytes >= TURN_BYTES:
+            return False
+        self._turn_bytes += frame_bytes
+        return True
+
+    async def next_turn(self) -> None:
+        """Waits for a later turn of the loop. Each turn continues one connection."""
+        async with self._turns:
+            self._turn_bytes = 0
+
+    async def take_room(self, frame_bytes: int) -> None:
+        """Waits until a large request may be in progress, in the order of arrival."""
+        charge = min(frame_bytes, _MAX_CHARGE_BYTES)
+        async with self._first:
+            while self._used_bytes + charge > ROOM_BYTES:
+                await self._freed.park()
+            self._used_bytes += charge
+
+    def give_room_back(self, frame_bytes: int) -> None:
+        self._used_bytes -= min(frame_bytes, _MAX_CHARGE_BYTES)
+        self._freed.unpark()
+
+    def set_received(self, sender: Sender, count: int) -> None:
+        """The undecoded bytes of a connection. Above the limit of all, the connection with most is closed."""
+        self._received_bytes += count - self._received.pop(sender, 0)
+        if count:
+            self._received[sender] = count
+        if self._received_bytes > self._max_received_bytes:
+            worst = max(self._received, key=self._received.__getitem__)
+            most = self._received.pop(worst)
+            self._received_bytes -= most
+            worst.cut(
+                f"{most} bytes of its requests are incomplete or wait, the most of all clients, and together they have "
+                f"more than {self._max_received_bytes}"
+            )

@@ -1,0 +1,87 @@
+"""Worker threads for work that would stop the event loop (shell).
+
+A leader whose loop stands still for a second loses its epoch. Work that grows with a request, a response or the image
+therefore runs in a thread, on immutable values. Each kind of work has one thread, so a long read delays no write.
+
+A thread shares the interpreter with the loop. While one works, the interpreter switches more often: after each system
+call the loop waits for one switch. Full garbage collections wait too, since they visit every object in one step.
+"""
+
+import contextlib
+import contextvars
+import enum
+import gc
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from typing import Final, TypeVar
+
+import trio
+
+T = TypeVar("T")
+
+_SWITCH_INTERVAL_S: Final = 0.0005
+_NEVER: Final = 2**31 - 1
+
+
+class Worker(enum.Enum):
+    """A thread. Its work waits in the order of arrival; the callers bound how much."""
+
+    DECODER = enum.auto()
+    ENCODER = enum.auto()
+    READS = enum.auto()
+    WRITES = enum.auto()
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """The result of `work`, or its exception. If this is cancelled, `work` goes on unobserved."""
+        try:
+            limiters = _LIMITERS.get()
+        except LookupError:
+            limiters = {worker: trio.CapacityLimiter(1) for worker in Worker}
+            _LIMITERS.set(limiters)
+        return await trio.to_thread.run_sync(_work, work, limiter=limiters[self], abandon_on_cancel=True)
+
+    def submit(self, work: Callable[[], T], then: Callable[[T], None]) -> None:
+        """Calls `then` in the event loop with the result of `work`. An exception of either ends the process."""
+
+        async def run() -> None:
+            then(await self.run(work))
+
+        trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
+
+
+_LIMITERS: Final[trio.lowlevel.RunVar[dict[Worker, trio.CapacityLimiter]]] = trio.lowlevel.RunVar("workers")
+
+
+class _Interpreter:
+    """The interpreter's settings while any worker of this process works."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._working = 0
+        self._usual = sys.getswitchinterval(), gc.get_threshold()
+
+    @contextlib.contextmanager
+    def shared(self) -> Iterator[None]:
+        with self._lock:
+            if not self._working:
+                self._usual = sys.getswitchinterval(), gc.get_threshold()
+                sys.setswitchinterval(_SWITCH_INTERVAL_S)
+                gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
+            self._working += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._working -= 1
+                if not self._working:
+                    sys.setswitchinterval(self._usual[0])
+                    gc.set_threshold(*self._usual[1])
+
+
+_INTERPRETER: Final = _Interpreter()
+
+
+def _work(work: Callable[[], T]) -> T:
+    with _INTERPRETER.shared():
+        return work()

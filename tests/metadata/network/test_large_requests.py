@@ -1,0 +1,197 @@
+"""Large requests and responses: none is decoded or encoded in the event loop, and their memory is bounded."""
+
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import structlog
+import trio
+import trio.testing
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network import intake, request
+from quorate.metadata.network.request import Call, envelope_of, handle_envelope
+from quorate.metadata.protocol import sizes
+from quorate.metadata.protocol.envelope import EnvelopeRequest
+from quorate.metadata.protocol.framing import framed
+from quorate.metadata.protocol.table import decode_response
+from quorate.metadata.protocol.topics import (
+    CreatableTopic,
+    CreatableTopicResult,
+    CreateTopicsRequest,
+    CreateTopicsResponse,
+)
+from tests.metadata.network.test_listener import UNREGISTER, Desk, answer, serving, unregister
+from tests.metadata.protocol.long_lists import long_request
+
+CREATE = CreateTopicsRequest.api_key
+
+
+def creating(count: int) -> CreateTopicsRequest:
+    topic = CreatableTopic(name="t", num_partitions=1, replication_factor=1)
+    return CreateTopicsRequest(topics=(topic,) * count, timeout_ms=1)
+
+
+def created(count: int) -> CreateTopicsResponse:
+    return CreateTopicsResponse(topics=(CreatableTopicResult(name="t" * 200),) * count)
+
+
+async def until(holds: Callable[[], bool]) -> None:
+    """Threads work meanwhile, so no task shows when it is time."""
+    with trio.fail_after(60):
+        while not holds():
+            await trio.testing.wait_all_tasks_blocked(0.001)
+
+
+def in_the_loop(monkeypatch: pytest.MonkeyPatch, name: str) -> list[Any]:
+    """Collects the results of a function of `request`, where the thread of the event loop called it."""
+    results, real, loop = [], getattr(request, name), threading.current_thread()
+
+    def watched(*arguments: Any) -> Any:
+        result = real(*arguments)
+        if threading.current_thread() is loop:
+            results.append(result)
+        return result
+
+    monkeypatch.setattr(request, name, watched)
+    return results
+
+
+async def test_a_client_is_not_read_from_until_its_large_request_is_answered() -> None:
+    async with serving() as served:
+        client, other = served.connect(), served.connect()
+        await client.send(creating(1_000), 7, 1)
+        await client.send(unregister(1), 0, 2)
+        await until(lambda: len(served.desk.calls) == 1)
+        await other.send(unregister(2), 0, 1)
+        await trio.testing.wait_all_tasks_blocked()
+        assert [call.request for call in served.desk.calls] == [creating(1_000), unregister(2)]
+
+        served.desk.calls[0].answer(created(1))
+        await until(lambda: len(served.desk.calls) == 3)
+        answer(served.desk.calls[2])
+
+        assert [(await client.answer(*api))[0] for api in ((CREATE, 7), (UNREGISTER, 0))] == [1, 2]
+
+
+async def test_a_large_request_is_decoded_outside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    threads, real = set(), CreatableTopic.__init__
+
+    def init(self: Any, **fields: Any) -> None:
+        threads.add(threading.current_thread())
+        real(self, **fields)
+
+    large = creating(1_000)
+    monkeypatch.setattr(CreatableTopic, "__init__", init)
+    monkeypatch.setattr(Desk, "serves", {CREATE, EnvelopeRequest.api_key})
+    async with serving() as served:
+        await served.connect().send(large, 7, 1)
+        await until(lambda: len(served.desk.calls) == 1)
+        broker, inner = served.connect(), []
+        await broker.send(envelope_of(served.desk.calls[0]), 0, 1)
+        await broker.send(CreateTopicsRequest(topics=(), timeout_ms=1), 7, 2)
+        await until(lambda: len(served.desk.calls) == 3)  # an envelope does not stop its connection
+        handle_envelope(served.desk.calls[1], {CREATE}, lambda: 0, inner.append)
+        await until(lambda: len(inner) == 1)
+        inner[0].answer(created(1_000))
+
+        _, response = await broker.answer(EnvelopeRequest.api_key, 0)
+
+    assert inner[0].request == large
+    assert decode_response(CREATE, 7, response.response_data) == created(1_000)
+    assert threads
+    assert threading.current_thread() not in threads
+
+
+async def test_a_large_response_is_encoded_outside_the_loop_and_keeps_its_place(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    encoded = in_the_loop(monkeypatch, "encode_response")
+    async with serving() as served:
+        client = served.connect()
+        await client.send(creating(1), 7, 1)
+        await client.send(unregister(1), 0, 2)
+        await until(lambda: len(served.desk.calls) == 2)
+        served.desk.calls[0].answer(created(6_000))
+        answer(served.desk.calls[1])
+
+        assert await client.answer(CREATE, 7) == (1, created(6_000))
+        assert (await client.answer(UNREGISTER, 0))[0] == 2
+    assert max(map(len, encoded)) < 100
+
+
+async def test_a_write_over_its_limit_is_refused_outside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    refusals = in_the_loop(monkeypatch, "refusal")
+    async with serving() as served:
+        client = served.connect()
+        frame = long_request(CREATE, 7, ("topics", "configs"), sizes.MAX_ELEMENTS_OF_WRITE)
+        await client.stream.send_all(framed(frame))
+
+        (topic,) = (await client.answer(CREATE, 7))[1].topics
+
+    assert topic.error_code is ErrorCode.policy_violation
+    assert "Split the request" in topic.error_message
+    assert (served.desk.calls, refusals) == ([], [])
+
+
+async def test_a_request_over_the_limit_of_elements_closes_its_connection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(sizes, "max_elements", lambda _: 999)
+    monkeypatch.setattr(intake, "ROOM_BYTES", 12_000)
+    async with serving() as served:
+        client = served.connect()
+        with structlog.testing.capture_logs() as logs:
+            await client.send(creating(1_000), 7, 1)
+            assert await client.is_closed()
+            await until(lambda: bool(logs))
+        assert "more than 999 list elements" in logs[0]["why"]
+
+        await served.connect().send(creating(999), 7, 1)  # it needs the room of the first
+        await until(lambda: len(served.desk.calls) == 1)
+
+
+@pytest.mark.parametrize("end", ["answered", "disconnected"])
+async def test_large_requests_wait_for_room(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+    monkeypatch.setattr(intake, "ROOM_BYTES", 25_000)
+    async with serving() as served:
+        clients = [served.connect() for _ in range(4)]
+        for number, client in enumerate(clients[:3], 1):
+            await client.send(creating(1_000), 7, number)
+            await until(lambda: len(served.desk.calls) == min(number, 2))  # noqa: B023
+        await clients[3].send(unregister(1), 0, 4)
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        calls: list[Call] = served.desk.calls
+        assert [call.correlation_id for call in calls] == [1, 2, 4]
+
+        if end == "answered":
+            calls[0].answer(created(1))
+        else:
+            await clients[0].stream.aclose()
+        await until(lambda: len(calls) == 4)
+
+
+async def test_incomplete_requests_have_a_common_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(intake, "MAX_RECEIVED_BYTES", 0)
+    async with serving(frame_bytes=10_000) as served:
+        clients = [served.connect() for _ in range(5)]
+        with structlog.testing.capture_logs() as logs:
+            for client, size in zip(clients, (8_500, 9_500, 8_500, 8_500, 8_500), strict=True):
+                await client.stream.send_all(framed(bytes(10_000))[:size])
+                await trio.testing.wait_all_tasks_blocked()
+
+        assert await clients[1].is_closed()
+        assert served.listener.connections == 4
+        assert "9500 bytes of its requests are incomplete" in logs[0]["why"]
+
+
+async def test_one_turn_decodes_a_limited_number_of_bytes() -> None:
+    shared = intake.Intake(frame_bytes=2**20)
+
+    fitting = sum(shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES) for _ in range(100))
+    await shared.next_turn()
+
+    assert fitting == intake.TURN_BYTES // sizes.LARGE_REQUEST_BYTES
+    assert shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES)
+    assert not shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES + 1)
