@@ -21,9 +21,9 @@ from quorate.metadata.configs.validators import ConfigValue, ListOf, Validator, 
 BLANKS = "".join(map(chr, range(0x21)))
 """The characters that Java's trim() removes."""
 
-_LIST_SEPARATOR = re.compile(r"[ \t\n\r\f\v]*,[ \t\n\r\f\v]*")
+_AROUND_COMMAS = " \t\n\r\f\v"
 _INTEGER = re.compile(r"[+-]?[0-9]{1,20}")
-_DOUBLE = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
+_DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
 _CLASS = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 
 
@@ -247,7 +247,7 @@ def _parse_double(text: str) -> float:
 
 
 def _parse_list(text: str) -> tuple[str, ...]:
-    return tuple(_LIST_SEPARATOR.split(text)) if text else ()
+    return tuple([part.strip(_AROUND_COMMAS) for part in text.split(",")]) if text else ()
 
 
 def _parse_class(text: str) -> str:

@@ -92,7 +92,7 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
         text = configs[name]
         _check_length(name, text)
         key = BROKER_KEYS.by_name.get(base_name(name))
-        if key is not None and not _PLACEHOLDER.search(text):
+        if key is not None and not _has_placeholder(text):
             values[name] = _value(key, text, ErrorCode.invalid_request)
     if refused and not per_broker:
         _refuse_brokers(refused, _Bar.PER_BROKER)
@@ -392,8 +392,14 @@ def _check_copy_lag(values: _TopicValues, what: str, judge: _Judge) -> None:
 
 # --- brokers
 
-_PLACEHOLDER = re.compile(r"\$\{[^}]+:[^}]*\}")
-"""${provider:path:key}: each broker resolves it for itself (KIP-297), so its value cannot be checked here."""
+
+def _has_placeholder(text: str) -> bool:
+    """${provider:path:key}: each broker resolves it for itself (KIP-297), so its value cannot be checked here.
+
+    A regular expression for it would take cubic time.
+    """
+    return any(":" in closed.partition("${")[2][1:] for closed in text.split("}")[:-1])
+
 
 _SECURITY_KEYS = frozenset({
     "ssl.key.password",

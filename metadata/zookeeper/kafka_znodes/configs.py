@@ -28,7 +28,7 @@ from quorate.metadata.zookeeper.kafka_znodes.java_order import as_java_propertie
 
 MECHANISM_NUMBERS: Final = {name: number for number, name in SCRAM_MECHANISMS.items()}
 
-_DOUBLE = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
+_DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
 _WHOLE = re.compile(r"[+-]?[0-9]+")
 _ITERATIONS = re.compile(r"[0-9]{1,10}")
 _BLANKS: Final = "".join(map(chr, range(0x21)))
