@@ -111,9 +111,7 @@ async def _run(
     tell: Callable[[Running], None],
 ) -> None:
     rng = random.Random()
-    active = ActiveController(
-        config=config, cluster_id=directory.meta.cluster_id, rng=rng, policies=policies, has_worker=True
-    )
+    active = _active(config, directory.meta.cluster_id, rng, policies)
     machine = ControllerMachine(active, wall_ms=wall_ms)
     parts = assemble(
         config,
@@ -161,6 +159,12 @@ async def _run(
         await stop.wait()
         await _take_down(config, parts, listeners)
         nursery.cancel_scope.cancel()
+
+
+def _active(
+    config: ControllerConfig, cluster_id: str, rng: random.Random, policies: Policies
+) -> ActiveController:
+    return ActiveController(config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True)
 
 
 def _migration(
