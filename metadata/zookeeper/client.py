@@ -8,6 +8,7 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 import contextlib
 import logging
 import socket
+import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -131,6 +132,11 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is no
             secured = self._tls.client_in_use().wrap_socket(plain, server_hostname=host)
         self._tls.reached(Address(host, address[1]))
         return secured
+
+    def select(self, *args: Any, **options: Any) -> Any:
+        """A TLS record may hold several responses. kazoo reads one, and would leave the rest until its next ping."""
+        decrypted = [one for one in args[0] if isinstance(one, ssl.SSLSocket) and one.pending()]
+        return (decrypted, [], []) if decrypted else super().select(*args, **options)
 
     def dispatch_callback(self, callback: Any) -> None:
         self.completion_queue.put(partial(callback.func, *callback.args))

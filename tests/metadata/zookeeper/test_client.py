@@ -1,9 +1,11 @@
 """The session through kazoo, beyond what the contract shows: TLS, logins, a server that goes and comes back."""
 
 import pathlib
+import socket
 import ssl
 import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 import attrs
@@ -14,7 +16,7 @@ from kazoo.security import make_digest_acl
 
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client import CannotConnect, _Handler, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.server import running_server
@@ -76,6 +78,25 @@ async def test_tls(tmp_path: pathlib.Path) -> None:
         with pytest.raises(CannotConnect):
             async with connected(bad):
                 pass
+
+
+def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
+    ca = trustme.CA()
+    serving, connecting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    ca.issue_cert("localhost").configure_cert(serving)
+    ca.configure_trust(connecting)
+    left, right = socket.socketpair()
+    with ThreadPoolExecutor(1) as pool:
+        accepted = pool.submit(serving.wrap_socket, left, server_side=True)
+        with (
+            connecting.wrap_socket(right, server_hostname="localhost") as client,
+            accepted.result() as server,
+        ):
+            server.sendall(b"ab")
+            client.recv(1)
+            assert _Handler(None).select([client], [], [], 0)[0] == [client]
+            client.recv(1)
+            assert _Handler(None).select([client], [], [], 0)[0] == []
 
 
 async def test_what_a_login_makes_is_for_that_login(tmp_path: pathlib.Path) -> None:
