@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorate.admin.cli.client_settings import ClientSettings
 from quorate.admin.cli.node_client import CLIENT_ID
+from quorate.admin.cli.output import warn
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.metadata.network.addresses import Address, parse_servers
@@ -93,6 +94,7 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     way = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
     reader.check()
+    warn(one for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
     return ClientSettings(
         servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers"),
         timeout_ms=reader.values.get("default.api.timeout.ms"),

@@ -10,6 +10,7 @@ from typing import Final
 
 from quorate.metadata.acls.hosts import is_heeded
 from quorate.metadata.acls.permissions import ANYBODY, MEANINGFUL, WILDCARD, Operation, Pattern, Resource
+from quorate.metadata.configs.placeholders import has_placeholder
 
 _USER: Final = "User:"
 _NO_TOPIC: Final = re.compile(r"[^a-zA-Z0-9._-]")
@@ -92,9 +93,17 @@ def of_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
 
 
 def of_value(key: str, value: str) -> Iterable[str]:
-    """`k="v"`: quotation marks that the shell left. Around text with a comma they are not part of the value."""
+    """`k="v"`: quotation marks that the shell left. Around text with a comma they are not part of the value.
+
+    `k=${v}`: a variable that the shell left.
+    """
     if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
         yield f"the quotation marks are part of the value of {key}. Remove them if that is not intended"
+    if has_placeholder(key, value):
+        yield (
+            f"the ${{…}} in the value of {key} is sent as plain text: this command asks no config provider. "
+            "Write the value itself if that is not intended"
+        )
 
 
 def _repeated(option: str, texts: Iterable[str]) -> str:

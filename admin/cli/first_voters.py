@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.errors import option_value
-from quorate.admin.cli.node_files import warn
+from quorate.admin.cli.output import warn
 from quorate.metadata.ids import Endpoint, uuid_from_text
 from quorate.metadata.raft.log.initial_voters import InitialVoter, doubts
 from quorate.metadata.server.config.node import NodeConfig

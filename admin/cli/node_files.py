@@ -3,9 +3,9 @@
 import os
 import pathlib
 import socket
-import sys
 from typing import TypeVar
 
+from quorate.admin.cli.output import warn
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.files import read
@@ -40,9 +40,3 @@ def _judged(kind: type[Kind], raw: RawSettings) -> Kind:
     config, warnings = kind.from_file(raw, os.environ, socket.gethostname())
     warn(warnings)
     return config
-
-
-def warn(warnings: tuple[object, ...]) -> None:
-    """Prints warnings to stderr, one per line."""
-    for warning in warnings:
-        sys.stderr.write(f"warning: {warning}\n")

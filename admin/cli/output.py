@@ -74,8 +74,7 @@ class Printer:
 
     def warn(self, doubts: Iterable[str]) -> None:
         """Prints warnings about probable mistakes to stderr, each once. They do not change the answer."""
-        for doubt in dict.fromkeys(doubts):
-            sys.stderr.write(f"warning: {doubt}\n")
+        warn(doubts)
 
     @contextlib.contextmanager
     def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
@@ -121,3 +120,9 @@ def _print_table(table: Table) -> None:
 def plural(count: int, one: str, many: str | None = None) -> str:
     """`1 topic`, `2 topics`."""
     return f"{count:,} {one if count == 1 else many or one + 's'}"
+
+
+def warn(warnings: Iterable[object]) -> None:
+    """Prints warnings to stderr, each once."""
+    for warning in dict.fromkeys(map(str, warnings)):
+        sys.stderr.write(f"warning: {warning}\n")

@@ -6,6 +6,7 @@ The file may be a broker's own: all other keys are ignored. A misspelt `zookeepe
 import os
 import pathlib
 
+from quorate.admin.cli.output import warn
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
@@ -24,6 +25,7 @@ def load_zookeeper_settings(hosts: str, path: pathlib.Path | None) -> ConnectSet
     if path is None:
         return connect_settings(hosts, {}, lambda key, why: None)
     raw = config_providers.resolved(read(path), os.environ).as_meant(lambda key: key in KEYS - SECRET)
+    warn(one for one in config_providers.unresolved(raw) if one.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     problems = list(raw.problems)
 

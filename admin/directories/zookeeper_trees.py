@@ -20,7 +20,7 @@ import typer
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import OutputOption, TimeoutOption
-from quorate.admin.cli.output import Form, Printer, plural
+from quorate.admin.cli.output import Form, Printer, plural, warn
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.metadata.server.config import providers as config_providers
@@ -151,4 +151,5 @@ def _secrets(path: pathlib.Path | None) -> tuple[str, ...]:
     if path is None:
         return ()
     raw = config_providers.resolved(read(path), os.environ)
+    warn(one for one in config_providers.unresolved(raw) if one.key in _SECRETS)
     return tuple(raw.texts[key].value.strip() for key in _SECRETS if key in raw.texts)

@@ -5,7 +5,7 @@
     ssl.key.password = ${file:/run/secrets/node.properties:key.password}
 
 So passwords need not lie in a file that everybody reads. Only the providers that a configuration names are asked, and
-only Kafka's own three are known; `${...}` of any other name is text.
+only Kafka's own three are known; `${...}` of any other name is text, and gets a warning.
 """
 
 import pathlib
@@ -15,27 +15,53 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.server.config.files import read_properties, read_text
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Text
+from quorate.metadata.server.config.settings import (
+    InvalidSettings,
+    Problem,
+    RawSettings,
+    SettingsWarning,
+    Text,
+)
 
 PREFIX: Final = "config.providers."
 _NAMES: Final = "config.providers"
 _CLASSES: Final = "org.apache.kafka.common.config.provider."
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
+_NO_PROVIDERS: Final = "config.providers is not set. Name a provider there, or write the value itself"
+_NOT_REPLACED: Final = (
+    "only ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} are replaced, with a provider of config.providers, "
+    "and not within a provider's value"
+)
 
 _Ask = Callable[[str, str], tuple[str, pathlib.Path | None]]
 """(path, key) -> (value, the file that has it); raises ValueError that says why there is none."""
 
 
 def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
-    """The settings with every placeholder replaced by what it stands for.
+    """The settings with every placeholder replaced by what it stands for, and a warning for each that is left.
 
     Raises:
         InvalidSettings: a provider that is not known, or that has no such value.
     """
     names = raw.texts.get(_NAMES)
-    if names is None:
-        return raw
+    found = raw if names is None else attrs.evolve(raw, texts=_provided(raw, names, environ))
+    warnings = unresolved(found)
+    return attrs.evolve(found, warnings=(*found.warnings, *warnings)) if warnings else found
+
+
+def unresolved(raw: RawSettings) -> list[SettingsWarning]:
+    """A warning for each key of resolved settings whose value still has a placeholder."""
+    why = "its ${…} is taken as plain text: " + (_NOT_REPLACED if _NAMES in raw.texts else _NO_PROVIDERS)
+    return [
+        SettingsWarning(origin=text.origin, key=key, why=why)
+        for key, text in raw.texts.items()
+        if has_placeholder(key, text.value)
+    ]
+
+
+def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[Problem] = []
     providers: dict[str, _Ask] = {}
     for name in filter(None, (word.strip() for word in names.meant.split(","))):
@@ -49,7 +75,7 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
     }
     if problems:
         raise InvalidSettings(dict.fromkeys(problems))
-    return attrs.evolve(raw, texts=texts)
+    return texts
 
 
 def _replaced(key: str, text: Text, providers: Mapping[str, _Ask], problems: list[Problem]) -> Text:

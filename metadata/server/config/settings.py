@@ -19,6 +19,7 @@ import attrs
 
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.keys import BLANKS, BROKER_KEYS, ConfigKey, InvalidConfigValue
+from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator
 from quorate.metadata.values import FROZEN_VALUES
@@ -357,6 +358,8 @@ class Reader:
         text = self.raw.texts.get(key)
         value = None if text is None else "[hidden]" if hide else text.value
         origin = self.raw.file if text is None else text.origin
+        if hide and text is not None and has_placeholder(key, text.value):
+            why += " Its value has a ${…} that no provider of config.providers has replaced."
         self._problems.setdefault(key, Problem(origin=origin, key=key, value=value, why=why))
         self.values.pop(key, None)
 

@@ -106,3 +106,28 @@ def test_a_node_reads_its_password_so_and_is_not_warned(tmp_path: pathlib.Path) 
     sasl = found.listener_security["CONTROLLER"].sasl
     assert sasl is not None
     assert sasl.plain_users == {"n": "p"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "why"),
+    [
+        ({"key": "${env:HUSH}"}, "config.providers is not set"),
+        ({"key": 'Module required password="${HUSH}";'}, "config.providers is not set"),
+        ({**PROVIDERS, "key": "${env:SET} ${vault:HUSH:b}"}, "a provider of config.providers"),
+        ({**PROVIDERS, "key": "${HUSH}"}, "only ${PROVIDER:KEY}"),
+        ({**PROVIDERS, "key": "${env:HUSH"}, "only ${PROVIDER:KEY}"),
+        ({**PROVIDERS, "key": "${env:NESTED}"}, "within a provider's value"),
+    ],
+)
+def test_a_placeholder_that_is_left_gets_a_warning_without_the_value(settings, why) -> None:
+    (warning,) = resolved(RawSettings.of(settings), {"SET": "a", "NESTED": "${env:HUSH}"}).warnings
+
+    assert (warning.key, why in warning.why, "HUSH" in str(warning)) == ("key", True, False)
+
+
+@pytest.mark.parametrize(
+    ("key", "text"),
+    [("key", "${env:SET}"), ("key", "pa$$word{1}"), ("ssl.principal.mapping.rules", "RULE:(?<cn>.*)/${cn}/")],
+)
+def test_other_values_get_no_warning(key: str, text: str) -> None:
+    assert resolved(RawSettings.of({**PROVIDERS, key: text}), {"SET": "a"}).warnings == ()

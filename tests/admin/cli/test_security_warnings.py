@@ -1,0 +1,57 @@
+"""Warnings about secrets and certificates that will not do what they seem to. None shows a secret."""
+
+import pytest
+
+from quorate.admin.cli import doubts
+from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.metadata.network.security.jaas import PLAIN, SCRAM
+from quorate.metadata.server.config.settings import InvalidSettings
+
+
+def written(directory, *lines):
+    file = directory / "client.properties"
+    file.write_text("\n".join(lines))
+    return file
+
+
+def login(mechanism, password):
+    module = PLAIN if mechanism == "PLAIN" else SCRAM
+    return (
+        "security.protocol=SASL_PLAINTEXT",
+        f"sasl.mechanism={mechanism}",
+        f'sasl.jaas.config={module} required username="jo" password="{password}";',
+    )
+
+
+def test_a_placeholder_in_a_command_config_is_warned_of(tmp_path, capsys):
+    file = written(tmp_path, *login("PLAIN", "${env:HUSH}"), "group.id=${ignored}")
+
+    load_client_settings(file)
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith(f"warning: {file}:3: sasl.jaas.config: its ${{…}} is taken as plain text")
+    assert "HUSH" not in line
+
+
+def test_the_refusal_of_a_hidden_value_mentions_its_placeholder(tmp_path):
+    file = written(tmp_path, *login("PLAIN", "")[:2], "sasl.jaas.config=${env:HUSH}")
+
+    with pytest.raises(InvalidSettings, match="no provider of config.providers has replaced") as refusal:
+        load_client_settings(file)
+    assert "HUSH" not in str(refusal.value)
+
+
+def test_a_placeholder_in_the_settings_for_zookeeper_is_warned_of(tmp_path, capsys):
+    load_zookeeper_settings("a:1", written(tmp_path, "quorate.zookeeper.digest=jo:${HUSH}", "other=${x}"))
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "quorate.zookeeper.digest: its ${…}" in line
+    assert "HUSH" not in line
+
+
+def test_a_placeholder_in_an_option_is_warned_of():
+    (doubt,) = doubts.of_value("password", "${HUSH}")
+
+    assert "sent as plain text" in doubt
+    assert "HUSH" not in doubt
