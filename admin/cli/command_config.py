@@ -95,6 +95,8 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     way = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
     reader.check()
     warn(one for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
+    if (why := way.password_warning()) is not None:
+        warn([f"{raw.file}: sasl.jaas.config: {why}"])
     return ClientSettings(
         servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers"),
         timeout_ms=reader.values.get("default.api.timeout.ms"),

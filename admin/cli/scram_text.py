@@ -8,12 +8,14 @@ import base64
 import binascii
 import re
 import secrets
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
 
+from quorate.admin.cli import doubts
 from quorate.admin.cli.errors import WrongUsage
-from quorate.metadata.network.security.salted import salted_password
+from quorate.metadata.network.security.salted import salted_password, saslprep_warning
 from quorate.metadata.records.mechanism_names import SCRAM
 
 FEWEST_ITERATIONS: Final = 4096
@@ -137,6 +139,13 @@ def _understood(option: str, word: str, mechanism: int, values: dict[str, str]) 
         password=values.get("password"),
         salted_password=salted,
     )
+
+
+def password_doubts(text: ScramText) -> Iterator[str]:
+    """Warnings about a password that is not stored as it was probably meant."""
+    yield from doubts.of_value("password", text.password or "")
+    if (warning := saslprep_warning(text.password or "")) is not None:
+        yield warning if text.name is None else f"user {text.name}: {warning}"
 
 
 def salted_by(text: ScramText) -> tuple[bytes, bytes]:

@@ -16,6 +16,7 @@ from quorate.admin.cli.results import ItemError, check_items, check_whole, error
 from quorate.admin.cli.scram_text import (
     ScramText,
     mechanism_number,
+    password_doubts,
     salted_by,
     user_credential,
     user_credentials,
@@ -199,9 +200,7 @@ async def _alter(
     _check(added, removed)
     if added:
         session.printer.warn(doubt for name in names for doubt in doubts.of_user("--user", name))
-        session.printer.warn(
-            doubt for one in added for doubt in doubts.of_value("password", one.password or "")
-        )
+        session.printer.warn(doubt for one in added for doubt in password_doubts(one))
     # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
     for request in (*_deletions(removed), *_upsertions(names, added)):

@@ -17,8 +17,8 @@ from quorate.admin.cli.first_voters import (
 from quorate.admin.cli.make_command import looks_offline
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
-from quorate.admin.cli.output import Printer
-from quorate.admin.cli.scram_text import salted_by, scram_text
+from quorate.admin.cli.output import Printer, warn
+from quorate.admin.cli.scram_text import password_doubts, salted_by, scram_text
 from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
@@ -244,6 +244,7 @@ def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
             raise WrongUsage("Invalid --add-scram.", why="the user's name is missing", remedy="add name=")
         if (said.name, said.mechanism) in found:
             raise WrongUsage("Invalid --add-scram.", why=f"user {said.name} is given twice")
+        warn(password_doubts(said))
         salt, salted = salted_by(said)
         found[said.name, said.mechanism] = scram_record(
             said.name, said.mechanism, salt=salt, salted_password=salted, iterations=said.iterations

@@ -12,6 +12,19 @@ from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_51
 _HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha512"}
 
 
+def saslprep_warning(password: str) -> str | None:
+    """What to tell the user of a SCRAM password that SASLprep changes, such as `pw²`. It never has the password."""
+    try:
+        if saslprep(password) == password:
+            return None
+    except ScramException:
+        return None  # refused where it is used
+    return (
+        "SASLprep (RFC 4013) changes this SCRAM password, and Quorate uses the changed one. Kafka's tools and Java "
+        "clients use a password as typed, so theirs does not match. Choose one that SASLprep keeps, such as ASCII"
+    )
+
+
 def salted_password(mechanism: int, password: str, salt: bytes, iterations: int) -> bytes:
     """The credential that an administrator sends instead of the password (KIP-554).
 

@@ -595,6 +595,8 @@ def _security(reader: Reader, role: str) -> tuple[Mapping[str, ListenerSettings]
     if not names or names[0] not in protocols:
         return own, ClientSettings()
     way = controller_client_settings(given, names[0], protocols[names[0]], is_controller=role == "controller")
+    if (why := way.password_warning()) is not None:
+        reader.warn("sasl.jaas.config", why)
     return own, way
 
 

@@ -5,8 +5,9 @@ import pytest
 from quorate.admin.cli import doubts
 from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.broker.config import BrokerConfig
 from quorate.metadata.network.security.jaas import PLAIN, SCRAM
-from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
 
 
 def written(directory, *lines):
@@ -55,3 +56,40 @@ def test_a_placeholder_in_an_option_is_warned_of():
 
     assert "sent as plain text" in doubt
     assert "HUSH" not in doubt
+
+
+@pytest.mark.parametrize(
+    ("mechanism", "password", "warned"),
+    [
+        ("SCRAM-SHA-256", "hush²", True),
+        ("SCRAM-SHA-512", "hushe\u0301", True),
+        ("SCRAM-SHA-512", "hush\u00ad", True),
+        ("SCRAM-SHA-256", "hushé", False),
+        ("PLAIN", "hush²", False),
+    ],
+)
+def test_a_login_with_a_password_that_saslprep_changes_is_warned_of(
+    tmp_path, capsys, mechanism, password, warned
+):
+    load_client_settings(written(tmp_path, *login(mechanism, password)))
+
+    printed = capsys.readouterr().err
+    assert ("SASLprep" in printed, "hush" in printed) == (warned, False)
+
+
+def test_a_brokers_password_that_saslprep_changes_is_warned_of():
+    settings = {
+        "process.roles": "broker",
+        "node.id": "1",
+        "metadata.log.dir": "/var/lib/quorate",
+        "listeners": "PLAINTEXT://127.0.0.1:9092",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.bootstrap.servers": "127.0.0.1:9093",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
+        "sasl.jaas.config": f'{SCRAM} required username="jo" password="hush²";',
+    }
+
+    (warning,) = BrokerConfig.from_raw(RawSettings.of(settings))[1]
+
+    assert "SASLprep" in warning.why

@@ -115,6 +115,19 @@ def test_what_is_no_user_formats_nothing(run, config, tmp_path, texts):
     assert not (tmp_path / "data").exists()
 
 
+def test_a_password_that_saslprep_changes_is_stored_as_before_with_a_warning(run, config, tmp_path):
+    words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
+    ran = run(
+        *words, "-S", "SCRAM-SHA-256=[name=al,password=hush²]", "-S", "SCRAM-SHA-256=[name=bo,password=é]"
+    )
+
+    (line,) = ran.err.splitlines()
+    assert line.startswith("warning: user al: SASLprep")
+    assert "hush" not in line
+    stored = _records(tmp_path / "data")[1]
+    assert stored.stored_key == scram_credential(SCRAM_SHA_256, "hush2", stored.salt, 4096).stored_key
+
+
 def test_initial_controllers_that_may_be_right_are_taken_with_a_warning(run, config, tmp_path):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--ignore-formatted"]
     words += ["--initial-controllers", f"1@controller-1:9093:{_CLUSTER},"]
