@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 import attrs
 
 from quorate.admin.cli.node_client import CLIENT_ID
+from quorate.admin.cli.output import warn
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity, Plaintext
 
@@ -23,7 +25,8 @@ class ClientSettings:
     security: "SecuritySettings | None" = None
 
     def login(self) -> ClientSecurity:
-        """
+        """Warns of a client certificate that has expired or is not yet valid.
+
         Raises:
             CannotSecure: its certificates are unusable.
         """
@@ -32,7 +35,10 @@ class ClientSettings:
         # Imports TLS and SCRAM only where they are used.
         from quorate.metadata.network.security.client_login import ClientLogin
 
-        return ClientLogin(self.security)
+        login = ClientLogin(self.security)
+        if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
+            warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
+        return login
 
 
 def load_client_settings(path: pathlib.Path | None) -> ClientSettings:

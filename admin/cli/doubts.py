@@ -10,6 +10,7 @@ from typing import Final
 
 from quorate.metadata.acls.hosts import is_heeded
 from quorate.metadata.acls.permissions import ANYBODY, MEANINGFUL, WILDCARD, Operation, Pattern, Resource
+from quorate.metadata.configs.keys import base_name
 from quorate.metadata.configs.placeholders import has_placeholder
 
 _USER: Final = "User:"
@@ -103,6 +104,15 @@ def of_value(key: str, value: str) -> Iterable[str]:
         yield (
             f"the ${{…}} in the value of {key} is sent as plain text: this command asks no config provider. "
             "Write the value itself if that is not intended"
+        )
+
+
+def of_broker_config(key: str) -> Iterable[str]:
+    """A listener's dynamic TLS config, which only Kafka's brokers apply."""
+    if key != base_name(key) and base_name(key).startswith("ssl."):
+        yield (
+            f"{key} takes effect on Apache Kafka's nodes only. For a Quorate node, set it in the node's file and "
+            "restart the node; a keystore or truststore that is replaced in place needs no restart"
         )
 
 

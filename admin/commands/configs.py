@@ -323,6 +323,10 @@ async def alter_configs(
     session.printer.warn(
         doubt for change in changes for doubt in doubts.of_value(change.name, change.value or "")
     )
+    if any(entity.type is ResourceType.BROKER for entity in entities):
+        session.printer.warn(
+            doubt for one in changes if one.value is not None for doubt in doubts.of_broker_config(one.name)
+        )
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
     await _alter(session, entities, changes, validate_only=validate_only)
 

@@ -176,6 +176,15 @@ def test_the_defaults_of_all_brokers(ask, settled):
     shows("configs describe --broker-defaults")
 
 
+def test_a_dynamic_keystore_is_said_to_need_a_restart(run, cluster):
+    change = "listener.name.plaintext.ssl.keystore.location=/new.pem"
+    words = ("configs", "alter", "--broker", "101", "--add-config", change, "--validate-only")
+
+    ran = run(*words, "--bootstrap", cluster["bootstrap"])
+
+    assert (ran.code, "restart the node" in ran.err) == (0, True)
+
+
 def test_brokers(ask, cluster):
     _, listed = ask("brokers list")
     code, described = ask("brokers describe --id 102,7")
@@ -569,6 +578,13 @@ def test_users_from_beginning_to_end(ask, settled, topic, tmp_path):
     )
     code, refused = ask(f"users alter --user {topic} --delete-config SCRAM-SHA-256")
     assert (code, refused["users"][0]["error"]["code"]) == (1, "RESOURCE_NOT_FOUND")
+
+
+def test_a_password_that_saslprep_changes_is_set_with_a_warning(run, cluster, topic):
+    ran = run("users", "alter", "--user", topic, "--password", "hush²", "--bootstrap", cluster["bootstrap"])
+
+    (line,) = ran.err.splitlines()
+    assert (ran.code, line.startswith("warning: SASLprep"), "hush" in line) == (0, True, False)
 
 
 def test_a_user_is_created_once(ask, settled, topic):

@@ -8,6 +8,7 @@ from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.broker.config import BrokerConfig
 from quorate.metadata.network.security.jaas import PLAIN, SCRAM
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
+from tests.pki import authority, issue
 
 
 def written(directory, *lines):
@@ -38,7 +39,7 @@ def test_a_placeholder_in_a_command_config_is_warned_of(tmp_path, capsys):
 def test_the_refusal_of_a_hidden_value_mentions_its_placeholder(tmp_path):
     file = written(tmp_path, *login("PLAIN", "")[:2], "sasl.jaas.config=${env:HUSH}")
 
-    with pytest.raises(InvalidSettings, match="no provider of config.providers has replaced") as refusal:
+    with pytest.raises(InvalidSettings, match="that no provider") as refusal:
         load_client_settings(file)
     assert "HUSH" not in str(refusal.value)
 
@@ -93,3 +94,13 @@ def test_a_brokers_password_that_saslprep_changes_is_warned_of():
     (warning,) = BrokerConfig.from_raw(RawSettings.of(settings))[1]
 
     assert "SASLprep" in warning.why
+
+
+@pytest.mark.parametrize(("days", "warned"), [((-5, -1), True), ((-1, 5), False)])
+def test_an_expired_client_certificate_is_warned_of(tmp_path, capsys, days, warned):
+    (tmp_path / "jo.pem").write_text(issue("jo", authority("ca"), days=days).keystore())
+    lines = ("security.protocol=SSL", "ssl.keystore.type=PEM", f"ssl.keystore.location={tmp_path}/jo.pem")
+
+    load_client_settings(written(tmp_path, *lines)).login()
+
+    assert ("warning: the certificate CN=jo expired at" in capsys.readouterr().err) == warned
