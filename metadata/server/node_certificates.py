@@ -64,8 +64,8 @@ class NodeCertificates:
         self._config = config
         self._controller_listener = next(iter(config.controller_listener_names), "")
         self._clients = {self._controller_listener: config.controller_security, **(connects or {})}
-        sides = (*self._clients.items(), *config.listener_security.items())
-        settings = {name: side.tls for name, side in sides if side.tls is not None}
+        settings = {name: one.tls for name, one in self._clients.items() if one.tls is not None}
+        settings |= {name: one.tls for name, one in config.listener_security.items() if one.tls is not None}
         self.by_listener = {
             name: TlsContexts(tls, self._use(name), reread=partial(self._reread, name, tls))
             for name, tls in settings.items()
