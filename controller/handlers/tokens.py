@@ -56,7 +56,7 @@ def create_delegation_token(
     token_id = uuid_to_text(random_uuid(context.rng))
     token = DelegationToken(
         owner=owner,
-        requester=context.principal,
+        requester=_fitting(context.principal),
         renewers=_renewers(request),
         issue_timestamp=context.wall_ms,
         max_timestamp=min(
@@ -175,7 +175,10 @@ def _renewers(request: CreateDelegationTokenRequest) -> tuple[str, ...]:
 
 
 def _joined(kind: str, name: str) -> str:
-    principal = f"{kind}:{name}"
+    return _fitting(f"{kind}:{name}")
+
+
+def _fitting(principal: str) -> str:
     if len(principal.encode()) > MAX_PRINCIPAL_BYTES:
         reject(ErrorCode.invalid_request, f"A principal has {MAX_PRINCIPAL_BYTES} bytes at most.")
     return principal

@@ -276,6 +276,11 @@ def _check_length(name: str, text: str) -> None:
             f"The configuration value of {name} cannot be added because its {len(text)} characters "
             f"exceed the maximum value size of {MAX_VALUE_LENGTH}."
         )
+    if not text.isascii() and (size := len(text.encode(errors="surrogatepass"))) > MAX_VALUE_LENGTH:
+        _invalid(
+            f"The configuration value of {name} cannot be added because its {size} bytes in UTF-8 "
+            f"exceed the maximum value size of {MAX_VALUE_LENGTH}."
+        )
 
 
 def _suggestion(name: str, table: KeyTable) -> str:
