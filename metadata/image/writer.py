@@ -27,6 +27,7 @@ from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyDataRecord,
+    BrokerRegistrationChangeRecord,
     ClientQuotaRecord,
     ConfigRecord,
     DelegationTokenRecord,
@@ -44,8 +45,9 @@ from quorate.metadata.records import (
     VersionRange,
     ZkMigrationStateRecord,
 )
+from quorate.metadata.records.batching import are_one_batch
 from quorate.metadata.records.codec import EncodedRecords, encode_payload
-from quorate.metadata.records.features import METADATA_VERSION, record_version
+from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADATA_VERSION, record_version
 
 DIGEST_FORM: Final = b"\x01"
 """The first byte of every digest: digests of different forms say nothing about each other."""
@@ -74,7 +76,7 @@ def _records_at(
     if image.migration is not MigrationState.NONE:
         yield ZkMigrationStateRecord(zk_migration_state=int(image.migration))
     for broker_id in sorted(image.cluster.brokers):
-        yield broker_record(image.cluster.brokers[broker_id], version)
+        yield from _registration(broker_record(image.cluster.brokers[broker_id], version))
     for controller_id in sorted(image.cluster.controllers):
         yield controller_record(image.cluster.controllers[controller_id])
     for topic in image.topics:
@@ -120,6 +122,21 @@ def broker_record(broker: BrokerRegistration, metadata_version: int) -> Register
         in_controlled_shutdown=broker.in_controlled_shutdown,
         log_dirs=broker.log_dirs,
         cordoned_log_dirs=broker.cordoned_log_dirs,
+    )
+
+
+def _registration(record: RegisterBrokerRecord) -> Iterator[AnyDataRecord]:
+    """Cordoned directories come with a later heartbeat, so they may not fit the batch of their registration."""
+    cordoned = record.cordoned_log_dirs
+    if not cordoned or are_one_batch([record]):
+        yield record
+        return
+    yield attrs.evolve(record, cordoned_log_dirs=None)
+    yield BrokerRegistrationChangeRecord(
+        version=record_version(BrokerRegistrationChangeRecord, CORDONED_DIRECTORIES_SINCE),
+        broker_id=record.broker_id,
+        broker_epoch=record.broker_epoch,
+        cordoned_log_dirs=cordoned,
     )
 
 

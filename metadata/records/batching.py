@@ -80,10 +80,9 @@ def _pieces(records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit) ->
 
 def whole_or_cut(records: Sequence[AnyRecord]) -> Iterable[EncodedRecords]:
     """One batch if the records fit one, else several."""
-    if len(records) <= MAX_BATCH_RECORDS:
-        data = encode_records(records)
-        if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
-            return (EncodedRecords(len(records), data),)
+    data = encode_records(records)
+    if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
+        return (EncodedRecords(len(records), data),)
     return cut_into_batches(records, LOG_BATCH)
 
 
@@ -115,6 +114,12 @@ def sealed(
         )
         offset = batch.end_offset
         yield batch
+
+
+def are_one_batch(records: Sequence[AnyRecord]) -> bool:
+    """Whether these records fit one batch. It encodes them."""
+    size = len(encode_records(records))
+    return fits_one_batch(len(records), size, kafka_size(records, size))
 
 
 def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
