@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
+from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.settings import (
     Reader,
@@ -19,8 +20,7 @@ from quorate.metadata.server.config.settings import (
 )
 from quorate.metadata.zookeeper.connect_settings import KEYS, SECRET, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
-
-MAX_RECORDS_PER_BATCH = 10_000
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 
 @attrs.frozen(kw_only=True)
@@ -99,13 +99,22 @@ class ControllerConfig(NodeConfig):
         "Writing to ZooKeeper stops if it would delete more than this share of the topics there at once.",
         allowed=at_least(0, 100),
     )
+    jute_maxbuffer: int = own_setting(
+        "zookeeper.jute.maxbuffer",
+        ConfigType.INT,
+        str(JUTE_MAXBUFFER),
+        "The jute.maxbuffer of ZooKeeper's servers. In ZooKeeper mode and during a migration, a change is refused if "
+        "its znode would not fit.",
+        allowed=at_least(JUTE_MAXBUFFER),
+        unit="bytes",
+    )
 
     max_records_per_operation: int = own_setting(
         "max.records.per.operation",
         ConfigType.INT,
-        str(MAX_RECORDS_PER_BATCH),
+        str(MAX_BATCH_RECORDS),
         "How many changes one request may make. A larger one is refused, to be cut by the client.",
-        allowed=at_least(1, MAX_RECORDS_PER_BATCH),
+        allowed=at_least(1, MAX_BATCH_RECORDS),
     )
     max_parked_requests: int = own_setting(
         "max.parked.requests",

@@ -531,7 +531,9 @@ def _refuse_all(turn: Turn, situation: Situation) -> None:
 def _plan(active: _Active, turn: Turn) -> _Plan:
     """Raises: Unwritable."""
     check_room(turn.steps, active.known)
-    return [*multis(turn.steps, active.known, active.options, active.claim.check)]
+    return [
+        *multis(turn.steps, active.known, active.options, active.claim.check, active.core.limits.znode_bytes)
+    ]
 
 
 def _run_and_plan(active: _Active, long_turn: Callable[[], Turn]) -> tuple[Turn, Callable[[], _Plan]]:

@@ -48,8 +48,8 @@ from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.features import UpdateFeaturesRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records import AnyDataRecord, RegisterBrokerRecord
+from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, refuse_unwritable
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
-from quorate.zookeeper_mode.limits import refuse_unwritable
 
 MAX_OPERATIONS_PER_TURN: Final = 128
 MAX_RECORDS_PER_TURN: Final = 5_000
@@ -121,7 +121,7 @@ class _Unwritten:
         *,
         atomic: bool,
         wall_ms: int,
-        validate: Callable[[Changes], None] = lambda changes: None,
+        validate: Callable[[MetadataImage, MetadataImage, Changes], None] | None = None,
     ) -> Sequence[MetadataDelta]:
         """Makes one step of an operation's records, atomic or not, unless `validate` raises."""
         if not records:
@@ -130,7 +130,8 @@ class _Unwritten:
         delta.replay_all(records)
         end = Provenance(offset=self.image.offset + len(records), epoch=self.epoch, append_time_ms=wall_ms)
         step = Step(before=self.image, after=delta.apply(end), changes=delta.changes())
-        validate(step.changes)
+        if validate is not None:
+            validate(step.before, step.after, step.changes)
         self.steps.append(step)
         self.image = step.after
         return (delta,)
@@ -165,7 +166,8 @@ class ZooKeeperCore(Operations[_Unwritten]):
         )
         self.image = image
         """The last image that is written to ZooKeeper."""
-        self._validate = partial(refuse_unwritable, with_secret=config.password_encoder_secret is not None)
+        self.limits = ZnodeLimits(config.password_encoder_secret, config.jute_maxbuffer)
+        self._validate = partial(refuse_unwritable, limits=self.limits, when="In ZooKeeper mode")
         self._live: Mapping[NodeId, RegisterBrokerRecord] | None = None
         self._alone = RequestQueue()
         self._turn: Turn | None = None

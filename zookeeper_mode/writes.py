@@ -23,16 +23,24 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, partiti
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_state
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Write
-from quorate.metadata.zookeeper.znodes import Check, Create, Delete, Op, SetData, Stat, Tree, Znode
+from quorate.metadata.zookeeper.znodes import (
+    MAX_ZNODE_BYTES,
+    Check,
+    Create,
+    Delete,
+    Op,
+    SetData,
+    Stat,
+    Tree,
+    Znode,
+    op_bytes,
+    shortened,
+)
 from quorate.zookeeper_mode.core import Step
 
 MAX_OPS: Final = 1_000
 MAX_BYTES: Final = 512 * 1024
 """Of a multi; ZooKeeper's servers refuse a request above 1 MiB (jute.maxbuffer)."""
-MOST_BYTES: Final = 1_000_000
-"""Of one operation: a request above the servers' limit closes the connection, and so ends the controller role."""
-_BYTES_PER_OP: Final = 40
-"""Around path and data."""
 _THERE: Final = Znode("", None, Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
 """Placeholder for an existing znode."""
 
@@ -100,36 +108,44 @@ class KnownZnodes:
 
 
 def multis(
-    steps: Iterable[Step], known: KnownZnodes, options: WriteOptions, fence: Check
+    steps: Iterable[Step],
+    known: KnownZnodes,
+    options: WriteOptions,
+    fence: Check,
+    znode_bytes: int = MAX_ZNODE_BYTES,
 ) -> Iterator[list[Op]]:
     """The multis to send, in this order. Updates `known`.
+
+    `znode_bytes`: the limit of one op. A request above the servers' limit would end the controller role.
 
     Raises:
         Unwritable: a step cannot be written; `known` is invalid then.
     """
     gathered: list[Op] = []
     size = 0
-    for ops in _operations(steps, known, options):
-        weight = sum(map(_weight, ops))
+    for ops in _operations(steps, known, options, znode_bytes):
+        weight = sum(map(op_bytes, ops))
         if gathered and (len(gathered) + len(ops) > MAX_OPS or size + weight > MAX_BYTES):
             yield [fence, *gathered]
             gathered, size = [], 0
         for op in ops:
-            if gathered and (len(gathered) >= MAX_OPS or size + _weight(op) > MAX_BYTES):
+            is_notification = isinstance(op, Create) and op.sequential
+            if (
+                gathered
+                and not is_notification
+                and (len(gathered) >= MAX_OPS or size + op_bytes(op) > MAX_BYTES)
+            ):
                 yield [fence, *gathered]
                 gathered, size = [], 0
             gathered.append(op)
-            size += _weight(op)
+            size += op_bytes(op)
     if gathered:
         yield [fence, *gathered]
 
 
-def _weight(op: Op) -> int:
-    data = op.data if isinstance(op, Create | SetData) else None
-    return _BYTES_PER_OP + len(op.path) + len(data or b"")
-
-
-def _operations(steps: Iterable[Step], known: KnownZnodes, options: WriteOptions) -> Iterator[Sequence[Op]]:
+def _operations(
+    steps: Iterable[Step], known: KnownZnodes, options: WriteOptions, znode_bytes: int
+) -> Iterator[Sequence[Op]]:
     """The ops of each step, if any."""
     for step in steps:
         ops: list[Op] = []
@@ -144,11 +160,12 @@ def _operations(steps: Iterable[Step], known: KnownZnodes, options: WriteOptions
                         f"{op.path} holds something that this controller cannot read and would lose: its log says "
                         "what, and what to do",
                     )
-                if _weight(op) > MOST_BYTES:
+                if op_bytes(op) > znode_bytes:
                     raise Unwritable(
                         ErrorCode.invalid_request,
-                        f"{op.path} would have {_weight(op)} bytes, and ZooKeeper takes no more than {MOST_BYTES} of "
-                        "one znode: a topic has all its replicas in one. Make it smaller, or move to a quorum",
+                        f"{shortened(op.path)} would have {op_bytes(op)} bytes, and ZooKeeper takes no more than "
+                        f"{znode_bytes} of one znode: a topic has all its replicas in one. Make it smaller, or move "
+                        "to a quorum",
                     )
                 changed = states.pop(op.path, None) if isinstance(op, SetData) else None
                 ops.append(op if changed is None else _conditional(op, changed[0]))

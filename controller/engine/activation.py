@@ -9,12 +9,15 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyDataRecord,
+    BeginTransactionRecord,
+    EndTransactionRecord,
     FeatureLevelRecord,
     MigrationState,
     NoOpRecord,
     ZkMigrationStateRecord,
     features,
 )
+from quorate.metadata.records.batching import are_one_batch
 
 
 def is_new(image: MetadataImage) -> bool:
@@ -27,12 +30,11 @@ def activate(
 ) -> ControllerResult[None]:
     """Aborts the open transaction of a former leader, and writes the first records of an empty log.
 
-    They fit into one batch (`storage format` checks it), so they need no transaction. The log's metadata.version takes
-    precedence over the one that this node was formatted with.
+    First records that do not fit one batch are a transaction, as in Kafka. The log's metadata.version takes precedence
+    over the one that this node was formatted with.
     """
+    aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
-    if transaction_open:
-        records.append(AbortTransactionRecord(reason="The leader that began it is gone."))
     if is_new(context.image):
         first = bootstrap or features.format_records()
         records += first
@@ -42,7 +44,10 @@ def activate(
         if level >= features.MIGRATION_SINCE:
             state = MigrationState.PRE_MIGRATION if context.config.migration_enabled else MigrationState.NONE
             records.append(ZkMigrationStateRecord(zk_migration_state=state.value))
-    return ControllerResult(records, None)
+    if are_one_batch([*aborted, *records]):
+        return ControllerResult([*aborted, *records], None)
+    begin = BeginTransactionRecord(name="Bootstrap records")
+    return ControllerResult([*aborted, begin, *records, EndTransactionRecord()], None, atomic=False)
 
 
 def no_op(context: Context) -> ControllerResult[None]:

@@ -43,7 +43,7 @@ from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import Answer, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
 from quorate.controller.engine.turn import Handled, Operations, Outcome
-from quorate.controller.engine.uncommitted import UncommittedState
+from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.cost import LONG
@@ -62,6 +62,7 @@ from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.server.shared_ids import first_address, shared_ids
+from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, refuse_unwritable
 
 MAX_OPERATIONS_PER_TURN: Final = 128
 MAX_RECORDS_PER_TURN: Final = 2_500
@@ -72,6 +73,7 @@ _REFUSED_PER_UNIT: Final = 10
 """The elements of an error response that cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They only notice pauses of the process."""
+_IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
 
 
 class _Leadership(Operations[UncommittedState]):
@@ -93,7 +95,7 @@ class _Leadership(Operations[UncommittedState]):
         """Runs first: records that are written into a former leader's open transaction would be aborted with it."""
         context = self.context(outcome.now_ms, outcome.wall_ms)
         result = activate(context, bootstrap, transaction_open)
-        deltas = self.uncommitted.add(result.records, atomic=True, wall_ms=outcome.wall_ms)
+        deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
         self._follow(result, deltas, outcome)
         self.activated = True
         outcome.warnings += shared_ids(self.uncommitted.image.cluster, self.voters.last, ()).values()
@@ -107,7 +109,19 @@ class _Leadership(Operations[UncommittedState]):
                 self._check_partitions(context.image)
         else:
             result = _run_handler(context, request)
-        return result, self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+        groups = self._prepare(context, request, result)
+        return result, self.uncommitted.add_groups(groups, context.wall_ms)
+
+    def _prepare(self, context: Context, request: Any, result: ControllerResult[Any]) -> list[RecordGroup]:
+        """Replays and encodes the records. During a migration, ZooKeeper must be able to hold them too."""
+        groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+        if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
+            limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
+            for one in groups:
+                refuse_unwritable(
+                    one.delta.image, one.image, one.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
+                )
+        return groups
 
     def start_long_request(self, outcome: Outcome) -> None:
         """Leaves the first request of the queue to a worker thread."""
@@ -116,9 +130,7 @@ class _Leadership(Operations[UncommittedState]):
 
         def prepare() -> Prepared:
             result = _run_handler(context, pending.request)
-            return result, self.uncommitted.prepare(
-                result.records, atomic=result.atomic, wall_ms=context.wall_ms
-            )
+            return result, self._prepare(context, pending.request, result)
 
         self.running = LongRequest(context, prepare)
 

@@ -10,6 +10,8 @@ from typing import Final
 
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import (
+    AlterPartitionRequest,
+    AssignReplicasToDirsRequest,
     BrokerHeartbeatRequest,
     BrokerRegistrationRequest,
     ControllerRegistrationRequest,
@@ -25,6 +27,7 @@ _NODES: Final = (
     ControllerRegistrationRequest,
     UnregisterControllerRequest,
 )
+_OF_NODES_AND_LEADERS: Final = (*_NODES, AlterPartitionRequest, AssignReplicasToDirsRequest)
 
 
 def is_handed_back(image: MetadataImage) -> bool:
@@ -44,6 +47,11 @@ def is_claiming(image: MetadataImage) -> bool:
     return image.migration is MigrationState.MIGRATION or (
         order is not None and order.order == MigrationOrder.RUN
     )
+
+
+def is_dual_written(image: MetadataImage, request: object) -> bool:
+    """Whether ZooKeeper must have room for what this request writes. Changes of leaders and ISRs always fit."""
+    return image.migration is MigrationState.MIGRATION and not isinstance(request, _OF_NODES_AND_LEADERS)
 
 
 def why_closed(image: MetadataImage, request: object) -> str | None:

@@ -29,10 +29,36 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     encode_controller,
     encode_migration,
 )
-from quorate.metadata.zookeeper.znodes import Check, Create, Delete, MultiFailed, Op, Result, SetData
+from quorate.metadata.zookeeper.znodes import (
+    MAX_ZNODE_BYTES,
+    Check,
+    Create,
+    Delete,
+    ErrorCode,
+    MultiFailed,
+    Op,
+    Result,
+    SetData,
+    ZooKeeperError,
+    op_bytes,
+    shortened,
+)
 
 FENCE_OPS: Final = 2
 """The number of fence checks in every transaction."""
+
+
+class ZnodeTooLarge(ZooKeeperError):
+    """The likely cause of a lost connection: a server closes it without an answer if a request is too large."""
+
+    def __init__(self, code: ErrorCode, op: Op) -> None:
+        super().__init__(code, shortened(op.path))
+        self.args = (
+            (
+                f"{code.name} while writing {self.path}, which has {op_bytes(op)} bytes: more than ZooKeeper takes by "
+                "default. Make it smaller or delete it, or raise jute.maxbuffer on ZooKeeper's servers and clients"
+            ),
+        )
 
 
 class ClaimRefused(Exception):
@@ -77,7 +103,13 @@ class Claim:
             ZooKeeperError: the index of a `MultiFailed` refers to `ops`.
         """
         fence = (self._fence.check, Check(paths.MIGRATION, self._version))
-        results = await self._transact((*fence, *ops))
+        try:
+            results = await self._transact((*fence, *ops))
+        except ZooKeeperError as error:
+            largest = max(ops, key=op_bytes, default=None)
+            if error.outcome_unknown and largest is not None and op_bytes(largest) > MAX_ZNODE_BYTES:
+                raise ZnodeTooLarge(error.code, largest) from error
+            raise
         return results[FENCE_OPS:]
 
     async def advance(self, offset: int, epoch: int) -> None:

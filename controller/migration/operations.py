@@ -12,7 +12,7 @@ from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch, Offset, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
@@ -68,7 +68,7 @@ def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataIm
         except ReplayError as error:
             words = f"Its records cannot be true together with the others: {error}"
             found.append(_blocker(batch, "contradiction", batch.path, words))
-        except MalformedRecord as error:
+        except (MalformedRecord, RequestRejected) as error:
             path, what = _without_form(batch)
             found.append(
                 _blocker(batch, "malformed-record", path, f"The log has no form for {what}: {error}")

@@ -14,7 +14,7 @@ path, an older image keeps its own, and a thread may read while the next one is 
 """
 
 import functools
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -113,6 +113,30 @@ class AclIndex:
     def caller(self, principal: str, host: str) -> Caller:
         """The caller for `decide`. `host`: the address as text."""
         return _caller(principal, host, self.places)
+
+    def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
+        """The names or prefixes that have ACLs, in no order."""
+        return self._patterns(resource_type, pattern)
+
+    def acls_of(self, resource_type: int, pattern: Pattern, name: str) -> Iterator[Acl]:
+        """The ACLs of exactly this pattern, in no order."""
+        for (principal, host), sets in self._patterns(resource_type, pattern).get(name, _NO_RULES).items():
+            for permission, bits in zip((Permission.DENY, Permission.ALLOW), sets, strict=True):
+                for operation in range(bits.bit_length()):
+                    if bits >> operation & 1:
+                        yield Acl(
+                            resource_type=resource_type,
+                            resource_name=name,
+                            pattern_type=int(pattern),
+                            principal=principal,
+                            host=host,
+                            operation=operation,
+                            permission_type=int(permission),
+                        )
+
+    def _patterns(self, resource_type: int, pattern: Pattern) -> Map[str, _Rules]:
+        of_type = self.types.get(resource_type, _NONE_OF_TYPE)
+        return of_type.prefixes if pattern is Pattern.PREFIXED else of_type.literals
 
     def changed(self, gone: Iterable[Acl], come: Iterable[Acl]) -> "AclIndex":
         """The index after a change. `gone` must be in this index, and `come` must not."""

@@ -86,6 +86,10 @@ class QuotasImage:
         """The quotas of one entity."""
         return self._entities.get(entity, _NO_QUOTAS)
 
+    def unordered(self) -> Iterator[QuotaKey]:
+        """All entities, in an order that differs between processes."""
+        return iter(self._entities)
+
     def entities(self) -> Iterator[tuple[QuotaKey, Map[str, float]]]:
         """(entity, quotas) of all, sorted."""
         return ((entity, self._entities[entity]) for entity in sorted(self._entities, key=_by_name))

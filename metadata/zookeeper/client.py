@@ -9,7 +9,7 @@ import contextlib
 import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -64,6 +64,7 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     Znode,
     ZooKeeperError,
+    path_bytes,
 )
 
 if TYPE_CHECKING:
@@ -81,6 +82,7 @@ _EVENTS: Final = {
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
 _UNKNOWN_SESSION: Final = -12
+_PATH_BYTES_PER_REQUEST: Final = 500_000
 
 _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
@@ -202,6 +204,20 @@ class MultiRead(NamedTuple):
                 offset += int_struct.size
             header, offset = MultiHeader.deserialize(data, offset)
         return results
+
+
+def _windows(paths: Sequence[str]) -> Iterator[list[str]]:
+    """The paths for each request: so few and so short that a server takes it."""
+    window: list[str] = []
+    size = 0
+    for path in paths:
+        if window and (len(window) == READS_PER_REQUEST or size + path_bytes(path) > _PATH_BYTES_PER_REQUEST):
+            yield window
+            window, size = [], 0
+        window.append(path)
+        size += path_bytes(path)
+    if window:
+        yield window
 
 
 def _flags(ephemeral: bool, sequential: bool) -> int:
@@ -403,8 +419,7 @@ class KazooZooKeeper:
         """In order; None: no such znode. Uses multi-reads if the ensemble supports them (since 3.6), otherwise
         pipelined single reads."""
         found: list[Any] = []
-        for first in range(0, len(paths), READS_PER_REQUEST):
-            window = paths[first : first + READS_PER_REQUEST]
+        for window in _windows(paths):
             if self._multi_reads:
                 try:
                     found += await self._multi_read(kind, window)

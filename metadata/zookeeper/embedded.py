@@ -17,12 +17,12 @@ import attrs
 import trio
 
 from quorate.metadata.zookeeper.interface import Watcher
-from quorate.metadata.zookeeper.messages import MAX_BYTES
 from quorate.metadata.zookeeper.state import TICK_MS, Committed, ServerState
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.tree import all_znodes, copy_of, newest_zxid, tree_of
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
+    JUTE_MAXBUFFER,
     Create,
     Delete,
     ErrorCode,
@@ -36,13 +36,12 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     Znode,
     ZooKeeperError,
+    op_bytes,
 )
 
 T = TypeVar("T")
 _FIRST_SESSION: Final = 0x1000
 _READS_AT_ONCE: Final = 500
-_OVERHEAD_BYTES: Final = 64
-"""Approximate size of a message without path and data."""
 
 
 class Fault(enum.Enum):
@@ -271,7 +270,7 @@ class EmbeddedZooKeeper:
             done = self._server.multi(self._session, ops)
             return [result[0] if isinstance(result, tuple) else result for result in done.results]
 
-        return await self._do("multi", tuple(op.path for op in ops), carry_out, _bytes_of(ops))
+        return await self._do("multi", tuple(op.path for op in ops), carry_out, sum(map(op_bytes, ops)))
 
     async def sync(self, path: str = "/") -> None:
         await self._do("sync", (path,), self.catch_up)
@@ -324,7 +323,7 @@ class EmbeddedZooKeeper:
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, paths[0])
         call = Call(self._session, name, paths)
         # a server closes the connection at requests above its limit
-        fault = Fault.LOSS_BEFORE if size > MAX_BYTES else self._server.fault(call)
+        fault = Fault.LOSS_BEFORE if size > JUTE_MAXBUFFER else self._server.fault(call)
         if fault in (Fault.LOSS_BEFORE, Fault.EXPIRY_BEFORE):
             self._break(fault, paths[0])
         try:
@@ -354,7 +353,7 @@ class EmbeddedZooKeeper:
             result = self._server.write(self._session, op).results[0]
             return result[0] if isinstance(result, tuple) else result
 
-        return await self._do(name, (op.path,), carry_out, _bytes_of([op]))
+        return await self._do(name, (op.path,), carry_out, op_bytes(op))
 
     @property
     def _seen(self) -> ServerState[_Watch]:
@@ -385,14 +384,6 @@ class EmbeddedZooKeeper:
             self._state = state
             for tell in list(self._listeners):
                 tell(state)
-
-
-def _bytes_of(ops: Sequence[Op]) -> int:
-    """Approximate size of the request."""
-    return sum(
-        _OVERHEAD_BYTES + len(op.path) + (len(op.data or b"") if isinstance(op, Create | SetData) else 0)
-        for op in ops
-    )
 
 
 def _or_none(read: Callable[[str], T], path: str) -> T | None:

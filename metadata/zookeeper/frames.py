@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.zookeeper.messages import MAX_BYTES
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 
 class Frames:
-    def __init__(self, max_bytes: int = MAX_BYTES) -> None:
+    def __init__(self, max_bytes: int = JUTE_MAXBUFFER) -> None:
         self._max_bytes: Final = max_bytes
         self._buffer = bytearray()
 

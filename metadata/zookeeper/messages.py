@@ -28,8 +28,6 @@ from quorate.metadata.zookeeper.znodes import (
     ZooKeeperError,
 )
 
-MAX_BYTES: Final = 0xFFFFF
-"""Limit of a request, as in ZooKeeper (jute.maxbuffer); the connection of a larger one is closed."""
 WATCH_XID: Final = -1
 PING_XID: Final = -2
 AUTH_XID: Final = -4

@@ -14,7 +14,7 @@ CONFIG: Final = "/zookeeper/config"
 QUOTA: Final = "/zookeeper/quota"
 UNDELETABLE: Final = frozenset({ROOT, RESERVED, CONFIG, QUOTA})
 
-_FORBIDDEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff]")
+FORBIDDEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff]")
 
 
 def why_invalid(path: str) -> str | None:
@@ -29,7 +29,7 @@ def why_invalid(path: str) -> str | None:
         return "a name is empty"
     if "/." in path and any(name in (".", "..") for name in path.split("/")):
         return "there are no relative paths"
-    if found := _FORBIDDEN.search(path):
+    if found := FORBIDDEN.search(path):
         return f"character U+{ord(found.group()):04X} is not allowed"
     return None
 

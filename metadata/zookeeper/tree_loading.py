@@ -6,7 +6,16 @@ from typing import Final
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.paths import ROOT, child_of, is_reserved, parent_of
-from quorate.metadata.zookeeper.znodes import Create, ErrorCode, Op, SetData, Tree, Znode, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import (
+    Create,
+    ErrorCode,
+    Op,
+    SetData,
+    Tree,
+    Znode,
+    ZooKeeperError,
+    op_bytes,
+)
 
 _ATTEMPTS: Final = 8
 _PATHS_AT_ONCE: Final = 5000
@@ -101,17 +110,17 @@ async def load_tree(
     Raises:
         ZooKeeperError: NODE_EXISTS: a znode exists; those created before it stay.
     """
-    made, done = 0, 0
+    made = 0
     batch: list[Op] = []
     size = 0
     for op, is_new in _ops(tree, ephemerals, versions=versions):
+        if batch and (len(batch) >= _OPS_OF_A_MULTI or size + op_bytes(op) > _BYTES_OF_A_MULTI):
+            await zookeeper.multi(batch)
+            batch, size = [], 0
+            progress(made)
         batch.append(op)
         made += is_new
-        size += len(op.path) + len(op.data or b"") if isinstance(op, Create | SetData) else 0
-        if len(batch) >= _OPS_OF_A_MULTI or size >= _BYTES_OF_A_MULTI:
-            await zookeeper.multi(batch)
-            batch, size, done = [], 0, made
-            progress(done)
+        size += op_bytes(op)
     await zookeeper.multi(batch)
     return made
 

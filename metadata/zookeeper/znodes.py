@@ -12,6 +12,13 @@ import attrs
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 
 ANY_VERSION: Final = -1
+JUTE_MAXBUFFER: Final = 0xFFFFF
+"""ZooKeeper's default limit of a request. A server closes the connection of a larger one."""
+MAX_ZNODE_BYTES: Final = 1_000_000
+REQUEST_OVERHEAD: Final = JUTE_MAXBUFFER - MAX_ZNODE_BYTES
+"""What a request keeps free beside its znodes, for version checks, ACLs and a chroot."""
+_OP_OVERHEAD: Final = 64
+_SHOWN_CHARACTERS: Final = 300
 
 
 @attrs.frozen
@@ -82,6 +89,22 @@ Op = Create | SetData | Delete | Check
 
 Result = str | Stat | None
 """The result of an op: the path of Create, the Stat of SetData, None of Delete and Check."""
+
+
+def op_bytes(op: Op) -> int:
+    """The approximate size of an op in a request."""
+    data = op.data if isinstance(op, Create | SetData) else None
+    return _OP_OVERHEAD + path_bytes(op.path) + len(data or b"")
+
+
+def path_bytes(path: str) -> int:
+    """The size of a path in a request, valid or not."""
+    return len(path.encode(errors="surrogatepass"))
+
+
+def shortened(name: str) -> str:
+    """A name or path for a message."""
+    return name if len(name) <= _SHOWN_CHARACTERS else f"{name[:_SHOWN_CHARACTERS]}…"
 
 
 class ErrorCode(enum.IntEnum):

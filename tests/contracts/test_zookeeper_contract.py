@@ -208,6 +208,14 @@ class TestData:
         found = await bench.zk.get_many([f"/{name}" for name in names])
         assert [one and one.data for one in found] == [name.encode() for name in names]
 
+    async def test_many_long_paths_are_read_at_once(self, bench: Bench) -> None:
+        paths = [f"/{number}{'€' * 10_000}" for number in range(40)]
+        for path in paths:
+            await bench.zk.create(path, b"x")
+
+        assert [one and one.data for one in await bench.zk.get_many(paths)] == [b"x"] * 40
+        assert await bench.zk.children_many(paths) == [[]] * 40
+
     async def test_many_reads_keep_their_order_and_say_what_is_missing(self, bench: Bench) -> None:
         zk = bench.zk
         paths = [f"/n{index}" for index in range(1200)]

@@ -5,10 +5,12 @@ Names of users, clients and IPs are sanitized: URL-encoded UTF-8, then `*` as `%
 """
 
 import re
+import string
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
 from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.paths import FORBIDDEN
 
 DEFAULT_ENTITY: Final = "<default>"
 """The znode of a default entity. A user of that name has `%3Cdefault%3E`."""
@@ -65,13 +67,19 @@ ALWAYS_THERE: Final = (
 )
 """Every broker ensures these at startup (`ZkData.PersistentZkPaths`, and one node per type of config)."""
 
+_UNESCAPED: Final = f"{string.ascii_letters}{string.digits}_.-".encode()
 _MALFORMED = re.compile(r"%(?![0-9a-fA-F]{2})")
-_NOT_IN_PATHS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff]")
 
 
 def sanitized(name: str) -> str:
     """Encodes a name for a path. Java encodes `~`, which Python leaves alone."""
     return quote(name, safe="").replace("~", "%7E")
+
+
+def sanitized_length(name: str) -> int:
+    """The length of `sanitized(name)`, many times faster."""
+    raw = name.encode()
+    return len(raw) + 2 * len(raw.translate(None, _UNESCAPED))
 
 
 def desanitized(text: str) -> str:
@@ -165,5 +173,5 @@ def why_no_node(name: str) -> str | None:
         return f"the name {name!r}"
     if "/" in name:
         return "a name with a slash in it"
-    found = _NOT_IN_PATHS.search(name)
+    found = FORBIDDEN.search(name)
     return None if found is None else f"a name with the character U+{ord(found.group()):04X} in it"

@@ -195,5 +195,7 @@ class _ClusterReader:
             size = len(node.data or b"")
             if size > MOST_BYTES:
                 words = f"It has {size:,} bytes, above ZooKeeper's default limit of {MOST_BYTES:,}"
-                remedy = "Set jute.maxbuffer of the migration's client as high as the brokers have it"
+                remedy = (
+                    "Set quorate.zookeeper.jute.maxbuffer on the controllers as high as the servers have it"
+                )
                 self.issues.warn(Category.CLUSTER, path, "oversized", words, remedy)

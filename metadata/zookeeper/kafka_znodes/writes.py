@@ -12,14 +12,12 @@ import attrs
 
 from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree
+from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, op_bytes
 
 MOST_OPS: Final = 500
 """Of one write, which is one request."""
 MOST_BYTES: Final = 500_000
 """Of one write; ZooKeeper's default limit of a request is 1 MiB (jute.maxbuffer)."""
-_OP_BYTES: Final = 64
-"""Overhead of an op besides its path and data."""
 
 
 @attrs.frozen
@@ -69,7 +67,7 @@ class Write:
     @property
     def bulk(self) -> int:
         """Approximate size in a request, in bytes."""
-        return sum(map(_bytes_of, self.ops))
+        return sum(map(op_bytes, self.ops))
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -98,7 +96,7 @@ class Writer:
     def write(self, category: Category, steps: Iterable[Step]) -> Iterator[Write]:
         """One write; several if it is too large; none if it has only notifications.
 
-        Steps are never split, and keep their order.
+        Steps are never split, and keep their order. A notification stays with the change before it.
         """
         waiting: list[Step] = []
         ops: list[Op] = []
@@ -106,8 +104,9 @@ class Writer:
         changes = False
         for step in steps:
             more = list(self._plan.ops([step]))
-            bulk = sum(map(_bytes_of, more))
-            if ops and (len(ops) + len(more) > MOST_OPS or size + bulk > MOST_BYTES):
+            bulk = sum(map(op_bytes, more))
+            is_full = len(ops) + len(more) > MOST_OPS or size + bulk > MOST_BYTES
+            if ops and is_full and not isinstance(step, Announce):
                 yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
                 waiting, ops, size = [], [], 0
             changes = changes or (bool(more) and not isinstance(step, Announce))
@@ -116,11 +115,6 @@ class Writer:
             size += bulk
         if ops and changes:
             yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
-
-
-def _bytes_of(op: Op) -> int:
-    data = op.data if isinstance(op, Create | SetData) else None
-    return _OP_BYTES + len(op.path) + len(data or b"")
 
 
 class _Plan:

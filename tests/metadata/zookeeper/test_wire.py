@@ -9,7 +9,6 @@ from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.client import MultiRead as Theirs
 from quorate.metadata.zookeeper.frames import Frames
 from quorate.metadata.zookeeper.messages import (
-    MAX_BYTES,
     Connect,
     Kind,
     Multi,
@@ -20,7 +19,7 @@ from quorate.metadata.zookeeper.messages import (
     read_request,
 )
 from quorate.metadata.zookeeper.pending_write import SetAcl
-from quorate.metadata.zookeeper.znodes import Check, Create, Delete, ErrorCode, SetData
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Check, Create, Delete, ErrorCode, SetData
 
 DIGEST = make_digest_acl("me", "secret", read=True)
 OURS = (Acl(1, "digest", DIGEST.id.id),)
@@ -118,7 +117,7 @@ def test_frames_come_whole_however_they_arrive() -> None:
         assert found == [b"", b"a", b"bc" * 300]
 
 
-@pytest.mark.parametrize("size", [-1, MAX_BYTES + 1])
+@pytest.mark.parametrize("size", [-1, JUTE_MAXBUFFER + 1])
 def test_too_long_a_frame(size: int) -> None:
     with pytest.raises(RemoteProtocolError, match=str(size)):
         list(Frames().add(size.to_bytes(4, "big", signed=True)))
