@@ -1,0 +1,164 @@
+"""What ZooKeeper cannot hold is refused by name before it is acknowledged: in dual write and in ZooKeeper mode."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from quorate.controller.handlers import migration_guard
+from quorate.controller.migration.states import DriverState
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol import acls, credentials, quotas, tokens, topics
+from quorate.metadata.protocol.table import holds_error
+from quorate.metadata.records import MigrationOrder
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category
+from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Writer
+from tests.controller.migration.test_driver import copied
+from tests.extremes.client import SETTINGS, Client
+from tests.extremes.scenarios import BROKER, CLIENT_METRICS, acl, alter, create, credential, quota
+from tests.zookeeper_mode.world import world
+
+LONG = "x" * 32_000
+DELETE = 1
+
+
+def new_acls(*creations):
+    return acls.CreateAclsRequest(creations=creations)
+
+
+def plugin_configs(count, operation=0):
+    return alter(BROKER, "", {f"plugin.{number}": LONG for number in range(count)}, operation)
+
+
+def new_quotas(entities):
+    return quotas.AlterClientQuotasRequest(
+        entries=tuple(quota(one, producer_byte_rate=1.0) for one in entities)
+    )
+
+
+def new_users(*users):
+    return credentials.AlterUserScramCredentialsRequest(upsertions=users)
+
+
+REFUSED = {
+    "the znode /config/brokers/<default> would need": plugin_configs(32),
+    "the znode /kafka-acl/Topic/a would need": new_acls(*(acl("a", f"User:{n}{LONG}") for n in range(32))),
+    "the znode /config/users/a would need": new_users(credential("a", 760_000)),
+    "children of /config/users would need": new_users(*(credential(f"{n}{LONG}", 8) for n in range(130))),
+    "children of /kafka-acl/Topic would need": new_acls(*(acl(f"{n}{LONG}", "User:a") for n in range(130))),
+    "children of /config/users/a/clients would need": new_quotas(
+        {"user": "a", "client-id": f"{n}{'%' * 32_000}"} for n in range(44)
+    ),
+    "a name with a slash in it ('a/b')": new_acls(acl("a/b", "User:a")),
+    "configs of 'metrics'": alter(CLIENT_METRICS, "metrics", {"interval.ms": "1000"}),
+    "the password listener.name.a.ssl.key.password": alter(
+        BROKER, "1", {"listener.name.a.ssl.key.password": "a"}
+    ),
+}
+each_refusal = pytest.mark.parametrize("words", REFUSED)
+
+
+def assert_refused(response, words):
+    assert holds_error(response, ErrorCode.invalid_request)
+    assert words in repr(response)
+
+
+@each_refusal
+async def test_dual_write_refuses_by_name(words, autojump_clock):
+    client = Client((await copied()).quorum.desk)
+
+    assert_refused(client.ask(REFUSED[words]), words)
+    assert not client.wrote
+
+
+@each_refusal
+def test_a_quorum_without_zookeeper_accepts_the_same(words):
+    client = Client.of_new_cluster()
+
+    client.ask(REFUSED[words])
+
+    assert client.wrote
+
+
+@pytest.mark.parametrize("words", [words for words in REFUSED if "/config" in words])
+async def test_zookeeper_mode_refuses_by_name_and_keeps_its_controller(words, autojump_clock):
+    async with world(brokers=(1,)) as cluster:
+        leader = await cluster.leader()
+
+        assert_refused(await leader.ask(REFUSED[words]), words)
+        assert leader.controller.is_active
+
+
+async def test_a_token_too_large_for_its_znode_is_refused(autojump_clock):
+    client = Client((await copied(settings=SETTINGS)).quorum.desk)
+    renewers = (tokens.TokenPrincipal(principal_type="User", principal_name=LONG),) * 32
+
+    response = client.ask(tokens.CreateDelegationTokenRequest(renewers=renewers), principal="User:a")
+
+    assert response.error_code is ErrorCode.invalid_request
+    assert not client.wrote
+
+
+async def test_a_topic_that_outgrows_its_znode_is_refused(autojump_clock):
+    made = await copied()
+    ids = tuple(range(2**31 - 100, 2**31))
+    made.quorum.register(*ids, migrating=False)
+    client = Client(made.quorum.desk)
+    placed = tuple(
+        topics.CreatableReplicaAssignment(partition_index=index, broker_ids=ids) for index in range(890)
+    )
+    client.ask(create(topics.CreatableTopic(name="large", assignments=placed)))
+
+    grown = topics.CreatePartitionsTopic(name="large", count=950)
+    response = client.ask(topics.CreatePartitionsRequest(topics=(grown,), timeout_ms=1))
+
+    assert_refused(response, "the znode /brokers/topics/large would need")
+    assert client.image.topics.by_name("large").partition_count == 890
+
+
+async def test_a_larger_jute_maxbuffer_admits_a_larger_znode(autojump_clock):
+    client = Client((await copied(settings={"jute_maxbuffer": 2_000_000})).quorum.desk)
+
+    client.ask(plugin_configs(32))
+
+    assert len(client.image.configs.of(BROKER, "")) >= 32
+
+
+async def test_a_znode_that_an_earlier_release_accepted_is_named_and_can_shrink(autojump_clock, monkeypatch):
+    made = await copied()
+    with monkeypatch.context() as earlier:
+        earlier.setattr(migration_guard, "is_dual_written", lambda image, request: False)
+        made.quorum.ask(plugin_configs(40))
+    made.quorum.order(MigrationOrder.ROLL_BACK, forced=True)
+    made.replace_driver()
+
+    await made.until_mishap()
+    assert "while writing /config/brokers/<default>, which has" in made.driver.status.last_failure.text
+
+    for count in (2, 10):  # the first step leaves it too large
+        assert not holds_error(made.quorum.ask(plugin_configs(count, DELETE)), ErrorCode.invalid_request)
+    made.replace_driver()
+    await made.until(DriverState.ROLLED_BACK)
+    assert made.driver.status.verified["equal"]
+
+
+def test_a_notification_stays_in_the_multi_of_a_large_change():
+    steps = [Put("/config/large", bytes(900_000)), Announce("/config/changes/change_", b"large")]
+
+    (write,) = Writer(ChildIndex({})).write(Category.BROKER_CONFIGS, steps)
+
+    assert write.steps == tuple(steps)
+
+
+def test_multis_are_cut_by_the_bytes_of_their_paths():
+    steps = [Put(f"/{number}{'€' * 10_000}", None) for number in range(45)]
+
+    writes = Writer(ChildIndex({})).write(Category.ACLS, steps)
+
+    assert [len(write.ops) for write in writes] == [16, 16, 13]
+
+
+@given(st.text())
+def test_the_length_of_a_sanitized_name_is_exact(name):
+    assert paths.sanitized_length(name) == len(paths.sanitized(name))
