@@ -86,7 +86,7 @@ def long_topic_configs(client, shape):
     settings = tuple(
         topics.CreatableTopicConfig(name=key, value=shape.throttled_replicas()) for key in THROTTLED
     )
-    names = [f"t{number}-".ljust(249, "n") for number in range(shape.many // 2)]
+    names = [f"t{number}-".ljust(249, "n") for number in range(shape.many * 3 // 5)]
     for part in in_requests(names, 50):
         client.ask(
             create(
