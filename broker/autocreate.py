@@ -71,6 +71,9 @@ class _Outcome:
         self._name = name
         self._under_way = under_way
 
+    def abandon(self, call: Call) -> None:
+        self._under_way.discard(self._name)
+
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self._under_way.discard(self._name)
         try:

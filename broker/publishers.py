@@ -1,7 +1,7 @@
 """The metadata publishers of a broker, their order, and the log events about a new image.
 
 The order is fixed. The lifecycle gets an image only when it is in effect, because its heartbeat reports the offset. The
-failure of a publisher is logged and counted, and the other publishers still get the image; an InvariantViolated ends
+failure of a publisher is logged and counted, and the other publishers still get the image; a FatalError ends
 the process.
 """
 
@@ -12,7 +12,7 @@ import structlog
 
 from quorate.broker.loader import Cause, Publication
 from quorate.metadata.acls.hosts import unheeded
-from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
 
@@ -36,7 +36,7 @@ class Publishers:
         for name, publisher in self._in_order.items():
             try:
                 publisher(publication)
-            except InvariantViolated:
+            except FatalError:
                 raise
             except Exception:  # noqa: BLE001  the other publishers must still get the image
                 self.failures += 1

@@ -6,14 +6,18 @@ queued and processed one by one, in order, each with all its effects.
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 import trio
 
 from quorate.metadata.clock import now_ms
+from quorate.metadata.network.supervision import survive
 
 Event = TypeVar("Event")
 Effect = TypeVar("Effect")
+
+_PAUSE_MS: Final = 100
+"""After a failed step, which may have left its deadline in the past."""
 
 
 class Driver(Generic[Event, Effect]):
@@ -33,6 +37,7 @@ class Driver(Generic[Event, Effect]):
         self._time_passed = time_passed
         self._events: deque[Event] = deque()
         self._taking = False
+        self._pause_until_ms = 0
         self._armed_ms: int | None = None
         self._earlier = trio.lowlevel.ParkingLot()
 
@@ -44,13 +49,26 @@ class Driver(Generic[Event, Effect]):
         self._taking = True
         try:
             while self._events:
-                for effect in self._step(self._events.popleft(), now_ms()):
-                    self._carry_out(effect)
+                self._process(self._events.popleft())
         finally:
             self._taking = False
         deadline = self._next_deadline()
         if deadline is not None and (self._armed_ms is None or deadline < self._armed_ms):
             self._earlier.unpark()
+
+    def _process(self, event: Event) -> None:
+        """The caller may be a turn of the Raft node, or another request: an error here must not reach it."""
+        try:
+            effects = self._step(event, now_ms())
+        except Exception as error:  # noqa: BLE001  `survive` decides
+            survive(f"processing {type(event).__name__}", error)
+            self._pause_until_ms = now_ms() + _PAUSE_MS
+            return
+        for effect in effects:
+            try:
+                self._carry_out(effect)
+            except Exception as error:  # noqa: BLE001  the other effects still happen
+                survive(f"carrying out {type(effect).__name__}", error)
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -63,3 +81,5 @@ class Driver(Generic[Event, Effect]):
             deadline = self._next_deadline()
             if deadline is not None and deadline <= now_ms():
                 self.take(self._time_passed)
+                if self._pause_until_ms > now_ms():
+                    await trio.sleep_until(self._pause_until_ms / 1000)

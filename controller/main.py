@@ -24,6 +24,7 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.listener import Listener
+from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
 from quorate.metadata.raft.fetch_codec import RequestReader
@@ -144,14 +145,14 @@ async def _run(
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
         nursery.start_soon(slow.run)
-        nursery.start_soon(kafka.run)
+        supervise(nursery, "serving Kafka's brokers", kafka.run)
         if migration is not None:
             nursery.start_soon(migration.run)
         for listener, one in zip(listeners, bound, strict=True):
             await nursery.start(listener.serve, one.sources)
         registration = _registration(config, bound, rng)
-        nursery.start_soon(keep_registered, machine, registration, rng, parts.login)
-        nursery.start_soon(tell_of_other_quorums, config, parts.login, parts.node)
+        supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
+        supervise(nursery, "comparing quorums", tell_of_other_quorums, config, parts.login, parts.node)
         if metrics is not None:
             await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
@@ -208,7 +209,7 @@ async def _serve_metrics(
 ) -> None:
     active = machine.active
     health = PartitionHealth(lambda: machine.image.topics)
-    nursery.start_soon(health.run)
+    supervise(nursery, "counting offline partitions", health.run)
     await nursery.start(
         partial(
             serve_metrics,

@@ -193,12 +193,15 @@ class ControllerServer:
 
     def _to_quorum(self, call: Call) -> None:
         def answer(response: Response | None) -> None:
-            if response is None:
-                call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {self._cluster_id}")
-            elif isinstance(response, FetchResponse):
-                self._fetched.answer(call, response)
-            else:
-                call.answer(response_to_wire(response))
+            try:  # as `Call.guard`, without its cost for every Fetch
+                if response is None:
+                    call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {self._cluster_id}")
+                elif isinstance(response, FetchResponse):
+                    self._fetched.answer(call, response)
+                else:
+                    call.answer(response_to_wire(response))
+            except Exception as error:  # noqa: BLE001  `fail` decides
+                call.fail(error)
 
         try:
             message = call.raft_message or request_from_wire(call.request)
@@ -279,7 +282,7 @@ class ControllerServer:
             call.reject(ErrorCode.not_controller)
             return
         if self._node.core.leads:
-            self._node.confirm_read(partial(self._read_as, call))
+            self._node.confirm_read(call.guard(partial(self._read_as, call)))
         else:
             self._read_now(call)
 

@@ -10,7 +10,7 @@
 
 import enum
 
-__all__ = ["ErrorCode", "InvariantViolated", "RemoteProtocolError", "RequestRejected", "check"]
+__all__ = ["ErrorCode", "FatalError", "InvariantViolated", "RemoteProtocolError", "RequestRejected", "check"]
 
 
 class ErrorCode(enum.IntEnum):
@@ -156,7 +156,11 @@ class ErrorCode(enum.IntEnum):
     controller_id_not_registered = 136
 
 
-class InvariantViolated(Exception):
+class FatalError(Exception):
+    """The base of the errors that end a running node. `network.supervision` contains all others."""
+
+
+class InvariantViolated(FatalError):
     """Something that must always hold does not. Fail-stop."""
 
 

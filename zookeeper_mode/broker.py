@@ -15,6 +15,7 @@ from quorate.broker.forwarder import Relay
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.background import background_tasks, first_error
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.metrics.health import Checks
@@ -246,7 +247,7 @@ class _ZooKeeperBroker:
         nursery.start_soon(self._finder.run)
         if self._membership is not None and self._quorum is not None:
             nursery.start_soon(self._membership.run)
-            nursery.start_soon(self._quorum.run)
+            nursery.start_soon(keep_running, "finding the active controller", self._quorum.run)
         await nursery.start(self.controller.run)
         if self._users is not None:
             await nursery.start(self._users.run)

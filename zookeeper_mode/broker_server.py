@@ -13,11 +13,12 @@ from quorate.broker.forwarder import Relay
 from quorate.broker.log_dirs import describe_log_dirs
 from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.connection import OnReply
 from quorate.metadata.network.request import Call, ForwardingBroker, answer_read
 from quorate.metadata.protocol import cluster, configs, log_dirs
-from quorate.metadata.protocol.envelope import EnvelopeRequest
+from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.table import decode_response, encode_request, offered
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.queries.api_versions import refuse_api_versions
@@ -131,3 +132,6 @@ class _Reply:
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self._on_reply(response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:]))
+
+    def abandon(self, call: Call) -> None:
+        self._on_reply(EnvelopeResponse(error_code=ErrorCode.unknown_server_error))

@@ -34,6 +34,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.request import Call, handle_envelope
+from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.server.metrics.declared import Sample
 from quorate.metadata.server.queries.large_queries import SlowReads
@@ -183,7 +184,7 @@ class ZooKeeperController:
                         candidacy = Candidacy(
                             self._zookeeper, CANDIDATES, self._leadership_changed, data=name
                         )
-                        inner.start_soon(candidacy.run)
+                        inner.start_soon(keep_running, "standing for election", candidacy.run)
                         inner.start_soon(self._lead_when_first)
                 nursery.cancel_scope.cancel()
         finally:
@@ -243,6 +244,9 @@ class ZooKeeperController:
                 ok = await self._claim_and_lead()
             except (ZooKeeperError, FormError, ReplayError) as error:
                 _log.warning("cannot serve as the controller", why=str(error))
+                ok = False
+            except Exception as error:  # noqa: BLE001  the next attempt loads everything from ZooKeeper again
+                survive("serving as the controller", error)
                 ok = False
             pause_s = FIRST_PAUSE_S if ok else min(2 * pause_s, LONGEST_PAUSE_S)
             await trio.sleep(pause_s)
@@ -515,7 +519,7 @@ class ZooKeeperController:
                 return
             for _ in range(waiting):
                 call = active.reads.popleft()
-                self._server.read(call, active.core.image, self._submit)
+                call.guard(self._server.read)(call, active.core.image, self._submit)
 
 
 ControllerFactory = Callable[[ZooKeeper, str], ZooKeeperController]

@@ -11,6 +11,7 @@ import structlog
 import trio
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -50,6 +51,9 @@ class ControllerFinder:
         self._zookeeper.on_state(lambda _: self._wake.set())
         if self._quorum is not None:
             self._quorum.on_change(lambda _: self._wake.set())
+        await keep_running("finding the controller", self._follow)
+
+    async def _follow(self) -> None:
         while True:
             self._wake = wake = trio.Event()
             wait_s = LOOK_AGAIN_S

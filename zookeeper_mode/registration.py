@@ -12,7 +12,9 @@ from typing import Final
 import structlog
 import trio
 
+from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import random_uuid, uuid_to_text
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
@@ -41,7 +43,7 @@ _EMPTY: Final = frozenset({paths.BROKER_SEQUENCE})
 _log = structlog.get_logger("broker")
 
 
-class CannotRegister(Exception):
+class CannotRegister(FatalError):
     """The text says why, and what to do."""
 
 
@@ -129,6 +131,9 @@ class Registration:
             CannotRegister: another broker has this id.
         """
         self._zookeeper.on_state(self._session_changed)
+        await keep_running("registering in ZooKeeper", self._stay_registered)
+
+    async def _stay_registered(self) -> None:
         while not self._leaves:
             self._wake = trio.Event()
             if self._zookeeper.state is SessionState.CONNECTED:

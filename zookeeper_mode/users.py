@@ -12,6 +12,7 @@ import trio
 
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.records import DelegationTokenRecord, UserScramCredentialRecord, features
 from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -62,6 +63,10 @@ class UserFollower:
                     self.image = users_in(await self._read())
                 except ZooKeeperError as error:
                     _log.warning("cannot read the SCRAM credentials", why=str(error))
+                    await trio.sleep(RETRY_S)
+                    continue
+                except Exception as error:  # noqa: BLE001  the last credentials stay in use
+                    survive("reading the SCRAM credentials", error)
                     await trio.sleep(RETRY_S)
                     continue
                 if not started:

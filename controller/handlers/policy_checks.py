@@ -1,6 +1,7 @@
 """Calls the operator's policies for handlers (pure)."""
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, TypeVar
 
 import attrs
 
@@ -13,6 +14,8 @@ from quorate.controller.policies import (
     TopicToCreate,
 )
 from quorate.metadata.errors import ErrorCode
+
+Request = TypeVar("Request")
 
 
 @attrs.frozen
@@ -28,10 +31,7 @@ class Policies:
             RequestRejected: POLICY_VIOLATION.
         """
         if self.create_topic is not None:
-            try:
-                self.create_topic.validate(request)
-            except PolicyViolation as violation:
-                reject(ErrorCode.policy_violation, str(violation))
+            _validate(self.create_topic.validate, request)
 
     def check_configs(self, request: ConfigsToAlter) -> None:
         """
@@ -39,10 +39,16 @@ class Policies:
             RequestRejected: POLICY_VIOLATION.
         """
         if self.alter_config is not None:
-            try:
-                self.alter_config.validate(request)
-            except PolicyViolation as violation:
-                reject(ErrorCode.policy_violation, str(violation))
+            _validate(self.alter_config.validate, request)
+
+
+def _validate(validate: Callable[[Request], None], request: Request) -> None:
+    try:
+        validate(request)
+    except PolicyViolation as violation:
+        reject(ErrorCode.policy_violation, str(violation))
+    except SystemExit as error:  # as any other bug of a policy, it costs the request
+        raise RuntimeError("the policy called sys.exit") from error
 
 
 NO_POLICIES: Final = Policies()

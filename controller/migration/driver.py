@@ -25,6 +25,7 @@ from quorate.controller.handlers.migration_guard import FLAG_WITHOUT_EFFECT
 from quorate.controller.migration import operations, readiness
 from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
+from quorate.controller.migration.finalize_request import FinalizeRequest
 from quorate.controller.migration.foresight import Foresight
 from quorate.controller.migration.live_brokers import LiveBrokers
 from quorate.controller.migration.operations import order_of
@@ -35,6 +36,7 @@ from quorate.controller.migration.verdict import Found, Known, Verdict, judge
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.client import CannotConnect
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -49,6 +51,7 @@ _S = DriverState
 
 _LOOK_AGAIN_S: Final = 1.0
 """The interval for polling ZooKeeper where no watch is set."""
+_EXPECTED: Final = (ZooKeeperError, ClaimRefused, FenceLost, Stopped, RequestRejected)
 _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
 _LONG_PAUSE_S: Final = 60.0
@@ -82,20 +85,6 @@ ConnectZooKeeper = Callable[[], AbstractAsyncContextManager[ZooKeeper]]
 """Opens a ZooKeeper session for a `with` block."""
 
 
-@attrs.define(eq=False)
-class _FinalizeRequest:
-    """A request to finalize, which is irreversible: it is not in the log, and valid only while the operator repeats
-    it."""
-
-    asked_ms: int
-    done: trio.Event = attrs.Factory(trio.Event)
-    refusal: str | None = None
-
-    def refuse(self, why: str) -> None:
-        self.refusal = why
-        self.done.set()
-
-
 class MigrationDriver:
     """See the module's docstring."""
 
@@ -115,7 +104,7 @@ class MigrationDriver:
         self._now_ms = now_ms
         self._wall_ms = wall_ms
         self._written = MetadataImage.EMPTY
-        self._finalizing: _FinalizeRequest | None = None
+        self._finalizing: FinalizeRequest | None = None
         self._moved = trio.Event()
         self._brokers: Final = LiveBrokers(self.status, now_ms)
         self._sides: Final = Sides(
@@ -184,7 +173,7 @@ class MigrationDriver:
                 async with self._connect() as zk:
                     self.status.is_disconnected = False
                     await self._keep_driving(epoch, zk)
-            except CannotConnect as error:
+            except Exception as error:  # noqa: BLE001  `_failed` decides
                 self.status.is_disconnected = not self._is_over()
                 self._failed(error)
                 await trio.sleep(_LONG_PAUSE_S if self._is_over() else _LOOK_AGAIN_S)
@@ -194,7 +183,7 @@ class MigrationDriver:
         while True:
             try:
                 await self._drive(epoch, zk)
-            except (ZooKeeperError, ClaimRefused, FenceLost, Stopped, RequestRejected) as error:
+            except _EXPECTED as error:
                 self._failed(error)
             await trio.sleep(_LONG_PAUSE_S if self._is_over() else pause)
             pause = min(_LONGEST_PAUSE_S, pause * 2)
@@ -203,6 +192,8 @@ class MigrationDriver:
         return self._controller.image.migration is MigrationState.POST_MIGRATION
 
     def _failed(self, error: Exception) -> None:
+        if not isinstance(error, (CannotConnect, *_EXPECTED)):
+            survive("migrating", error)
         path = error.path if isinstance(error, ZooKeeperError) else ""
         self.status.failed(str(error) or type(error).__name__, path, self._wall_ms())
         if self.status.state is _S.FINISHED:
@@ -509,7 +500,7 @@ class MigrationDriver:
         if self.status.state is _S.FINISHED:
             return None
         if self._finalizing is None:
-            self._finalizing = _FinalizeRequest(self._now_ms())
+            self._finalizing = FinalizeRequest(self._now_ms())
             self._controller.notify()
         request = self._finalizing
         request.asked_ms = self._now_ms()
@@ -528,7 +519,7 @@ class MigrationDriver:
         against = readiness.brokers_of_zookeeper(image, in_zookeeper)
         return (*against, *readiness.missing_controllers(image, self._controller.voters))
 
-    async def _try_to_end(self, request: _FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
+    async def _try_to_end(self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
         """Both sides are in sync. After ZooKeeper errors and temporary obstacles the request stays pending."""
         image = self._written
         live = await self._brokers.read(zk, image)

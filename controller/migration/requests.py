@@ -14,6 +14,7 @@ from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch
 from quorate.metadata.network.request import Call
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.protocol.migration import (
     FINALIZE,
     REPLACE,
@@ -54,7 +55,7 @@ class MigrationRequests:
         """Until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.driver.run)
-            nursery.start_soon(self.driver.foresight.run)
+            nursery.start_soon(keep_running, "estimating the migration", self.driver.foresight.run)
             async for call in self._receive:
                 nursery.start_soon(self._answer, call)
 
@@ -63,6 +64,8 @@ class MigrationRequests:
             call.answer(await self.steer(call.request, call.principal))
         except RequestRejected as refusal:
             call.reject(refusal.code, refusal.message)
+        except Exception as error:  # noqa: BLE001  `fail` decides
+            call.fail(error)
 
     async def steer(self, request: SteerMigrationRequest, principal: str) -> SteerMigrationResponse:
         """Carries out a step; the response has the status after it.

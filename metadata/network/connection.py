@@ -44,6 +44,8 @@ from quorate.metadata.protocol.table import (
 MAX_IN_FLIGHT: Final = 128
 """Requests in flight on one connection. Below the limit of a listener, so that it never stops reading."""
 MAX_RESPONSE_BYTES: Final = 256 * 1024 * 1024
+LOOKUP_ERRORS: Final = (ValueError, OverflowError, RuntimeError)
+"""Besides OSError, of a name lookup: an invalid name or port, or no thread for it."""
 CLIENT_ID: Final = "quorate"
 _RENEW_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
@@ -181,7 +183,7 @@ async def connect(
     stream: trio.abc.Stream | None = None
     try:
         with trio.fail_after(timeout_ms / 1000):
-            stream = await trio.open_tcp_stream(host or address.host, address.port)
+            stream = await _open_stream(host or address.host, address.port)
             return await greet(stream, address, client_id=client_id, security=security)
     except trio.TooSlowError:
         said = "accepted the connection and then said nothing" if stream else "did not answer"
@@ -191,6 +193,13 @@ async def connect(
         ) from None
     except OSError as error:
         raise _explained(address, error) from error
+
+
+async def _open_stream(host: str, port: int) -> trio.SocketStream:
+    try:
+        return await trio.open_tcp_stream(host, port)
+    except LOOKUP_ERRORS as error:
+        raise socket.gaierror(socket.EAI_FAIL, str(error)) from error
 
 
 async def greet(

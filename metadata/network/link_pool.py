@@ -9,7 +9,8 @@ from typing import Final, Generic, TypeVar
 
 import trio
 
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure
+from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind
+from quorate.metadata.network.supervision import survive, surviving
 
 _IDLE_S: Final = 60.0
 """An unconnected link without requests is removed after this time: nodes change addresses."""
@@ -35,7 +36,7 @@ class LinkPool(Generic[D, R]):
         put: Callable[[Connection, R], None],
         fail: Callable[[R, Failure], None],
     ) -> None:
-        """`put` writes a request to an open connection. `fail` gets it instead if `connect` raises ConnectFailed."""
+        """`put` writes a request to an open connection. `fail` gets it instead if `connect` raises."""
         self._connect = connect
         self._put = put
         self._fail = fail
@@ -76,12 +77,25 @@ class LinkPool(Generic[D, R]):
             link.wanted = trio.Event()
             try:
                 link.connection = await self._connect(destination)
-            except ConnectFailed as problem:
+            except Exception as error:  # noqa: BLE001  `_failure_of` decides
+                failure = _failure_of(error, destination)
                 # A sender may retry at once: that request waits for the next attempt.
                 for _ in range(len(link.waiting)):
-                    self._fail(link.waiting.popleft(), problem.failure)
+                    self._fail(link.waiting.popleft(), failure)
                 continue
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(link.connection.run)
-                while link.waiting:
-                    self._put(link.connection, link.waiting.popleft())
+            with surviving(f"the connection to {destination}"):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(link.connection.run)
+                    while link.waiting:
+                        self._put(link.connection, link.waiting.popleft())
+            if link.waiting:
+                link.wanted.set()
+
+
+def _failure_of(error: Exception, destination: object) -> Failure:
+    if isinstance(error, ConnectFailed):
+        return error.failure
+    survive(f"connecting to {destination}", error)
+    return Failure(
+        kind=FailureKind.UNREACHABLE, written=False, text=f"cannot connect to {destination}: {error}"
+    )

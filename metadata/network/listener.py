@@ -12,7 +12,7 @@ Pipelining does not delay other clients: a connection with more requests than it
 event loop, and each turn continues one such connection. Large requests are decoded in a thread (`intake`), and
 their client is not read from until it has the response. Envelopes are exempt: many clients share their connection.
 
-A client that violates the protocol loses its connection; nothing else is affected.
+A client that violates the protocol loses its connection; nothing else is affected. `supervision` has the rule for bugs.
 """
 
 import itertools
@@ -33,6 +33,7 @@ from quorate.metadata.network.direct_socket import DirectSocket, accept_now
 from quorate.metadata.network.intake import SMALL_REQUEST_BYTES, Intake
 from quorate.metadata.network.poller import READ_BYTES
 from quorate.metadata.network.request import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
+from quorate.metadata.network.supervision import survive, surviving
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
@@ -192,6 +193,8 @@ class Listener:
             _log.warning(
                 "connection closed", listener=self.name, client=connection.client_host, why=str(error)
             )
+        except Exception as error:  # noqa: BLE001  `survive` decides
+            survive(f"serving {connection.client_host} on {self.name}", error)
         finally:
             if connection.refusal is not None:
                 self._count(connection.refusal, connection)
@@ -320,7 +323,8 @@ class _Connection:
                 self._intake.give_room_back(len(self._large.pop().frame))
             pending, self._pending = self._pending, deque()
             for call in pending:
-                call.gone()
+                with surviving("forgetting a request"):
+                    call.gone()
             await trio.aclose_forcefully(self._stream)
             await trio.aclose_forcefully(raw)
         if self._fault is not None:
@@ -357,6 +361,10 @@ class _Connection:
         call.data = data
         self._limiter.add_unread(self, len(data))
         self._ready.unpark()
+
+    def abandon(self, call: Call) -> None:
+        """Closes the connection: later responses cannot overtake the missing one."""
+        self.cut(f"{call} cannot be answered")
 
     async def _speak(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -493,8 +501,13 @@ class _Connection:
             raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
         elif self._standing is Standing.PEER or self._has_place(call):
             self._pending.append(call)
-            if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
-                self._service.handle(call)
+            try:
+                if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
+                    self._service.handle(call)
+            except RemoteProtocolError:
+                raise
+            except Exception as error:  # noqa: BLE001  `fail` decides
+                call.fail(error)
         return call
 
     def _has_place(self, call: Call) -> bool:

@@ -17,6 +17,7 @@ import structlog
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import NodeId
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
@@ -59,6 +60,10 @@ class Sink(Protocol):
         """`data` is the response frame with its length prefix; `response` the value, None if only bytes exist."""
         ...
 
+    def abandon(self, call: "Call") -> None:
+        """The call gets no response: not even an error response can be encoded."""
+        ...
+
 
 class Call:
     """One request in progress.
@@ -68,6 +73,7 @@ class Call:
     """
 
     __slots__ = (
+        "_failed",
         "_sink",
         "answered",
         "api_key",
@@ -148,29 +154,38 @@ class Call:
         self.answered: bool = False
         self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
         self._sink = sink
+        self._failed = False
 
     def answer(self, response: Any) -> bytes | None:
         """Sends the response, or the error response for a `RequestRejected`. Callable at any later time, at most once.
 
-        Returns the frame; None if a worker thread encodes it.
+        Returns the frame; None if a worker thread encodes it, or if it cannot be encoded.
         """
         if isinstance(response, RequestRejected):
             self.reject(response.code, response.message)
             return None
-        if not self.uses_workers:
-            response, data = self.encode(response)
-        else:
+        try:
+            encoded = self._encode_if_small(response)
+        except Exception as error:  # noqa: BLE001  `fail` decides
+            self.fail(error)
+            return None
+        if encoded is None:
+            self.answer_from_worker(lambda: response)
+            return None
+        self._deliver(*encoded)
+        return encoded[1]
+
+    def _encode_if_small(self, response: Any) -> tuple[Any, bytes] | None:
+        """As `encode`; None if a worker thread has to do it."""
+        if self.uses_workers:
             try:
-                data = encode_response(
+                return response, encode_response(
                     self.api_key, self.api_version, self.correlation_id, response, LARGE_RESPONSE_BYTES
                 )
             except UnencodableValue as error:
                 if isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
-                    self.answer_from_worker(lambda: response)
                     return None
-                response, data = self.encode(response)
-        self._deliver(response, data)
-        return data
+        return self.encode(response)
 
     def answer_from_worker(self, make: Callable[[], Any]) -> None:
         """Sends the response that `make` returns in a worker thread."""
@@ -180,8 +195,12 @@ class Call:
             # Only an envelope needs the value, and searches it for this error.
             return response if self.forwarded and says_moved(self.api_key, response) else None, data
 
-        self._mark_answered()
-        Worker.ENCODER.submit(work, lambda encoded: self._sink.deliver(self, *encoded))
+        def failed(error: Exception) -> None:
+            survive(repr(self), error, request=self.shown())
+            self._sink.abandon(self)
+
+        if self._mark_answered():
+            Worker.ENCODER.submit(work, lambda encoded: self._sink.deliver(self, *encoded), failed)
 
     def encode(self, response: Any) -> tuple[Any, bytes]:
         """The response and its frame, or an error response in its place. Callable in any thread."""
@@ -224,6 +243,35 @@ class Call:
             return False
         return True
 
+    def fail(self, error: Exception) -> None:
+        """Its handler raised this error. Unless it is fatal, only this call fails. Later responses are dropped."""
+        survive(repr(self), error, request=self.shown())
+        if not self.answered:
+            self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
+        self._failed = True
+
+    def guard(self, callback: Callable[..., object]) -> Callable[..., None]:
+        """The callback, with its errors passed to `fail`: for one that runs in a turn of the Raft node."""
+
+        def guarded(*arguments: Any) -> None:
+            try:
+                callback(*arguments)
+            except Exception as error:  # noqa: BLE001  `fail` decides
+                self.fail(error)
+
+        return guarded
+
+    def _reject_for_bug(self, message: str) -> None:
+        try:
+            response = self.refusal(ErrorCode.unknown_server_error, message)
+            data = encode_response(self.api_key, self.api_version, self.correlation_id, response)
+        except Exception as error:  # noqa: BLE001  an error response repeats parts of the request
+            survive(f"rejecting {self!r}", error)
+            self.answered = True
+            self._sink.abandon(self)
+        else:
+            self._deliver(response, data)
+
     def answer_alike(self, response: Any, frame: bytes) -> None:
         """Sends the response of another call with the same API and version: this value, in this frame."""
         self._deliver(response, readdressed(frame, self.correlation_id))
@@ -250,14 +298,18 @@ class Call:
             callback()
 
     def _deliver(self, response: Any, data: bytes) -> None:
-        self._mark_answered()
-        self._sink.deliver(self, response, data)
+        if self._mark_answered():
+            self._sink.deliver(self, response, data)
 
-    def _mark_answered(self) -> None:
+    def _mark_answered(self) -> bool:
+        """False: the call has failed, and the response is dropped."""
         if self.answered:
+            if self._failed:
+                return False
             raise InvariantViolated(f"{self} is answered twice")
         self.answered = True
         self.on_gone = None  # it may refer to this call, and the cycle would keep the request alive
+        return True
 
     def __repr__(self) -> str:
         api = APIS[self.api_key].name
@@ -301,7 +353,7 @@ class Service(Protocol):
         ...
 
     def handle(self, call: Call) -> None:
-        """Answers the call, now or later. Must not block, and must not raise: what escapes ends the process."""
+        """Answers the call, now or later. Must not block. What it raises goes to `Call.fail`."""
         ...
 
 
@@ -323,12 +375,8 @@ def answer_read(call: Call, read: Callable[[Call], Any]) -> None:
         response = read(call)
     except RequestRejected as refusal_:
         call.reject(refusal_.code, refusal_.message)
-    except Exception:  # noqa: BLE001  one unusual request must not crash one node after another
-        _log.exception("unexpected error", operation=repr(call), request=call.shown())
-        call.reject(
-            ErrorCode.unknown_server_error,
-            "The request failed because of a bug; the node's log has the details.",
-        )
+    except Exception as error:  # noqa: BLE001  `fail` decides
+        call.fail(error)
     else:
         call.answer(response)
 
@@ -376,7 +424,7 @@ def handle_envelope(
     frame = outer.request.request_data
     if outer.uses_workers and len(frame) > LARGE_REQUEST_BYTES:
         Worker.DECODER.submit(
-            lambda: decoded_ahead(frame) if outer.connected() else decode_request, open_with
+            lambda: decoded_ahead(frame) if outer.connected() else decode_request, open_with, outer.fail
         )
     else:
         open_with(decode_request)
@@ -468,6 +516,9 @@ class _EnvelopeSink:
     def __init__(self, outer: Call, rests_on: Callable[[], int]) -> None:
         self._outer = outer
         self._rests_on = rests_on
+
+    def abandon(self, call: Call) -> None:
+        self._outer.reject(ErrorCode.unknown_server_error)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         moved = response is not None and says_moved(call.api_key, response)

@@ -39,13 +39,38 @@ class Worker(enum.Enum):
         except LookupError:
             limiters = {worker: trio.CapacityLimiter(1) for worker in Worker}
             _LIMITERS.set(limiters)
-        return await trio.to_thread.run_sync(_work, work, limiter=limiters[self], abandon_on_cancel=True)
+        began = False
 
-    def submit(self, work: Callable[[], T], then: Callable[[T], None]) -> None:
-        """Calls `then` in the event loop with the result of `work`. An exception of either ends the process."""
+        def in_thread() -> T:
+            nonlocal began
+            began = True
+            return _work(work)
+
+        try:
+            return await trio.to_thread.run_sync(in_thread, limiter=limiters[self], abandon_on_cancel=True)
+        except RuntimeError:
+            if began:
+                raise
+        return work()  # no thread can be started: a stall of the loop costs less than the node
+
+    def submit(
+        self,
+        work: Callable[[], T],
+        then: Callable[[T], None],
+        failed: Callable[[Exception], None] | None = None,
+    ) -> None:
+        """Calls `then` in the event loop with the result of `work`.
+
+        `failed` gets an exception of either. Without it, the exception ends the process.
+        """
 
         async def run() -> None:
-            then(await self.run(work))
+            try:
+                then(await self.run(work))
+            except Exception as error:
+                if failed is None:
+                    raise
+                failed(error)
 
         trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
 

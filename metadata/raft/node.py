@@ -22,6 +22,7 @@ from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.raft.applier import Applier, StateMachine
 from quorate.metadata.raft.core import pacing, replication, retention, takeover
 from quorate.metadata.raft.core.core import RaftCore
@@ -264,8 +265,9 @@ class RaftNode:
             nursery.start_soon(self._watch_space)
             nursery.start_soon(self._watch_retention)
             if self._cache is not None:
-                nursery.start_soon(self._cache.keep_current, lambda: self._cached(self._snapshot_source()))
-                nursery.start_soon(freeze_as_topics_change, self._image)
+                keep = partial(self._cache.keep_current, lambda: self._cached(self._snapshot_source()))
+                nursery.start_soon(keep_running, "writing the image cache", keep)
+                nursery.start_soon(keep_running, "collecting garbage", freeze_as_topics_change, self._image)
             task_status.started()
             while not self._stopped.is_set():
                 until, began = self._sleeps_until_ms, self.now_ms()

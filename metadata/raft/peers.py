@@ -15,6 +15,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
+    LOOKUP_ERRORS,
     ClientSecurity,
     ConnectFailed,
     Connection,
@@ -23,6 +24,7 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.network.link_pool import LinkPool
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.raft.core.effects import SendRequest
 from quorate.metadata.raft.core.events import Event, PeerFailure, RequestFailed, ResponseReceived
 from quorate.metadata.raft.core.messages import (
@@ -109,7 +111,7 @@ class PeerLinks:
         """The addresses of a host name; (None,) if there are fewer than two."""
         try:
             found = await trio.socket.getaddrinfo(endpoint.host, endpoint.port, type=trio.socket.SOCK_STREAM)
-        except OSError:
+        except (OSError, *LOOKUP_ERRORS):
             return (None,)
         hosts = list(dict.fromkeys(str(address[0]) for *_, address in found))
         return hosts if len(hosts) > 1 else (None,)
@@ -173,6 +175,10 @@ class PeerLinks:
             except RemoteProtocolError as error:
                 why = self._warn_unusable(endpoint, reply, error)
                 self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why))
+                return
+            except Exception as error:  # noqa: BLE001  the core needs a result for each request
+                survive(f"reading a response of {endpoint}", error)
+                self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=repr(error)))
                 return
             self._outcomes[endpoint.host, endpoint.port] = response.leader
             if self._warned:

@@ -44,6 +44,7 @@ from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.supervision import surviving
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
 from quorate.metadata.zookeeper.paths import parent_of
@@ -486,14 +487,14 @@ class KazooZooKeeper:
 
     def _tell(self, what: Callable[[], None], *_: object) -> None:
         with contextlib.suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(what)
+            self._token.run_sync_soon(_run_callback, what)
 
     def _changed(self, state: SessionState) -> None:
         if state is not self._state:
             self._state = state
             self._moved.set()
             for tell in list(self._listeners):
-                tell(state)
+                _run_callback(partial(tell, state))
 
     def _result(self, op: Op, result: Any) -> Result:
         match op:
@@ -551,3 +552,9 @@ def _known(code: int) -> ErrorCode:
         return ErrorCode(code)
     except ValueError:
         return ErrorCode.RUNTIME_INCONSISTENCY
+
+
+def _run_callback(callback: Callable[[], None]) -> None:
+    """An error that escapes here ends the event loop."""
+    with surviving("a callback of the ZooKeeper session"):
+        callback()

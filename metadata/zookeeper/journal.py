@@ -7,6 +7,7 @@
 another thread, between two calls of `seal`. A failed flush is fatal.
 """
 
+import contextlib
 from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
@@ -137,6 +138,11 @@ class Journal:
         """The file for the frames of a snapshot; then call `finish_snapshot`."""
         with failing_storage("writing a snapshot", self.directory):
             return self._files.open(self.directory / "snapshot.new", "replace")
+
+    def discard_snapshot(self) -> None:
+        """Frees the space of a snapshot that could not be finished."""
+        with contextlib.suppress(OSError):
+            self._files.remove(self.directory / "snapshot.new")
 
     def finish_snapshot(self, file: File, zxid: int) -> None:
         """Renames the snapshot, and deletes older files. May run in any thread."""

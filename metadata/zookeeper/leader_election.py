@@ -66,6 +66,7 @@ class Candidacy:
         self._mark = ""
         self._session = 0
         self._wake = trio.Event()
+        self._follows_state = False
         self._changes = 0
         """Counts changes of the session state: results from before a change are stale."""
 
@@ -75,7 +76,9 @@ class Candidacy:
         Raises:
             ZooKeeperError: NO_AUTH, INVALID_ACL, AUTH_FAILED: retries would not help.
         """
-        self._zookeeper.on_state(self._state_changed)
+        if not self._follows_state:  # it may run again after an error
+            self._follows_state = True
+            self._zookeeper.on_state(self._state_changed)
         try:
             while True:
                 self._wake = trio.Event()

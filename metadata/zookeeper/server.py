@@ -28,7 +28,9 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection_limits import MADE_ROOM, TOO_MANY
 from quorate.metadata.network.direct_socket import DirectSocket
+from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.raft.core.effects import Flush
+from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.log.files import File, Files, failing_storage, write_fully
 from quorate.metadata.zookeeper import four_letter_words
@@ -50,6 +52,7 @@ _WAITING: Final = 10_000
 """Limit of a client's responses that wait for a flush; above it, its requests are not read."""
 _SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
 """Size of the journal at which a snapshot is written."""
+_SNAPSHOT_RETRY_S: Final = 30.0
 _NODES_AT_ONCE: Final = 1000
 """Znodes of a snapshot that are encoded at once: takes some milliseconds of the event loop."""
 
@@ -103,9 +106,7 @@ class ZooKeeperServer:
         wall_ms: Callable[[], int] = clock.wall_ms,
         tls: ssl.SSLContext | None = None,
         snapshot_bytes: int = _SNAPSHOT_BYTES,
-        max_connections: int | None = None,
     ) -> None:
-        """`max_connections`: None is what the limit of open files allows."""
         self.journal: Final = journal
         self.service: Final = ZooKeeperService(state)
         self.snapshots = 0
@@ -116,7 +117,7 @@ class ZooKeeperServer:
         self._connections: dict[Client, _Connection] = {}
         self._without_session: dict[_Connection, None] = {}
         """The oldest first."""
-        self._max_connections = max_connections or connection_budget().connections
+        self._max_connections = connection_budget().connections
         self._warnings = RareWarnings("ZOOKEEPER")
         self._flush = FlushThread(journal.flush, self._flushed)
         self._began = 0.0
@@ -140,7 +141,7 @@ class ZooKeeperServer:
         """
         async with trio.open_nursery() as nursery:
             await nursery.start(self._flush.run)
-            nursery.start_soon(self._expire)
+            nursery.start_soon(keep_running, "expiring sessions", self._expire)
             nursery.start_soon(self._snapshot_when_wanted)
             for source in sources:
                 nursery.start_soon(self._accept, source, nursery)
@@ -191,6 +192,8 @@ class ZooKeeperServer:
             pass
         except* RemoteProtocolError as e:
             _log.warning("connection closed", client=connection.host, why=str(e.exceptions[0]))
+        except* Exception as errors:  # noqa: BLE001  `survive` decides
+            survive(f"serving {connection.host}", errors)
         finally:
             del self._connections[client]
             self._without_session.pop(connection, None)
@@ -341,20 +344,31 @@ class ZooKeeperServer:
         while True:
             await self._snapshot_wanted.wait()
             self._snapshot_wanted = trio.Event()
-            await self.write_snapshot()
+            while not await self.write_snapshot():  # noqa: ASYNC110  nothing announces that the disk has room
+                await trio.sleep(_SNAPSHOT_RETRY_S)
 
-    async def write_snapshot(self) -> None:
-        """Writes the current tree, while it keeps changing.
+    async def write_snapshot(self) -> bool:
+        """Writes the current tree, while it keeps changing. False: it failed, and the journal still has everything.
 
         Raises:
-            StorageFailed: as a flush does.
+            StorageFailed: the journal failed.
         """
         while self._flush.running:
             await self._flush_ended.wait()
         self.journal.roll()
+        try:
+            await self._write_snapshot_file()
+        except (StorageFailed, RuntimeError) as error:  # the latter: no thread can be started
+            self.journal.discard_snapshot()
+            cause = error.__cause__ or error
+            _log.error("a snapshot could not be written; retrying", why=str(cause), in_s=_SNAPSHOT_RETRY_S)
+            return False
+        return True
+
+    async def _write_snapshot_file(self) -> None:
+        file = self.journal.open_snapshot()
         drawing = SnapshotDrawing(self.service.state)
         began = trio.current_time()
-        file = self.journal.open_snapshot()
         try:
             position = 0
             while (part := drawing.next_frame(_NODES_AT_ONCE)) is not None:

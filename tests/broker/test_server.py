@@ -248,7 +248,7 @@ async def test_a_refused_read_has_its_apis_own_shape() -> None:
 
 
 async def test_a_request_that_trips_the_broker_is_answered_and_the_next_one_too(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, unexpected_errors: list[Exception]
 ) -> None:
     def tripped(*_: object) -> None:
         raise ZeroDivisionError
@@ -260,6 +260,7 @@ async def test_a_request_that_trips_the_broker_is_answered_and_the_next_one_too(
         assert answer.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["unexpected error"]
         assert (await world.ask(MetadataRequest(topics=None), 13)).error_code is ErrorCode.none
+    unexpected_errors.clear()
 
 
 async def test_topic_data_is_neither_advertised_nor_served() -> None:

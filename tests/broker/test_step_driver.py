@@ -61,3 +61,20 @@ async def test_every_deadline_is_met_whatever_a_float_makes_of_it(first: int, au
             await trio.sleep(3)
         nursery.cancel_scope.cancel()
     assert counter.woken == [begin + 700, begin + first]
+
+
+async def test_step_that_fails_is_repeated_after_a_pause(autojump_clock, nursery, unexpected_errors) -> None:
+    def step(event: str, now: int) -> list[str]:
+        if len(unexpected_errors) < 3:
+            raise KeyError("bug")
+        counter.driver._step = counter.step
+        return counter.step(event, now)
+
+    counter = Counter()
+    counter.driver.take("at 1000")
+    counter.driver._step = step
+    nursery.start_soon(counter.driver.run)
+    await trio.sleep(2)
+
+    assert counter.woken == [pytest.approx(1300, abs=3)]
+    unexpected_errors.clear()

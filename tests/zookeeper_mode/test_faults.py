@@ -133,3 +133,19 @@ async def test_one_mishap_at_any_call(kind: Fault | str, autojump_clock: MockClo
             break
         at, tried = at + STEP, tried + 1
     assert tried >= 10 // STEP
+
+
+async def test_controller_loads_again_after_a_bug(
+    autojump_clock: MockClock, monkeypatch, unexpected_errors
+) -> None:
+    async with world(brokers=(1,)) as w:
+        leader = await w.leader()
+        with monkeypatch.context() as patch:
+            patch.setattr("quorate.zookeeper_mode.watcher.Watcher.look", lambda _: 1 / 0)
+            with pytest.raises(Moved), trio.fail_after(600):
+                await leader.create("unlucky", replicas=1)
+            await until(lambda: unexpected_errors)
+        await trio.sleep(10)
+
+        assert await leader.create("after", replicas=1) == [ErrorCode.none]
+    unexpected_errors.clear()

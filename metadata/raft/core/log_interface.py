@@ -10,6 +10,7 @@ from typing import Final, Protocol
 
 import attrs
 
+from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -19,7 +20,7 @@ MAX_BATCHES_PER_READ: Final = 1_000
 """Of a read on the event loop: each batch has its cost, and a megabyte may have ten thousand of them."""
 
 
-class StorageFailed(Exception):
+class StorageFailed(FatalError):
     """The disk can no longer be trusted (failed fsync, I/O error, no space). The process ends."""
 
 

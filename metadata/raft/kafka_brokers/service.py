@@ -79,7 +79,7 @@ class KafkaServing:
                 due, call, asked, response = self._later[0]
                 await trio.sleep_until(due)
                 self._later.popleft()
-                self._send_fetched(call, asked, response)
+                call.guard(self._send_fetched)(call, asked, response)
 
     def is_meant(self, request: Any) -> bool:
         """Whether this class handles the request."""
@@ -97,7 +97,7 @@ class KafkaServing:
 
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
         self._check_replica(asked.replica)
-        self._node.receive(asked, self._quorum_meant(call), partial(self._fetched, call, asked))
+        self._node.receive(asked, self._quorum_meant(call), call.guard(partial(self._fetched, call, asked)))
 
     def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:
         if not isinstance(response, FetchResponse):
@@ -127,10 +127,16 @@ class KafkaServing:
                 continue
             call, asked, response = self._unconverted.popleft()
             if call.connected():
-                batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
-                await in_slices(chain.from_iterable(map(self._batches.convert, batches)), rest=0)
-                self._send_fetched(call, asked, attrs.evolve(response, batches=tuple(batches)))
+                try:
+                    await self._convert_and_send(call, asked, response)
+                except Exception as error:  # noqa: BLE001  `fail` decides
+                    call.fail(error)
             await trio.lowlevel.checkpoint()
+
+    async def _convert_and_send(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
+        batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
+        await in_slices(chain.from_iterable(map(self._batches.convert, batches)), rest=0)
+        self._send_fetched(call, asked, attrs.evolve(response, batches=tuple(batches)))
 
     def _send_fetched(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
         leader = self._leader_at(call, response.leader)
@@ -140,7 +146,9 @@ class KafkaServing:
         self._check_replica(asked.replica)
         # Positions in Kafka's format mean nothing to the core, which only checks whether the snapshot may be read.
         whether = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
-        self._node.receive(whether, self._quorum_meant(call), partial(self._may_read, call, asked))
+        self._node.receive(
+            whether, self._quorum_meant(call), call.guard(partial(self._may_read, call, asked))
+        )
 
     def _may_read(self, call: Call, asked: FetchSnapshotRequest, response: Response | None) -> None:
         if not isinstance(response, FetchSnapshotResponse):
@@ -148,7 +156,7 @@ class KafkaServing:
         elif response.error is not ErrorCode.none:
             self._send_chunk(call, asked, response)
         else:
-            on_chunk = partial(self._read, call, asked, response)
+            on_chunk = call.guard(partial(self._read, call, asked, response))
             most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.observer_answer_max_bytes)
             self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk, call.connected)
 

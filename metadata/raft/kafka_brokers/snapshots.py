@@ -97,8 +97,8 @@ class KafkaSnapshots:
                     continue
                 await self._serve(self._waiting.popleft())
         finally:
-            for one in self._made.values():
-                one.file.close()
+            while self._made:  # it may run again after an error
+                self._made.popitem()[1].file.close()
 
     def _found(self, snapshot_id: OffsetAndEpoch) -> _Made | None:
         made = self._made.pop(snapshot_id, None)

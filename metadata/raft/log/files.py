@@ -154,9 +154,10 @@ class RealFile:
             return
         found = os.fstat(fd)
         if found.st_nlink == 0 and found.st_size > _LARGE_BYTES:
-            threading.Thread(target=_free, args=(fd, self._path.parent), name="free", daemon=True).start()
-        else:
-            os.close(fd)
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                threading.Thread(target=_free, args=(fd, self._path.parent), name="free", daemon=True).start()
+                return
+        os.close(fd)
 
 
 def _free(fd: int, directory: Path) -> None:

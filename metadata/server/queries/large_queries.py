@@ -25,6 +25,7 @@ import trio
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call, answer_read
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
@@ -213,12 +214,20 @@ class SlowReads:
     async def run(self) -> None:
         """Runs until cancelled; a running thread is then abandoned."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._answer_postponed)
+            nursery.start_soon(keep_running, "answering postponed reads", self._answer_postponed)
             while True:
                 if self._waiting:
-                    await self._work_out(self._waiting.popleft())
+                    await self._answer_next()
                 else:
                     await self._wanted.park()
+
+    async def _answer_next(self) -> None:
+        question = self._waiting.popleft()
+        try:
+            await self._work_out(question)
+        except Exception as error:  # noqa: BLE001  also if no thread can be started
+            self.faults += 1
+            question.call.fail(error)
 
     async def _work_out(self, question: _Question) -> None:
         call = question.call

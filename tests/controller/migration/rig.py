@@ -56,7 +56,7 @@ def kafka_tree(name: str) -> dict[str, Any]:
     return load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines())
 
 
-class Killed(Exception):
+class Killed(BaseException):
     """The process is gone."""
 
 

@@ -510,3 +510,22 @@ async def test_a_paused_leader_that_wakes_up_writes_nothing(autojump_clock: obje
         await wake()
     assert {path: node.stat.mzxid for path, node in made.znodes().items()} == after
     both_sides_are_equal(made)
+
+
+async def test_bug_in_a_step_is_reported_and_the_copy_is_tried_again(
+    autojump_clock, unexpected_errors
+) -> None:
+    made = migration()
+    made.quorum.order(MigrationOrder.RUN)
+    sync = made.driver._sync
+
+    async def fails_once(*_: Any) -> None:
+        made.driver._sync = sync
+        raise RuntimeError("can't start new thread")
+
+    made.driver._sync = fails_once
+    await made.until(S.DUAL_WRITE)
+
+    both_sides_are_equal(made)
+    assert (made.driver.status.failures, len(unexpected_errors)) == (1, 1)
+    unexpected_errors.clear()

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+import structlog.testing
 import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import OPEN_ACL_UNSAFE
@@ -391,3 +392,41 @@ class TestTheDisk:
                 0 < running.recovered.transactions <= 502
             )  # what had come before it began is in the snapshot
             assert len(running.server.service.state.tree) == 3505
+
+
+async def test_snapshot_that_cannot_be_written_is_tried_again(
+    bench: Bench, tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.setattr("quorate.metadata.zookeeper.server._SNAPSHOT_RETRY_S", 0.01)
+    wire = await bench.connected()
+    (tmp_path / "snapshot.new").mkdir()
+    with structlog.testing.capture_logs() as logs, trio.fail_after(PATIENCE_S):
+        bench.server._snapshot_wanted.set()
+        while not any("could not be written" in line["event"] for line in logs):
+            assert await wire.ask(1, kazoo.Exists("/", None)) == 0
+        assert await wire.ask(2, create("/meanwhile")) == 0
+        (tmp_path / "snapshot.new").rmdir()
+
+        while not bench.server.snapshots:
+            assert await wire.ask(3, kazoo.Exists("/meanwhile", None)) == 0
+
+
+async def test_bug_in_a_request_costs_its_connection(bench: Bench, monkeypatch) -> None:
+    unlucky, other = await bench.connected(), await bench.connected()
+    with monkeypatch.context() as patch:
+        patch.setattr(type(bench.server.service), "handle", lambda *_, **__: 1 / 0)
+        await unlucky.send(1, create("/a"))
+        assert await unlucky.receive() is None
+
+    assert await other.ask(1, create("/a")) == 0
+
+
+async def test_full_server_closes_connections_without_a_session_then_refuses(bench: Bench) -> None:
+    bench.server._max_connections = 2
+    first, silent = await bench.connected(), await bench.wire()
+
+    second = await bench.connected()
+
+    assert await silent.receive() is None
+    assert await (await bench.wire()).receive() is None
+    assert [await first.ask(1, create("/a")), await second.ask(1, create("/b"))] == [0, 0]

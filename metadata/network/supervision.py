@@ -1,0 +1,66 @@
+"""Decides which errors end a running node (shell).
+
+Only a `FatalError` does, and any error in a turn of the Raft node, whose state is then unknown. Everything else costs
+one request, one connection, or one attempt of a task:
+
+    a request        `Call.fail`, `Call.guard`    its sender gets UNKNOWN_SERVER_ERROR
+    a connection     `surviving`                  it is closed; whoever opened it connects again
+    a task           `keep_running`               it starts again after a pause
+
+Each of them logs the error with its stack through `survive`.
+"""
+
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, Final
+
+import structlog
+import trio
+
+from quorate.metadata.errors import FatalError
+
+_FIRST_PAUSE_S: Final = 0.1
+_LONGEST_PAUSE_S: Final = 30.0
+
+_log = structlog.get_logger("node")
+
+
+def survive(operation: str, error: Exception, **fields: Any) -> None:
+    """Logs an unexpected error. Raises it instead if it is fatal, or is a group with a fatal one."""
+    is_group_with_fatal = isinstance(error, ExceptionGroup) and error.subgroup(FatalError) is not None
+    if isinstance(error, FatalError) or is_group_with_fatal:
+        raise error
+    _log.error("unexpected error", operation=operation, **fields, exc_info=error)
+
+
+@contextlib.contextmanager
+def surviving(operation: str) -> Iterator[None]:
+    """An error that is not fatal ends only the block."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001  `survive` decides
+        survive(operation, error)
+
+
+async def keep_running(operation: str, task: Callable[..., Awaitable[object]], *arguments: Any) -> None:
+    """Runs a task until it returns or is cancelled. After an error it starts again, with growing pauses."""
+    pause_s = _FIRST_PAUSE_S
+    while True:
+        began = trio.current_time()
+        try:
+            await task(*arguments)
+        except Exception as error:  # noqa: BLE001  `survive` decides
+            survive(operation, error)
+        else:
+            return
+        if trio.current_time() - began > _LONGEST_PAUSE_S:
+            pause_s = _FIRST_PAUSE_S
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+
+
+def supervise(
+    nursery: trio.Nursery, operation: str, task: Callable[..., Awaitable[object]], *arguments: Any
+) -> None:
+    """Starts a task under `keep_running`."""
+    nursery.start_soon(keep_running, operation, task, *arguments)
