@@ -6,14 +6,18 @@ all brokers at once.
 
 from quorate.broker.lifecycle import BrokerState
 from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.raft.disk.disk_speed import overdue
 from quorate.metadata.server.metrics.health import Checks
 
 
-def broker_checks(state: BrokerState, registration: BrokerRegistration | None) -> Checks:
+def broker_checks(
+    state: BrokerState, registration: BrokerRegistration | None, flush_overdue_ms: int | None = None
+) -> Checks:
     """`registration`: that of this broker in its own image."""
     return {
         "state": None if state is BrokerState.RUNNING else f"the broker's state is {state.name.lower()}",
         "registration": _registration(registration),
+        "disk": None if flush_overdue_ms is None else overdue(flush_overdue_ms),
     }
 
 

@@ -174,7 +174,9 @@ class _Broker:
                     certificates=self._certificates,
                     of_the_role=lambda: broker_samples(self._life.lifecycle, now_ms()),
                     readiness=lambda: broker_checks(
-                        self._life.lifecycle.state, self._machine.image.cluster.broker(self._config.node_id)
+                        self._life.lifecycle.state,
+                        self._machine.image.cluster.broker(self._config.node_id),
+                        self._parts.node.flush_overdue_ms,
                     ),
                     stop=stop,
                 )

@@ -7,20 +7,29 @@ from typing import Final
 
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Follower, Leader
+from quorate.metadata.raft.disk.disk_speed import overdue
 from quorate.metadata.server.metrics.health import Checks
 
 MAX_LAG_RECORDS: Final = 10_000
 """One request may write so many records, so a smaller limit would fail under ordinary load."""
 
 
-def controller_checks(core: RaftCore, applied: int, now_ms: int) -> Checks:
+def controller_checks(
+    core: RaftCore, applied: int, now_ms: int, flush_overdue_ms: int | None = None
+) -> Checks:
     """`applied`: the offset after the last applied record."""
     return {
         "quorum": _quorum(core, now_ms),
         "voter": None if core.is_voter else "this controller is an observer",
         "metadata": _metadata(core, applied),
-        "disk": "free space is below quorate.free.space.floor.bytes" if core.disk_low else None,
+        "disk": _disk(core, flush_overdue_ms),
     }
+
+
+def _disk(core: RaftCore, flush_overdue_ms: int | None) -> str | None:
+    if flush_overdue_ms is not None:
+        return overdue(flush_overdue_ms)
+    return "free space is below quorate.free.space.floor.bytes" if core.disk_low else None
 
 
 def _quorum(core: RaftCore, now_ms: int) -> str | None:

@@ -219,7 +219,9 @@ async def _serve_metrics(
             listeners=lambda: listeners,
             certificates=certificates,
             of_the_role=lambda: chain(controller_samples(active), health.samples()),
-            readiness=lambda: controller_checks(parts.node.core, parts.node.applied, now_ms()),
+            readiness=lambda: controller_checks(
+                parts.node.core, parts.node.applied, now_ms(), parts.node.flush_overdue_ms
+            ),
             stop=stop,
         )
     )

@@ -20,11 +20,12 @@ from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import ZERO_UUID, ReplicaKey
+from quorate.metadata.ids import ZERO_UUID, NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call, answer_read, handle_envelope
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
 from quorate.metadata.raft.core.messages import FetchResponse, Response
+from quorate.metadata.raft.disk.disk_speed import overdue
 from quorate.metadata.raft.fetch_codec import AnswerWriter
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
@@ -233,7 +234,7 @@ class ControllerServer:
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
-        seen = self._node.flushes.speed.observed()
+        seen = self._node.flushes.speed.observed(self._node.flush_overdue_ms)
         if self._node.core.leads:
             seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
@@ -248,6 +249,9 @@ class ControllerServer:
                 f"the disk of controller {self._node.core.id} is almost full, so it takes no changes; nothing was "
                 "done. Make room there, or try again: another controller takes over if one has room",
             )
+            return
+        if self._node.is_stalled:
+            call.reject(ErrorCode.not_controller, "The disk of this controller has stalled; ask another one.")
             return
         beats = isinstance(call.request, brokers.BrokerHeartbeatRequest)
         waits_ms = _HEARTBEAT_TIMEOUT_MS if beats else timeout_ms(call.request)
@@ -310,7 +314,9 @@ class ControllerServer:
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
         status = quorum_status(self._node.core, self._node.now_ms(), wall_ms())
-        conflicts = self._shared_ids().values() if status.leads else ()
-        return answer_describe_quorum(
-            attrs.evolve(status, remarks=(*status.remarks, *conflicts)), call.request
-        )
+        remarks = [*status.remarks, *(self._shared_ids().values() if status.leads else ())]
+        if (waited_ms := self._node.flush_overdue_ms) is not None:
+            remarks.append(f"controller {self._node.core.id} has a stalled disk: {overdue(waited_ms)}")
+        if self._node.is_stalled and status.leads:
+            status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
+        return answer_describe_quorum(attrs.evolve(status, remarks=tuple(remarks)), call.request)

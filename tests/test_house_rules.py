@@ -219,6 +219,7 @@ def test_folders_can_be_surveyed() -> None:
         "clock",
         "errors",
         "ids",
+        "slices",
         "values",
     ]
 

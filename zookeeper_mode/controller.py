@@ -432,7 +432,7 @@ class ZooKeeperController:
             return False
         with trio.CancelScope(shield=True):  # its request has left the queue, and needs a response
             turn, plan = await Worker.WRITES.run(partial(_run_and_plan, active, long_turn))
-        await self._write(active, turn, plan, watcher)
+        await self._write(active, turn, plan, watcher)  # pyright: ignore[reportPossiblyUnboundVariable]  shielded
         return True
 
     async def _write(self, active: _Active, turn: Turn, plan: Callable[[], _Plan], watcher: Watcher) -> None:

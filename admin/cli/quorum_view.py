@@ -37,7 +37,13 @@ from quorate.metadata.protocol.raft import (
     FetchRequest,
     FetchTopic,
 )
-from quorate.metadata.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH, is_slow, verdict
+from quorate.metadata.raft.disk.disk_speed import (
+    OBSERVED_FLUSH,
+    OBSERVED_OVERDUE,
+    SLOW_FLUSH,
+    is_slow,
+    verdict,
+)
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM, WAY_OUT, Quorum, objection, quorums
 
 NO_REPLICA: Final = ReplicaKey(NodeId(-1))
@@ -66,6 +72,8 @@ class Replica:
     """The median flush time that the node reports; None: not reported."""
     flush_slow_ms: int | None = None
     """From this time on the node considers its disk slow."""
+    disk_stalled: bool = False
+    """It reports a flush that is overdue. Its remark says for how long."""
     error: str | None = None
     not_asked: str | None = None
     """Why it could not be asked, although it is probably running."""
@@ -77,6 +85,8 @@ class Replica:
         """The state in one word. A node that does not answer is unreachable, whatever the leader reports."""
         if self.error is not None:
             return "unreachable"
+        if self.disk_stalled:
+            return "disk stalled"
         if self.leaderless:
             return "answers"
         if self.fetched_ms_ago is not None and self.fetched_ms_ago > BEHIND_MS:
@@ -448,7 +458,7 @@ def flush_question(node_id: int) -> DescribeConfigsRequest:
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER,
         resource_name=str(node_id),
-        configuration_keys=(SLOW_FLUSH, OBSERVED_FLUSH),
+        configuration_keys=(SLOW_FLUSH, OBSERVED_FLUSH, OBSERVED_OVERDUE),
     )
     return DescribeConfigsRequest(resources=(resource,))
 
@@ -463,6 +473,7 @@ def with_flushes(replica: Replica, answer: DescribeConfigsResponse | Failure) ->
         replica,
         flush_median_ms=int(taken) if taken else None,
         flush_slow_ms=int(slow) if slow else None,
+        disk_stalled=OBSERVED_OVERDUE in values,
     )
 
 

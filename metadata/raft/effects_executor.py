@@ -5,12 +5,14 @@ changed its state, and a core that is ahead of its disk must never send again.
 """
 
 import uuid
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Protocol
 
 import attrs
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Offset
+from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.effects import (
     Effects,
     Flush,
@@ -66,27 +68,37 @@ class EffectHandler(Protocol):
     def warn(self, text: str) -> None: ...
 
 
+DiskCall = Callable[[], None]
+"""Waits for the disk. Any thread may make the call; the next effect must wait for its end."""
+
+
 def carry_out(effects: Effects, handler: EffectHandler) -> SnapshotInstalled | None:
     """Executes the effects of a step. The returned event, if any, must be the core's next one."""
-    installed: SnapshotInstalled | None = None
+    installed = None
+    for step in effect_steps(effects, handler):
+        if isinstance(step, SnapshotInstalled):
+            installed = step
+        else:
+            step()
+    return installed
+
+
+def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall | SnapshotInstalled]:
+    """As `carry_out`, but the caller makes the calls that wait for the disk. The event, if any, comes last."""
     for note in effects.notes:
         handler.note(note)
     for warning in effects.warnings:
         handler.warn(warning)
     if effects.election is not None:
-        handler.write_election(effects.election)
+        yield partial(handler.write_election, effects.election)
     if effects.truncate_to is not None:
-        handler.wait_for_flush()
-        handler.log.truncate_to(effects.truncate_to)
+        yield partial(_truncate, handler, effects.truncate_to)
     if effects.snapshot_chunk is not None:
         chunk = effects.snapshot_chunk
-        handler.log.write_snapshot_chunk(chunk.snapshot_id, chunk.position, chunk.data)
+        yield partial(handler.log.write_snapshot_chunk, chunk.snapshot_id, chunk.position, chunk.data)
+    installed = None
     if effects.install_snapshot is not None:
-        handler.wait_for_flush()
-        try:
-            handler.log.install_snapshot(effects.install_snapshot)
-        except CorruptBatch as problem:
-            handler.note(f"the fetched snapshot {effects.install_snapshot} is damaged: {problem}")
+        yield partial(_install, handler, effects.install_snapshot)
         installed = SnapshotInstalled(handler.log.summary())
     if effects.append:
         handler.log.append(effects.append, effects.flushed_to)
@@ -99,10 +111,24 @@ def carry_out(effects: Effects, handler: EffectHandler) -> SnapshotInstalled | N
     for answer in effects.reads:
         handler.answer_read(answer)
     if effects.drop_prefix is not None:
-        handler.log.drop_prefix(effects.drop_prefix.start, effects.drop_prefix.snapshots)
+        yield partial(handler.log.drop_prefix, effects.drop_prefix.start, effects.drop_prefix.snapshots)
     if effects.superseded_by is not None:
         handler.superseded(effects.superseded_by)
-    return installed
+    if installed is not None:
+        yield installed
+
+
+def _truncate(handler: EffectHandler, end: Offset) -> None:
+    handler.wait_for_flush()
+    handler.log.truncate_to(end)
+
+
+def _install(handler: EffectHandler, snapshot_id: OffsetAndEpoch) -> None:
+    handler.wait_for_flush()
+    try:
+        handler.log.install_snapshot(snapshot_id)
+    except CorruptBatch as problem:
+        handler.note(f"the fetched snapshot {snapshot_id} is damaged: {problem}")
 
 
 def _send(effects: Effects, handler: EffectHandler) -> None:

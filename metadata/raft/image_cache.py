@@ -26,7 +26,7 @@ from crc32c import crc32c
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.packed import FORM, pack_image, unpack_image
-from quorate.metadata.raft.core.core import LogState
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES, File, Files, read_fully, write_fully
 from quorate.metadata.raft.log.layout import IMAGE_CACHE, PART_SUFFIX
 from quorate.metadata.slices import Slices

@@ -6,12 +6,14 @@ flushed once (group commit, without a linger timer).
 
 The `StateMachine` (the controller, or a broker's metadata loader) is notified of commits, snapshots and leaders. Long
 work is done in slices: applying the log (`applier`), writing a snapshot (`snapshot_writer`).
+
+While a step waits for a stalled disk (`disk_calls`), the node is suspended: it takes no turns, like a paused process.
 """
 
 import math
 import uuid
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final, Protocol
 
@@ -41,6 +43,7 @@ from quorate.metadata.raft.core.events import (
     RetentionReached,
     ShutdownRequested,
     SnapshotCreated,
+    SnapshotInstalled,
     SpaceChanged,
     Started,
     TimePassed,
@@ -52,10 +55,11 @@ from quorate.metadata.raft.core.retention import RetentionLimits
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.raft.disk.disk_calls import DiskCall
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.raft.effects_executor import carry_out
+from quorate.metadata.raft.effects_executor import effect_steps
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.old_objects import freeze_as_topics_change
 from quorate.metadata.raft.snapshot_writer import SnapshotSource, Snapshotter
@@ -64,13 +68,18 @@ _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
 """Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
 it would wait for as many turns of the node."""
-_SPACE_CHECK_S: Final = 1.0
+_EVENTS_MS: Final = 50
+"""How long a turn takes events; the rest wait for the next one."""
+_SUSPENDED_INBOX: Final = 1_000
+"""A suspended node drops the requests beyond this many: their senders have timed out long ago."""
+_DISK_CHECK_S: Final = 1.0
 _RETENTION_CHECK_S: Final = 60.0
 """As in Kafka; also after each snapshot by this node."""
 _ROUNDING_S: Final = 1e-5
 
 Reply = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
+Steps = Iterator[Callable[[], None] | SnapshotInstalled]
 
 
 class Superseded(Exception):
@@ -111,25 +120,20 @@ class RaftNode:
         retention_limits: RetentionLimits | None = None,
         disk_speed: DiskSpeed | None = None,
         cache: ImageCache | None = None,
+        check_files: Callable[[], None] = lambda: None,
     ) -> None:
+        """`check_files` raises StorageFailed if the files of the log were removed or replaced."""
         self.core = core
         self.log = log
         self._elections = elections
         self._transport = transport
         self._machine = machine
         self._cache = cache
+        self._check_files = check_files
         self.space = FreeSpace(
             log.free_bytes, free_space_floor_bytes, None if cache is None else cache.give_way
         )
-        self.snapshots = Snapshotter(
-            core,
-            log,
-            schedule,
-            self.space,
-            source=self._snapshot_source,
-            before_finish=self._cache_with,
-            on_created=self._on_snapshot_created,
-        )
+        self.snapshots = self._snapshotter(schedule)
         self._retention_limits = retention_limits or RetentionLimits()
         self._clock: Callable[[], float] = trio.current_time
         self._inbox: deque[Event] = deque()
@@ -147,6 +151,8 @@ class RaftNode:
         self._single_client = False
         """Whether the last proposal came from a single request: then there is nothing to batch."""
         self._failure: BaseException | None = None
+        self._suspended: tuple[DiskCall, Steps] | None = None
+        """The call that the node waits for, and the effects after it."""
         self._replies: dict[Token, Reply] = {}
         self._last_token = 0
         self._reads: dict[ReadId, Callable[[bool], None]] = {}
@@ -168,7 +174,9 @@ class RaftNode:
         self._run_turn_if_idle()
 
     def receive(self, request: Request, cluster_id: str | None, reply: Reply) -> None:
-        """Handles a peer's request. `reply` is called once, unless the node stops first."""
+        """Handles a peer's request. `reply` is called once, unless the node stops first or stays suspended."""
+        if self._suspended is not None and len(self._inbox) >= _SUSPENDED_INBOX:
+            return
         self._last_token += 1
         token = Token(self._last_token)
         self._replies[token] = reply
@@ -207,6 +215,9 @@ class RaftNode:
     def confirm_read(self, tell: Callable[[bool], None]) -> None:
         """Calls `tell(True)` once the image has everything that was acknowledged before this call, on any node;
         `tell(False)` if this node is not the leader, or was deposed meanwhile."""
+        if self.is_stalled:
+            tell(False)
+            return
         self._last_read_id += 1
         read_id = ReadId(self._last_read_id)
         self._reads[read_id] = tell
@@ -234,9 +245,23 @@ class RaftNode:
         """The leader, as clients may know it. This node names itself only once it is active: before that its image may
         lack the last records that former leaders acknowledged."""
         leader = self.leader
-        return (
-            LeaderAndEpoch(leader.epoch) if self.core.leads and self.claimed_epoch != leader.epoch else leader
-        )
+        if self.core.leads and (self.claimed_epoch != leader.epoch or self.is_stalled):
+            return LeaderAndEpoch(leader.epoch)
+        return leader
+
+    @property
+    def flush_overdue_ms(self) -> int | None:
+        """How long the node has waited for its disk; None unless that is too long."""
+        now, log = self.now_ms(), self.core.log
+        began = log.flush_began_ms if log.flush_running else now
+        if self._suspended is not None:
+            began = min(began, self._suspended[0].began_ms)
+        return now - began if now - began >= self.core.flush_timeout_ms else None
+
+    @property
+    def is_stalled(self) -> bool:
+        """Suspended for so long that the quorum has gone on without it."""
+        return self._suspended is not None and self.flush_overdue_ms is not None
 
     @property
     def high_watermark(self) -> Offset | None:
@@ -260,9 +285,10 @@ class RaftNode:
             nursery.start_soon(self.snapshots.run)
             self._clock = trio.lowlevel.current_clock().current_time
             self.snapshots.schedule.begin(now_ms())
+            nursery.start_soon(self._join_disk_call)
             self._step(Started())
             self._check_space()
-            nursery.start_soon(self._watch_space)
+            nursery.start_soon(self._watch_disk)
             nursery.start_soon(self._watch_retention)
             if self._cache is not None:
                 keep = partial(self._cache.keep_current, lambda: self._cached(self._snapshot_source()))
@@ -308,6 +334,9 @@ class RaftNode:
 
     def _wakes_at_s(self) -> float:
         """A little after the deadline, because `now_ms` rounds down."""
+        if self._suspended is not None:
+            self._sleeps_until_ms = None
+            return math.inf
         core_ms, machine_ms = self._core_deadline(), self._machine.next_deadline()
         until_ms = (
             machine_ms if core_ms is None or (machine_ms is not None and machine_ms < core_ms) else core_ms
@@ -349,6 +378,15 @@ class RaftNode:
 
     def _turn(self) -> None:
         self._in_turn, self._unfinished = True, False
+        if self._suspended is not None and self._suspended[0].has_ended():
+            (_, steps), self._suspended = self._suspended, None
+            self._execute(steps)
+        busy = self._suspended is None and self._work()
+        self._in_turn = False
+        self._unfinished = self._suspended is None and (self._unfinished or busy or bool(self._inbox))
+
+    def _work(self) -> bool:
+        """True: committed records are left to apply."""
         if self._inbox:
             self._take_events()  # each step also checks the timers
             now = self.now_ms()
@@ -357,6 +395,8 @@ class RaftNode:
             deadline = self._core_deadline()
             if deadline is not None and deadline <= now:
                 self._step(TimePassed())
+        if self._suspended is not None:
+            return False
         busy = self._applier.run_slice()
         if self._confirmed:
             self._answer_confirmed()
@@ -368,18 +408,25 @@ class RaftNode:
             self._single_client = wanted <= 1
             self._step(Proposed(batches[0].epoch, tuple(batches)))
             self._take_events()  # its flush may have ended
+            if self._is_suspended():
+                return False
             busy = self._applier.run_slice()
             if self._confirmed:
                 self._answer_confirmed()
         self.snapshots.start_if_due(now)
         if self.core.shutting_down and self.core.shutdown_complete:
             self._handed_over.set()
-        self._in_turn = False
-        self._unfinished = self._unfinished or busy or bool(self._inbox)
+        return busy
+
+    def _is_suspended(self) -> bool:
+        return self._suspended is not None
 
     def _take_events(self) -> None:
-        while self._inbox:
-            self._step(self._inbox.popleft())
+        inbox, until = self._inbox, self.now_ms() + _EVENTS_MS
+        while inbox and self._suspended is None:
+            self._step(inbox.popleft())
+            if inbox and self.now_ms() >= until:
+                return
 
     def _core_deadline(self) -> int | None:
         if not self._core_asked:
@@ -388,9 +435,29 @@ class RaftNode:
 
     def _step(self, event: Event) -> None:
         self._core_asked = False
-        following: Event | None = event
-        while following is not None:
-            following = carry_out(self.core.step(following, self.now_ms()), self)
+        self._execute(effect_steps(self.core.step(event, self.now_ms()), self))
+
+    def _execute(self, steps: Steps) -> None:
+        for step in steps:
+            if isinstance(step, SnapshotInstalled):
+                self._step(step)
+                return
+            call = DiskCall(step, self._on_disk_call_ended)
+            if not call.has_ended():
+                self._suspended = call, steps
+                return
+            self._check_space()  # a fetched snapshot fills a disk within a second
+
+    def _on_disk_call_ended(self) -> None:
+        if self._suspended is not None:
+            self._run_turn_later()
+
+    async def _join_disk_call(self) -> None:
+        try:
+            await trio.sleep_forever()
+        finally:
+            if self._suspended is not None:
+                await self._suspended[0].join()
 
     # ---- EffectHandler -------------------------------------------------------------------------------
 
@@ -433,15 +500,17 @@ class RaftNode:
     def warn(self, text: str) -> None:
         self._notes.warning(text)
 
-    # ---- free disk space -----------------------------------------------------------------------------
+    # ---- the disk ------------------------------------------------------------------------------------
 
-    async def _watch_space(self) -> None:
+    async def _watch_disk(self) -> None:
         while True:
-            await trio.sleep(_SPACE_CHECK_S)
-            self._check_space()
-            status_change = self._flushes.speed.status_change(self.now_ms())
+            await trio.sleep(_DISK_CHECK_S)
+            status_change = self._flushes.speed.status_change(self.now_ms(), self.flush_overdue_ms)
             if status_change is not None:
                 self._notes.warning(status_change)
+            if self._suspended is None:  # otherwise a thread is changing the files
+                self._check_files()
+                self._check_space()
 
     def _check_space(self) -> None:
         space = self.space
@@ -461,8 +530,7 @@ class RaftNode:
             await trio.sleep(_RETENTION_CHECK_S)
 
     def _delete_old_snapshots(self) -> None:
-        wall_now_ms = wall_ms()
-        oldest = retention.oldest_kept(self.log.use(), self._retention_limits, wall_now_ms)
+        oldest = retention.oldest_kept(self.log.use(), self._retention_limits, wall_ms())
         if oldest is not None:
             self.submit(RetentionReached(oldest))
 
@@ -515,6 +583,17 @@ class RaftNode:
             self._machine.on_claimed(self._claimed, self.core.log.end.offset)
 
     # ---- this node's snapshots -----------------------------------------------------------------------
+
+    def _snapshotter(self, schedule: SnapshotSchedule) -> Snapshotter:
+        return Snapshotter(
+            self.core,
+            self.log,
+            schedule,
+            self.space,
+            source=self._snapshot_source,
+            before_finish=self._cache_with,
+            on_created=self._on_snapshot_created,
+        )
 
     def _snapshot_source(self) -> SnapshotSource | None:
         """None while the node catches up: a snapshot or a cache would be old before it is written."""

@@ -215,6 +215,7 @@ def assemble(
         disk_speed=DiskSpeed(config.slow_flush_ms),
         retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
         cache=_image_cache(config, directory),
+        check_files=directory.check_files,
     )
     return Assembled(directory=directory, node=node, links=links, login=login)
 

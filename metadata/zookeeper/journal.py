@@ -18,6 +18,7 @@ import attrs
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError, check
 from quorate.metadata.raft.core.log_interface import nothing_more
 from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
 from quorate.metadata.raft.log.files import File, Files, RealFiles, failing_storage, read_whole, write_fully
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.zookeeper.journal_format import (
@@ -76,6 +77,9 @@ class Journal:
         self._flushed_zxid = zxid
         self._gathered = Writer()
         self._sealed: tuple[bytes, int] = (b"", zxid)
+        self._path = directory / f"journal.{_numbered(files, directory, 'journal')[-1]:016x}"
+        self._snapshot_zxid = max(_numbered(files, directory, "snapshot"), default=None)
+        self._probe = TailProbe()
 
     @property
     def flushed_zxid(self) -> int:
@@ -129,7 +133,7 @@ class Journal:
             self._file.ftruncate(self._end)
             self._file.fsync()
             self._file.close()
-            self._file = self._files.open(name, "replace")
+            self._file, self._path = self._files.open(name, "replace"), name
             self._files.sync_directory(self.directory)
         self._end = self._room = 0
         self.bytes_since_snapshot = 0
@@ -151,7 +155,25 @@ class Journal:
             file.close()
             self._files.rename(self.directory / "snapshot.new", self.directory / f"snapshot.{zxid:016x}")
             self._files.sync_directory(self.directory)
+            self._snapshot_zxid = zxid
             remove_superfluous(self._files, self.directory)
+
+    def check_files(self) -> None:
+        """Checks that a restart would find the journal and the newest snapshot.
+
+        Raises:
+            StorageFailed: a file was removed or replaced, or an I/O error.
+        """
+        needed, end = self._snapshot_zxid, self._end
+        try:
+            check_named(self._files, self._path, self._file, end)
+            self._probe.check(self._path, self._file, end)
+            with checking(self.directory):
+                if needed and max(_numbered(self._files, self.directory, "snapshot"), default=0) < needed:
+                    raise FileLost(self.directory / f"snapshot.{needed:016x}", "removed")
+            self._lock.renew(self._files, self.directory)
+        except FileLost as lost:
+            raise FileLost(lost.path, lost.how, _WAY_OUT) from lost
 
     def close(self) -> None:
         """Unflushed transactions are lost; they were not acknowledged."""

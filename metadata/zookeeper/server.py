@@ -50,6 +50,7 @@ _UNREAD_BYTES: Final = 4 * 1024 * 1024
 """Limit of unsent responses to a client; above it, its requests are not read."""
 _WAITING: Final = 10_000
 """Limit of a client's responses that wait for a flush; above it, its requests are not read."""
+_FILE_CHECK_S: Final = 1.0
 _SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
 """Size of the journal at which a snapshot is written."""
 _SNAPSHOT_RETRY_S: Final = 30.0
@@ -142,6 +143,7 @@ class ZooKeeperServer:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._flush.run)
             nursery.start_soon(keep_running, "expiring sessions", self._expire)
+            nursery.start_soon(self._watch_files)
             nursery.start_soon(self._snapshot_when_wanted)
             for source in sources:
                 nursery.start_soon(self._accept, source, nursery)
@@ -339,6 +341,11 @@ class ZooKeeperServer:
             for session in self.service.expire(now_ms=now_ms, time_ms=self._wall_ms()):
                 _log.info("session expired", session=f"{session:#x}")
             self._move()
+
+    async def _watch_files(self) -> None:
+        while True:
+            await trio.sleep(_FILE_CHECK_S)
+            self.journal.check_files()
 
     async def _snapshot_when_wanted(self) -> None:
         while True:

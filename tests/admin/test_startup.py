@@ -34,8 +34,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--version",), 0, set(), 4),
         (("--help",), 0, _PARSER, 8),
         (("storage", "random-uuid"), 0, _PARSER, 15),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 43),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 52),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 45),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 54),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -60,6 +60,8 @@ class Behind:
     def __init__(self) -> None:
         self.core = Bench().core
         self.claimed_epoch: Epoch | None = None
+        self.is_stalled = False
+        self.flush_overdue_ms: int | None = None
         self.image = MetadataImage.EMPTY
         self.caught_up_image: MetadataImage | None = self.image
         self.leader = LeaderAndEpoch(Epoch(0))

@@ -301,6 +301,7 @@ def test_a_resigned_leader_says_so_until_it_is_heard() -> None:
 def test_a_resigned_leader_waits_an_election_timeout_then_asks() -> None:
     """KIP-595: resigned until a new leader, or its election timeout."""
     bench = resigned()
+    bench.flushed()  # a voter does not stand while its flush is overdue
     role = bench.core.role
     assert isinstance(role, Resigned)
     assert 1_000 <= role.election_deadline_ms - bench.now_ms < 2_000

@@ -136,13 +136,14 @@ def test_older_snapshots_go_with_the_log_before_them() -> None:
     assert bench.core.log.snapshots == (NEW, third)
 
 
-def test_a_snapshot_that_is_there_or_older_than_the_log_changes_nothing() -> None:
+def test_a_snapshot_that_is_there_or_older_than_the_log_is_not_added() -> None:
     """KIP-630: one of an offset below the log's start is of no use."""
     bench = Bench(snapshots=(OLD, NEW))
-    for one in (NEW, OffsetAndEpoch(Offset(3), Epoch(3))):
+    useless = OffsetAndEpoch(Offset(3), Epoch(3))
+    for one, dropped in ((NEW, None), (useless, DropPrefix(OLD.offset, (useless,)))):
         bench.step(SnapshotCreated(one))
         assert bench.core.log.snapshots == (OLD, NEW)
-        assert bench.last.drop_prefix is None
+        assert bench.last.drop_prefix == dropped
 
 
 # ---- when the leader sends one

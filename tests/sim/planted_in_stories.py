@@ -11,8 +11,9 @@ from unittest.mock import patch
 
 from quorate.metadata.ids import NodeId, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core import membership, replication
-from quorate.metadata.raft.core.core import LogState, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import LogSummary
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.roles import Candidate, Leader, Prospective
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterHistory, VoterSet
 from quorate.metadata.records import VotersRecord

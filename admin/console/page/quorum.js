@@ -6,7 +6,7 @@ import { card, code, empty, hint, number, pill, plural, table } from "./parts.js
 import { link } from "./route.js";
 import { dateTime, duration } from "./time.js";
 
-const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad" })[state] ?? "warn";
+const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "disk stalled": "bad" })[state] ?? "warn";
 
 export async function quorumView(query, status) {
   const live = !query.at && status.quorum;

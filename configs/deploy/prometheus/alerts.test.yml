@@ -200,6 +200,32 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: quorate_log_flush_overdue_seconds{job="quorate", instance="a"}
+        values: 0 3 0 40
+    alert_rule_test:
+      - {alertname: QuorateDiskStalled, eval_time: 1m, exp_alerts: []}
+      - alertname: QuorateDiskStalled
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical, instance: a}
+            exp_annotations:
+              summary: A flush does not end, so this node does not count towards a majority. Restart no other voter.
+
+  - interval: 1m
+    input_series:
+      - series: quorate_snapshot_failures_total{job="quorate", instance="a"}
+        values: 0 1x10 2+1x10
+    alert_rule_test:
+      - {alertname: QuorateSnapshotFailing, eval_time: 7m, exp_alerts: []}
+      - alertname: QuorateSnapshotFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: Snapshots cannot be written, so the log grows. The node's log has the reason.
+
+  - interval: 1m
+    input_series:
       - series: quorate_disk_slow{job="quorate", instance="a"}
         values: 0x6 1x2 1x9
     alert_rule_test:

@@ -90,6 +90,19 @@ groups:
         annotations:
           summary: The node refuses writes. Free some space or enlarge the volume.
 
+      - alert: QuorateDiskStalled
+        expr: quorate_log_flush_overdue_seconds > 10
+        labels: {severity: critical}
+        annotations:
+          summary: A flush does not end, so this node does not count towards a majority. Restart no other voter.
+
+      - alert: QuorateSnapshotFailing
+        expr: increase(quorate_snapshot_failures_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Snapshots cannot be written, so the log grows. The node's log has the reason.
+
       - alert: QuorateDiskSlow
         expr: quorate_disk_slow == 1
         for: 5m

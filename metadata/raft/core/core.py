@@ -9,6 +9,7 @@ same events, times and `random.Random` give the same effects. The parts:
 - `snapshots`   fetching snapshots (FetchSnapshot), deleting old log and snapshots
 - `pacing`      when observers are answered
 - `takeover`    voters that still replay their log do not lead
+- `disk_health` voters with a full or stalled disk do not lead
 - `read_index`  linearizable reads
 - `addresses`   the addresses of the other voters
 - `membership`  changes of the voter set (AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter)
@@ -39,6 +40,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.raft.core import (
     addresses,
+    disk_health,
     elections,
     joining,
     membership,
@@ -53,7 +55,6 @@ from quorate.metadata.raft.core import (
 from quorate.metadata.raft.core.counters import Tally
 from quorate.metadata.raft.core.effects import Effects, Peer, SendRequest, SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Correlation,
@@ -77,6 +78,7 @@ from quorate.metadata.raft.core.events import (
     Token,
 )
 from quorate.metadata.raft.core.log_interface import LogSummary
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochRequest,
@@ -102,7 +104,7 @@ from quorate.metadata.raft.core.roles import (
     Unattached,
 )
 from quorate.metadata.raft.core.transitions import Why, next_role
-from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
+from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.values import value_class
 
 _TEXTS_KEPT: Final = 64
@@ -152,38 +154,6 @@ class QuorumConfig:
     suspicion_delay_ms: tuple[int, int] = (10, 150)
 
 
-@attrs.define(eq=False)
-class LogState:
-    """The core's metadata of its own log; the shell holds the bytes."""
-
-    start: Offset
-    end: OffsetAndEpoch
-    epochs: EpochHistory
-    snapshots: tuple[OffsetAndEpoch, ...]
-    voters: VoterHistory
-    flushed_end: Offset
-    generation: int = 0
-    """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
-    flush_running: bool = False
-
-    @classmethod
-    def of(cls, summary: LogSummary) -> "LogState":
-        """From disk. Recovery ends with an fsync, so all of it is durable."""
-        return cls(
-            start=summary.start,
-            end=summary.end,
-            epochs=EpochHistory.of(summary.epochs),
-            snapshots=summary.snapshots,
-            voters=VoterHistory.of(summary.control),
-            flushed_end=summary.end.offset,
-        )
-
-    @property
-    def newest_snapshot(self) -> OffsetAndEpoch | None:
-        """The newest snapshot that may be sent: 0-0 never is."""
-        return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
-
-
 @value_class
 class Outstanding:
     """A request without a response yet."""
@@ -213,6 +183,7 @@ class RaftCore:
         self.config = config
         self.id: NodeId = config.replica.id
         self.quorum_name: Final = quorum_name(config.cluster_id, config.recovery_id)
+        self.flush_timeout_ms: Final = max(disk_health.MIN_FLUSH_TIMEOUT_MS, config.fetch_timeout_ms)
         self.warned: set[str] = set()
         """The texts that `warn_once` has logged."""
         self.rng = rng
@@ -231,6 +202,8 @@ class RaftCore:
         self.installing: OffsetAndEpoch | None = None
         self.disk_low = False
         """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
+        self.flush_overdue = False
+        """The running flush has taken too long: the replica does not stand for election."""
         self.replaying = False
         """The state machine is far behind the log."""
         self.prompt_until_ms = 0
@@ -276,6 +249,8 @@ class RaftCore:
         """When `TimePassed` is due next; None: only another event changes anything."""
         role = self.role
         deadlines: list[int | None] = [pending.deadline_ms for pending in self.outstanding.values()]
+        if self.log.flush_running and not self.flush_overdue:
+            deadlines.append(self.log.flush_began_ms + self.flush_timeout_ms)
         if self.twin.is_passive:
             deadlines.append(self.twin.until_ms)
         if self._may_change_voters():
@@ -381,8 +356,9 @@ class RaftCore:
 
     @property
     def may_stand(self) -> bool:
-        """Whether it may start an election: not with a full disk, during shutdown, or as a possible copy."""
-        return self.is_electable and not self.disk_low and not self.shutting_down and not self.twin.is_passive
+        """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
+        unfit = self.disk_low or self.flush_overdue or self.shutting_down or self.twin.is_passive
+        return self.is_electable and not unfit
 
     @property
     def leads(self) -> bool:
@@ -426,7 +402,7 @@ class RaftCore:
                     elections.resign(self, now_ms, event.reason)
             case SpaceChanged(low=low):
                 self.disk_low = low
-                elections.on_space_changed(self, now_ms)
+                disk_health.on_space_changed(self, now_ms)
             case ReplayChanged():
                 self.replaying = event.behind
             case CommitAwaited():
@@ -447,6 +423,8 @@ class RaftCore:
             for event in twins.released(self, now_ms):
                 self._on_request(event, now_ms)
             twins.poll(self, now_ms)
+        if self.log.flush_running:
+            disk_health.poll_flush(self, now_ms)
         elections.poll(self, now_ms)
         if self._may_change_voters():
             membership.poll(self, now_ms)

@@ -584,22 +584,6 @@ def resign(core: "RaftCore", now_ms: int, reason: str) -> None:
         core.send(peer, _end_request(core, resigned), now_ms)
 
 
-def on_space_changed(core: "RaftCore", now_ms: int) -> None:
-    """A leader with a full disk resigns if enough other voters fetch; a voter with a full disk does not fetch."""
-    core.note("is below its free-space floor" if core.disk_low else "has room on its disk again")
-    role = core.role
-    if not core.disk_low or not isinstance(role, Leader):
-        return
-    recent = now_ms - core.config.fetch_timeout_ms
-    fit = [
-        one
-        for one in role.progress.values()
-        if core.voters.contains(one.key) and one.last_fetch_ms is not None and one.last_fetch_ms >= recent
-    ]
-    if len(fit) + 1 >= core.voters.majority and len(core.voters) > 1:
-        resign(core, now_ms, "its disk is almost full, another voter has room")
-
-
 def _end_request(core: "RaftCore", role: Resigned) -> EndQuorumEpochRequest:
     return EndQuorumEpochRequest(epoch=core.election.epoch, leader_id=core.id, preferred=role.preferred)
 

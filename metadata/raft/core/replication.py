@@ -113,7 +113,7 @@ def after_proposed(core: "RaftCore", now_ms: int) -> None:
 def on_flushed(core: "RaftCore", event: LogFlushed, now_ms: int) -> None:
     """Everything appended before the flush is durable, unless it was truncated since (another generation)."""
     log = core.log
-    log.flush_running = False
+    log.flush_running = core.flush_overdue = False
     if event.generation != log.generation:
         core.note(f"ignores a flush from before a truncation (generation {event.generation})")
         return
@@ -131,7 +131,7 @@ def poll(core: "RaftCore", now_ms: int) -> None:
         _fetch(core, now_ms)
     log = core.log
     if log.flushed_end < log.end.offset and not log.flush_running and core.installing is None:
-        log.flush_running = True
+        log.flush_running, log.flush_began_ms = True, now_ms
         core.effects.flush = Flush(log.end.offset, log.generation)
 
 

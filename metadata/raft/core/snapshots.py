@@ -15,6 +15,7 @@ from quorate.metadata.raft.core import elections, replication
 from quorate.metadata.raft.core.effects import DropPrefix, Peer, SnapshotChunk
 from quorate.metadata.raft.core.events import Token
 from quorate.metadata.raft.core.log_interface import LogSummary
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import (
     FetchSnapshotRequest,
     FetchSnapshotResponse,
@@ -113,11 +114,9 @@ def on_installed(core: "RaftCore", summary: LogSummary, now_ms: int) -> None:
 
 def _adopt(core: "RaftCore", summary: LogSummary) -> None:
     """Replaces the log state; the generation increases, so that older flushes are ignored."""
-    from quorate.metadata.raft.core.core import LogState
-
     fresh = LogState.of(summary)
     fresh.generation = core.log.generation + 1
-    fresh.flush_running = core.log.flush_running
+    fresh.flush_running, fresh.flush_began_ms = core.log.flush_running, core.log.flush_began_ms
     core.log = fresh
 
 

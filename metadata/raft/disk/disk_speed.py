@@ -3,6 +3,7 @@
 A write waits for the flushes of a majority, but a leader's heartbeats do not wait for flushes. So a slow disk causes
 slow writes without a visible reason. It is reported in the log, in the metrics and, since Kafka's protocol has no field
 for it, as the config `OBSERVED_FLUSH` of this node when a client requests it by name.
+The same goes for a flush that is overdue and still runs (`OBSERVED_OVERDUE`).
 """
 
 from statistics import median
@@ -10,6 +11,7 @@ from typing import Final
 
 SLOW_FLUSH: Final = "quorate.slow.flush.ms"
 OBSERVED_FLUSH: Final = "quorate.observed.flush.median.ms"
+OBSERVED_OVERDUE: Final = "quorate.observed.flush.overdue.ms"
 LOOKS_AT: Final = 20
 """Number of flushes: one slow flush changes nothing, and a recovery is soon visible."""
 _NEEDS: Final = 5
@@ -24,6 +26,7 @@ class DiskSpeed:
         self._spent_ms: list[float] = []
         self._at = 0
         self._reported_slow = False
+        self._reported_overdue = False
         self._report_at_ms = 0
 
     def add(self, seconds: float) -> None:
@@ -43,8 +46,16 @@ class DiskSpeed:
     def slow(self) -> bool:
         return is_slow(self.median_ms, self.slow_ms)
 
-    def status_change(self, now_ms: int) -> str | None:
-        """The message to log now: at a change, and once a minute while the disk is slow."""
+    def status_change(self, now_ms: int, overdue_ms: int | None = None) -> str | None:
+        """The message to log now: at a change, and once a minute while the disk is slow or a flush is overdue."""
+        was_overdue, self._reported_overdue = self._reported_overdue, overdue_ms is not None
+        if overdue_ms is not None:
+            if was_overdue and now_ms < self._report_at_ms:
+                return None
+            self._report_at_ms = now_ms + _REPORT_EVERY_MS
+            return f"the disk has stalled: {overdue(overdue_ms)}"
+        if was_overdue:
+            return "the overdue flush has ended"
         taken, slow = self.median_ms, self.slow
         if taken is None or (slow == self._reported_slow and (not slow or now_ms < self._report_at_ms)):
             return None
@@ -53,9 +64,9 @@ class DiskSpeed:
             return f"the disk is slow: {verdict(taken, self.slow_ms)}"
         return f"the disk is quick again: a flush takes {taken} ms"
 
-    def observed(self) -> dict[str, str]:
-        taken = self.median_ms
-        return {} if taken is None else {OBSERVED_FLUSH: str(taken)}
+    def observed(self, overdue_ms: int | None = None) -> dict[str, str]:
+        values = {OBSERVED_FLUSH: self.median_ms, OBSERVED_OVERDUE: overdue_ms}
+        return {name: str(value) for name, value in values.items() if value is not None}
 
 
 def is_slow(median_ms: int | None, slow_ms: int) -> bool:
@@ -65,3 +76,8 @@ def is_slow(median_ms: int | None, slow_ms: int) -> bool:
 def verdict(median_ms: int, slow_ms: int) -> str:
     """A message for operators."""
     return f"it takes {median_ms} ms for a flush (median of the last {LOOKS_AT}; more than {slow_ms})"
+
+
+def overdue(waited_ms: int) -> str:
+    """A message for operators."""
+    return f"a flush has not ended for {waited_ms // 1000} s"

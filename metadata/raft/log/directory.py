@@ -31,6 +31,7 @@ from quorate.metadata.raft.log.identity import (
     DirectoryLock,
     MetaProperties,
     check_identity,
+    check_meta_file,
     locked_by,
     read_meta,
 )
@@ -245,6 +246,19 @@ class OpenDirectory:
     """The records that `storage format` wrote for the first leader of an empty log."""
     report: RecoveryReport
     lock: DirectoryLock
+    files: Files
+    path: Path
+
+    def check_files(self) -> None:
+        """Checks that a restart would find this node's state (`file_checks`).
+
+        Raises:
+            FileLost: a file was removed or replaced. StorageFailed: an I/O error.
+        """
+        self.log.check_files()
+        check_meta_file(self.files, self.path, self.meta)
+        self.elections.check_file(self.election)
+        self.lock.renew(self.files, self.path)
 
     def close(self) -> None:
         self.log.close()
@@ -296,6 +310,8 @@ def open_directory(
         bootstrap=bootstrap,
         report=report,
         lock=lock,
+        files=files,
+        path=directory,
     )
 
 

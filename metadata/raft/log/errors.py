@@ -25,10 +25,10 @@ class StorageRefused(Exception):
         self.where = where
         self.why = why
         self.remedy = remedy
-        super().__init__(_lines(what, where=str(where), why=why, remedy=remedy))
+        super().__init__(error_text(what, where=str(where), why=why, remedy=remedy))
 
 
-def _lines(what: str, *, where: str, why: str, remedy: str) -> str:
+def error_text(what: str, *, where: str, why: str, remedy: str) -> str:
     def part(title: str, text: str) -> str:
         return f"  {title}: " + text.replace("\n", "\n    ")
 

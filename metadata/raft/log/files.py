@@ -63,6 +63,10 @@ class File(Protocol):
 
     def size(self) -> int: ...
 
+    def identity(self) -> object:
+        """Equal for two open files if they are one file."""
+        ...
+
     def try_lock(self, *, shared: bool = False) -> bool:
         """Takes the file's exclusive lock, until it is closed; False if another process has it.
 
@@ -135,6 +139,10 @@ class RealFile:
 
     def size(self) -> int:
         return os.fstat(self._fd).st_size
+
+    def identity(self) -> object:
+        found = os.fstat(self._fd)
+        return found.st_dev, found.st_ino
 
     def try_lock(self, *, shared: bool = False) -> bool:
         kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX

@@ -21,7 +21,9 @@ from quorate.metadata.raft.log.errors import (
     IdentityLost,
     IdentityMismatch,
     NotFormatted,
+    StorageRefused,
 )
+from quorate.metadata.raft.log.file_checks import FileLost, checking
 from quorate.metadata.raft.log.files import File, Files, failing_storage, read_fully, read_whole, write_fully
 from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
@@ -80,6 +82,22 @@ def read_meta(files: Files, directory: Path) -> MetaProperties:
         if META_PROPERTIES not in names:
             raise _without_meta(directory, names)
         return _parse(read_whole(files, path), path)
+
+
+def check_meta_file(files: Files, directory: Path, meta: MetaProperties) -> None:
+    """Checks that the file still has this identity.
+
+    Raises:
+        FileLost: it was removed or replaced. StorageFailed: an I/O error.
+    """
+    path = directory / META_PROPERTIES
+    with checking(path):
+        try:
+            found = _parse(read_whole(files, path), path)
+        except StorageRefused:
+            found = None
+        if found != meta:
+            raise FileLost(path, "replaced")
 
 
 def _not_there(directory: Path, why: str) -> NotFormatted:
@@ -235,6 +253,20 @@ class DirectoryLock:
             file.ftruncate(0)
             write_fully(file, [f"{os.getpid()}\n".encode()], 0)
         return cls(file)
+
+    def renew(self, files: Files, directory: Path) -> None:
+        """Takes a new lock if the file was removed: otherwise a second process could start on the directory.
+
+        Raises:
+            FileLost: another process was faster. StorageFailed: an I/O error.
+        """
+        with checking(directory):
+            if LOCK not in files.names(directory):  # not by opening it: closing would release the lock
+                try:
+                    old, self._file = self._file, self.take(files, directory)._file
+                except DirectoryLocked as error:
+                    raise FileLost(directory / LOCK, "taken by another process") from error
+                old.close()
 
     def release(self) -> None:
         self._file.close()

@@ -14,6 +14,7 @@ from quorate.metadata.ids import Epoch, NodeId, ReplicaKey, uuid_from_text, uuid
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.errors import REPLACE, QuorumStateRefused
+from quorate.metadata.raft.log.file_checks import FileLost, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.raft.log.layout import QUORUM_STATE
 from quorate.metadata.raft.log.space import Reserve
@@ -29,6 +30,7 @@ class QuorumStateFile:
         self._files = files
         self._path = directory / QUORUM_STATE
         self._reserve = reserve
+        self._written: ElectionState | None = None
 
     def write(self, election: ElectionState) -> None:
         """Replaces the file, durably, before returning.
@@ -42,6 +44,21 @@ class QuorumStateFile:
                 replace_file(self._files, self._path, content)
             else:
                 self._reserve.lean_on(lambda: replace_file(self._files, self._path, content))
+        self._written = election
+
+    def check_file(self, at_start: ElectionState) -> None:
+        """Checks that the file has the last election state.
+
+        Raises:
+            FileLost: it was removed or replaced. StorageFailed: an I/O error.
+        """
+        with checking(self._path):
+            try:
+                found = _decode(read_whole(self._files, self._path))
+            except ValueError:
+                found = None
+            if found != (self._written or at_start):
+                raise FileLost(self._path, "replaced")
 
     def read(self) -> ElectionState:
         """The last election state.

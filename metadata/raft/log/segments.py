@@ -14,7 +14,7 @@ import threading
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 import attrs
 
@@ -29,6 +29,7 @@ from quorate.metadata.raft.core.log_interface import (
     StorageFailed,
     nothing_more,
 )
+from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.raft.log.history import HeldSnapshot
 from quorate.metadata.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_mark, snapshot_name
@@ -47,6 +48,8 @@ from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.raft.log.snapshot_files import FetchedPart, FileSnapshotWriter, SnapshotReader
 from quorate.metadata.raft.log.space import Reserve
 from quorate.metadata.records.batch import RecordBatch
+
+_SEGMENTS_PER_CHECK: Final = 64
 
 
 @attrs.frozen(kw_only=True)
@@ -81,6 +84,8 @@ class SegmentedLog:
         self._roll_early = False
         """Most of the active segment is below the log start: the next batch starts a new one."""
         self._tail = BatchRun()
+        self._probe = TailProbe()
+        self._next_checked = 0
         self._snapshots = SnapshotReader(files, directory)
         self._fetched = FetchedPart(files, directory, self._failing)
         self.reserve = Reserve(files, directory, config.reserve_bytes)
@@ -247,6 +252,7 @@ class SegmentedLog:
         if end == self._history.end_offset:
             return
         self._history.on_truncate(end)
+        self._probe.forget()
         keep = max(1, bisect_right([segment.base for segment in self._segments], end - 1))
         kept, gone = self._segments[:keep], self._segments[keep:]
         last = kept[-1]
@@ -389,6 +395,26 @@ class SegmentedLog:
             parts=tuple(LogPart(segment.end_offset, segment.size) for segment in self._segments),
             snapshots=self._history.snapshot_use(),
         )
+
+    def check_files(self) -> None:
+        """Checks the active segment, the newest snapshot, and some of the other segments in turn.
+
+        Raises:
+            FileLost: one was removed or replaced. StorageFailed: an I/O error.
+        """
+        active, first = self._segments[-1], self._next_checked % len(self._segments)
+        others = self._segments[first : first + _SEGMENTS_PER_CHECK]
+        self._next_checked = first + len(others)
+        for segment in dict.fromkeys((active, *others)):
+            check_named(self._files, segment.path, segment.file, segment.size)
+        self._probe.check(active.path, active.file, active.size)
+        for newest in self._history.snapshot_use()[-1:]:
+            path = self._directory / snapshot_name(newest.id)
+            if newest.id.offset == 0 and self._history.end_offset > 0:
+                continue  # the log has its voters
+            with checking(path), contextlib.closing(self._files.open(path, "read")) as file:
+                if file.size() != newest.byte_count:
+                    raise FileLost(path, "replaced")
 
     def free_bytes(self) -> int:
         with failing_storage("Asking for the room that is left", self._directory):

@@ -18,7 +18,13 @@ FLUSHES_SLOW: Final = counter(
     "log_slow_flushes", "Flushes that took longer than the 3 ms for which a follower waits."
 )
 DISK_SLOW: Final = gauge(
-    "disk_slow", "1 while the median of the last 20 flushes is more than quorate.slow.flush.ms."
+    "disk_slow",
+    "1 while the median of the last 20 flushes is more than quorate.slow.flush.ms, or a flush is overdue.",
+)
+FLUSH_OVERDUE: Final = gauge(
+    "log_flush_overdue_seconds",
+    "How long the running flush has taken, once that exceeds the fetch timeout and 2 s; otherwise 0.",
+    unit="seconds",
 )
 APPLIED: Final = gauge(
     "metadata_last_applied_offset",
@@ -93,7 +99,8 @@ def node_samples(node: RaftNode) -> Iterator[Sample]:
     yield from quorum_samples(node.core, now)
     yield FLUSH_TIME.of(node.flushes.seconds)
     yield FLUSHES_SLOW.of(node.flushes.slow)
-    yield DISK_SLOW.of(node.flushes.speed.slow)
+    yield DISK_SLOW.of(node.flushes.speed.slow or node.flush_overdue_ms is not None)
+    yield FLUSH_OVERDUE.of((node.flush_overdue_ms or 0) / 1000)
     yield APPLIED.of(node.applied - 1)
     if node.high_watermark is not None:
         yield APPLY_LAG.of(max(0, node.high_watermark - node.applied))

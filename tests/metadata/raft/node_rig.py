@@ -80,8 +80,11 @@ class Elections:
     def __init__(self) -> None:
         self.error: Exception | None = None
         self.written: list[ElectionState] = []
+        self.may_end = threading.Event()
+        self.may_end.set()
 
     def write(self, election: ElectionState) -> None:
+        assert self.may_end.wait(LONGEST_S)
         if self.error is not None:
             raise self.error
         self.written.append(election)
@@ -299,6 +302,7 @@ async def running(
     snapshot_bytes: int = 1 << 40,
     floor_bytes: int = 0,
     cache: ImageCache | None = None,
+    check_files: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[Bench]:
     """Node 1 of these voters, over a log with these batches, already durable."""
     log, elections, peers, machine = Disk(), Elections(), Peers(), Machine()
@@ -328,6 +332,7 @@ async def running(
         schedule=SnapshotSchedule(snapshot_bytes, 0),
         free_space_floor_bytes=floor_bytes,
         cache=cache,
+        check_files=check_files,
     )
     bench = Bench(clock, node, log, elections, peers, machine)
     prepare(bench)
@@ -338,6 +343,7 @@ async def running(
             yield bench
         finally:
             log.release()
+            elections.may_end.set()
             nursery.cancel_scope.cancel()
 
 

@@ -17,8 +17,8 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.packed import FORM, pack_image, unpack_image
 from quorate.metadata.raft import image_cache
-from quorate.metadata.raft.core.core import LogState
 from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFile, RealFiles
 from quorate.metadata.raft.snapshot_writer import SnapshotSource

@@ -373,6 +373,28 @@ class TestTheDisk:
             assert await wire.receive() is None
             await trio.sleep_forever()
 
+    async def test_removed_files_end_the_server(self, tmp_path: Path) -> None:
+        async def serve_without_files() -> None:
+            async with running_server(tmp_path):
+                for file in await trio.Path(tmp_path).iterdir():
+                    await file.unlink()
+                await trio.sleep_forever()
+
+        with pytest.raises(BaseExceptionGroup) as ended:
+            await serve_without_files()
+        assert ended.group_contains(StorageFailed, match="was removed while")
+
+    async def test_a_failed_snapshot_leaves_the_server_running(self, tmp_path: Path) -> None:
+        async with running_server(tmp_path) as running, AsyncExitStack() as stack:
+            wire = await Bench(running, stack).connected()
+            (tmp_path / "snapshot.new").mkdir()
+            assert not await running.server.write_snapshot()
+            assert await wire.ask(1, create("/after")) == 0
+
+            (tmp_path / "snapshot.new").rmdir()
+            assert await running.server.write_snapshot()
+            running.server.journal.check_files()
+
     async def test_snapshots_are_taken_while_it_serves(self, tmp_path: Path) -> None:
         async with running_server(tmp_path) as running, AsyncExitStack() as stack:
             bench = Bench(running, stack)

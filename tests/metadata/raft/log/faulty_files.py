@@ -139,6 +139,9 @@ class FaultyFile:
     def size(self) -> int:
         return len(self._inode.now)
 
+    def identity(self) -> object:
+        return self._inode
+
     def try_lock(self, *, shared: bool = False) -> bool:
         if self._inode.locked:
             return False

@@ -1,0 +1,79 @@
+"""Checks that a running node's files are still the ones in its directory.
+
+A process keeps writing and flushing a file that has lost its name. Its acknowledgements would look durable, and the
+next start would find nothing. So a node looks at its files every second, and ends if one that it needs has changed.
+"""
+
+import errno
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.log.errors import REPLACE, error_text
+from quorate.metadata.raft.log.files import File, Files, read_fully, storage_failed
+
+_PROBE_BYTES: Final = 64
+_NO_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+_GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR)
+
+
+class FileLost(StorageFailed):
+    """Another process has removed or replaced a file. `how`: "removed", "replaced" or the like."""
+
+    def __init__(self, path: Path, how: str, remedy: str = REPLACE) -> None:
+        self.path = path
+        self.how = how
+        why = "a restart would not find what this node has acknowledged, so it stops"
+        super().__init__(
+            error_text(
+                f"{path.name} was {how} while the node was running",
+                where=str(path),
+                why=why,
+                remedy="find what changed the directory: a cleaner of temporary files, a mount, a restore.\n"
+                f"If the files were only moved, move them back and start the node. Otherwise:\n{remedy}",
+            )
+        )
+
+
+@contextmanager
+def checking(path: Path) -> Iterator[None]:
+    """Converts the system's errors. Without a free descriptor the check is left to the next one."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in _GONE:
+            raise FileLost(path, "removed") from error
+        if error.errno not in _NO_RESOURCES:
+            raise storage_failed("Checking the files", path, error) from error
+
+
+def check_named(files: Files, path: Path, file: File, written: int) -> None:
+    """Checks that `path` still names the open file, with at least `written` bytes."""
+    with checking(path), closing(files.open(path, "read")) as named:
+        if named.identity() != file.identity():
+            raise FileLost(path, "replaced")
+        if named.size() < written:
+            raise FileLost(path, "truncated")
+
+
+class TailProbe:
+    """Notices an older copy that is written over a file in place, as `cp` does: its size may not change."""
+
+    def __init__(self) -> None:
+        self._seen: tuple[File, int, bytes] | None = None
+
+    def check(self, path: Path, file: File, written: int) -> None:
+        """Compares the bytes that were the last ones at the previous call."""
+        with checking(path):
+            if self._seen is not None and self._seen[0] is file:
+                _, position, expected = self._seen
+                if read_fully(file, len(expected), position) != expected:
+                    raise FileLost(path, "overwritten")
+            position = max(0, written - _PROBE_BYTES)
+            self._seen = file, position, read_fully(file, written - position, position)
+
+    def forget(self) -> None:
+        """The owner itself truncates the file."""
+        self._seen = None
