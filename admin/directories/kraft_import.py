@@ -236,7 +236,7 @@ def import_kraft(
             end = log.summary().end
         finally:
             log.close()
-        QuorumStateFile(files, directory).write(ElectionState(epoch))
+        QuorumStateFile(files, directory).write(ElectionState(epoch, origin=end.offset))
     check_copy(directory, LogFiles.at(directory).image(), source.image, "Kafka's log")
     return Imported(source=source, directory=directory, meta=meta, voters=voters, epoch=epoch, end=end)
 

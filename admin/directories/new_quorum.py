@@ -140,7 +140,8 @@ def restore_directory(plan: Restoration, files: Files | None = None) -> None:
         first = first_snapshot(None, features.format_records(level))
         replace_file(files, plan.target / BOOTSTRAP, first)
         _write_snapshot(files, plan)
-        QuorumStateFile(files, plan.target).write(ElectionState(plan.snapshot_id.epoch))
+        election = ElectionState(plan.snapshot_id.epoch, origin=plan.snapshot_id.offset)
+        QuorumStateFile(files, plan.target).write(election)
 
 
 def with_recovery(image: MetadataImage, record: QuorumRecoveryRecord) -> MetadataImage:

@@ -273,10 +273,13 @@ def restore(
 
 
 def _record(backup: Backup, cluster_id: str, voters: VotersRecord, epoch: Epoch) -> QuorumRecoveryRecord:
-    """The same for every voter of the new quorum: independent of time and machine."""
+    """The same for every voter of the new quorum: independent of time and machine.
+
+    The history id tells two restores apart. A restore by a release without history ids has another recovery id.
+    """
     before = backup.image.recoveries
     return QuorumRecoveryRecord(
-        recovery_id=_derived_id(f"{backup.sha256} {cluster_id} {epoch} {voters}"),
+        recovery_id=_derived_id(f"{backup.sha256} {cluster_id} {epoch} {voters} with history id"),
         previous_recovery_id=before[-1].recovery_id if before else ZERO_UUID,
         kind=RESTORE,
         time_ms=backup.image.provenance.append_time_ms,

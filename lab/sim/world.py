@@ -29,7 +29,7 @@ from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.voter_changes import VoterChanges
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey, random_uuid
+from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.core import QuorumConfig
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, VotersRecord
@@ -284,7 +284,7 @@ class World:
         log = SimLog()
         if formatted:
             log.format(KRaftVersionRecord(k_raft_version=1), self._voters)
-        return Disk(ElectionState.primordial(), log)
+        return Disk(attrs.evolve(ElectionState.primordial(), origin=FIRST_OFFSET if formatted else None), log)
 
     def _wipe(self, node: SimNode) -> None:
         """Gives the node a new directory with no initial voters."""

@@ -47,6 +47,8 @@ class VoteRequest:
     topics: tuple[VoteRequestTopicData, ...] = ()
     candidate_endpoint: str = own_tag(10_000, "string", default="")
     """The candidate's advertised endpoint: LISTENER://host:port."""
+    history_id: int = own_tag(10_002, "int64", default=-1)
+    """Here and in other messages: tells apart two logs that began from equal directories."""
 
 
 @attrs.frozen(kw_only=True)
@@ -115,6 +117,7 @@ class BeginQuorumEpochRequest:
     leader_directory_id: uuid.UUID = own_tag(10_000, "uuid", default=ZERO_UUID)
     new_endpoint: str = own_tag(10_001, "string", default="")
     """The leader's advertised endpoint, if the log has another one. The voter is asked to test it."""
+    history_id: int = own_tag(10_002, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)
@@ -171,6 +174,7 @@ class EndQuorumEpochRequest:
     cluster_id: str | None = None
     topics: tuple[EndQuorumEpochRequestTopicData, ...] = ()
     leader_endpoints: tuple[Listener, ...] = ()
+    history_id: int = own_tag(10_002, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)
@@ -227,6 +231,7 @@ class FetchRequest:
     topics: tuple[FetchTopic, ...] = ()
     forgotten_topics_data: tuple[ForgottenTopic, ...] = ()
     rack_id: str = ""
+    history_id: int = own_tag(10_002, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)
@@ -283,6 +288,7 @@ class FetchResponse:
     session_id: int = 0
     responses: tuple[FetchableTopicResponse, ...] = ()
     node_endpoints: tuple[NodeEndpoint, ...] = ()
+    history_id: int = own_tag(10_002, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)
@@ -455,6 +461,7 @@ class UpdateRaftVoterRequest:
     voter_directory_id: uuid.UUID
     listeners: tuple[Listener, ...] = ()
     k_raft_version_feature: KRaftVersionFeature
+    history_id: int = own_tag(10_002, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)

@@ -155,6 +155,7 @@ def _with_data(log: Log, response: Response) -> Response:
                 log_start=response.log_start,
                 batches=tuple(log.read(read.start, read.end, read.max_bytes, MAX_BATCHES_PER_READ)),
                 recovery_id=response.recovery_id,
+                history_id=response.history_id,
             )
         case FetchSnapshotResponse(read=read) if read is not None:
             try:

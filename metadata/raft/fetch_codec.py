@@ -219,6 +219,7 @@ class _SentTemplate:
             and request.last_fetched_epoch == like.last_fetched_epoch
             and request.max_wait_ms == like.max_wait_ms
             and request.max_bytes == like.max_bytes
+            and request.history_id == like.history_id
             and version == self.version
         )
 
@@ -263,6 +264,7 @@ class _ReceivedTemplate:
             max_wait_ms=like.max_wait_ms,
             max_bytes=like.max_bytes,
             high_watermark=None if watermark == wire.NOT_TRACKED else Offset(watermark),
+            history_id=like.history_id,
         )
 
 
@@ -318,6 +320,7 @@ def _with_numbers(like: wire.FetchRequest, offset: int, watermark: int) -> wire.
         topics=(wire.FetchTopic(topic_id=topic.topic_id, partitions=(asked,)),),
         forgotten_topics_data=like.forgotten_topics_data,
         rack_id=like.rack_id,
+        history_id=like.history_id,
     )
 
 
@@ -417,6 +420,7 @@ class _ResponseTemplate:
             and answer.diverging is None
             and answer.snapshot_id is None
             and answer.recovery_id == like.recovery_id
+            and answer.history_id == like.history_id
             and version == self.version
         )
 
@@ -436,6 +440,7 @@ class _ResponseTemplate:
             log_start=self.like.log_start,
             batches=batches,
             recovery_id=self.like.recovery_id,
+            history_id=self.like.history_id,
         )
 
     def write(self, number: int, answer: FetchResponse) -> bytes:

@@ -16,6 +16,7 @@ same events, times and `random.Random` give the same effects. The parts:
 - `joining`     a controller that adds itself to the voters
 - `twins`       detection of a second process with the same directory
 - `recovery_ids`  detection of another log (after a recovery without a majority)
+- `history_ids`   detection of another log that began from equal directories
 - `transitions` allowed role changes · `invariants` what must hold after every step
 
 This file keeps the state, dispatches events, and collects the effects of one step.
@@ -555,7 +556,9 @@ class RaftCore:
     def become(self, why: Why, role: Role, election: ElectionState, now_ms: int) -> None:
         """The only place that changes the role: checks the transition, persists, fails the old role's requests."""
         old = self.role
-        election = attrs.evolve(election, was_voter=self.election.was_voter)
+        election = attrs.evolve(
+            self.election, epoch=election.epoch, leader_id=election.leader_id, voted=election.voted
+        )
         check(next_role(old.name, why) is role.name, f"{why.name} does not make a {role.name.value} replica")
         check(
             election.epoch >= self.election.epoch, f"epoch {election.epoch} is behind {self.election.epoch}"

@@ -2,7 +2,7 @@
 
 import attrs
 
-from quorate.metadata.ids import Epoch, NodeId, ReplicaKey
+from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 
 
 @attrs.frozen
@@ -19,6 +19,9 @@ class ElectionState:
     was_voter: bool = attrs.field(default=False, eq=False)
     """Whether this directory was ever a voter: if it is none now, it was removed (`joining`). Not compared, because it
     is no part of an election."""
+    origin: Offset | None = attrs.field(default=None, eq=False)
+    """Where the log of a first voter ended when its directory was created (`history_ids`)."""
+    history_id: int | None = attrs.field(default=None, eq=False)
 
     @classmethod
     def primordial(cls) -> "ElectionState":

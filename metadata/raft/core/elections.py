@@ -180,6 +180,7 @@ def _vote_request(core: "RaftCore", peer: Peer, *, pre_vote: bool) -> VoteReques
         voter=core.voters.key(peer.id),
         last=core.log.end,
         pre_vote=pre_vote,
+        history_id=core.election.history_id,
         endpoint=addresses.new_endpoint(core),
     )
 
@@ -554,6 +555,7 @@ def announce_to(core: "RaftCore", role: Leader, peer: Peer, now_ms: int) -> Corr
         endpoints=() if role.endpoint is None else (role.endpoint,),
         new_endpoint=addresses.new_endpoint(core),
         leader_directory_id=core.config.replica.directory_id,
+        history_id=core.election.history_id,
     )
     return core.send(peer, request, now_ms)
 
@@ -585,7 +587,12 @@ def resign(core: "RaftCore", now_ms: int, reason: str) -> None:
 
 
 def _end_request(core: "RaftCore", role: Resigned) -> EndQuorumEpochRequest:
-    return EndQuorumEpochRequest(epoch=core.election.epoch, leader_id=core.id, preferred=role.preferred)
+    return EndQuorumEpochRequest(
+        epoch=core.election.epoch,
+        leader_id=core.id,
+        preferred=role.preferred,
+        history_id=core.election.history_id,
+    )
 
 
 def on_end_quorum_response(core: "RaftCore", peer: Peer, response: Response, now_ms: int) -> None:

@@ -24,21 +24,21 @@ class EpochHistory:
     def of(cls, starts: Iterable[EpochStart]) -> "EpochHistory":
         history = cls()
         for start in starts:
-            history = history.with_append(start.epoch, start.offset)
+            history = history.with_append(start.epoch, start.offset, start.time_ms)
         return history
 
     @property
     def last_epoch(self) -> Epoch:
         return self.starts[-1].epoch if self.starts else Epoch(0)
 
-    def with_append(self, epoch: Epoch, offset: Offset) -> "EpochHistory":
+    def with_append(self, epoch: Epoch, offset: Offset, time_ms: int | None = None) -> "EpochHistory":
         """A batch of `epoch` was appended at `offset`."""
         starts = self.starts
         if starts and epoch == starts[-1].epoch:
             return self
         last = self.last_epoch
         check(epoch >= last, f"epoch {epoch} is appended behind epoch {last}")
-        return EpochHistory((*self.starts, EpochStart(epoch, offset)))
+        return EpochHistory((*self.starts, EpochStart(epoch, offset, time_ms)))
 
     def truncated_to(self, end: Offset) -> "EpochHistory":
         return EpochHistory(tuple(start for start in self.starts if start.offset < end))

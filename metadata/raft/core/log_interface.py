@@ -34,6 +34,8 @@ class EpochStart:
 
     epoch: Epoch
     offset: Offset
+    time_ms: int | None = attrs.field(default=None, eq=False, repr=False)
+    """The append time of the batch there; None if it is deleted."""
 
 
 @attrs.frozen

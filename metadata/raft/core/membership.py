@@ -449,6 +449,7 @@ def _ask_for_update(core: "RaftCore", role: Follower, now_ms: int) -> None:
         voter=core.config.replica,
         endpoints=core.config.endpoints,
         kraft_versions=core.config.kraft_versions,
+        history_id=core.election.history_id,
     )
     core.send(addresses.leader_of(core, role), request, now_ms)
 

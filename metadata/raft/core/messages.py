@@ -40,6 +40,8 @@ class VoteRequest:
     pre_vote: bool
     endpoint: Endpoint | None = None
     """The endpoint that the candidate advertises."""
+    history_id: int | None = None
+    """Here and in other messages: the sender's, if it has one (`history_ids`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -60,6 +62,7 @@ class BeginQuorumEpochRequest:
     new_endpoint: Endpoint | None = None
     """The endpoint that the leader advertises, if the log has another one: the voter tests it."""
     leader_directory_id: uuid.UUID | None = None
+    history_id: int | None = None
 
 
 @attrs.frozen(kw_only=True)
@@ -79,6 +82,7 @@ class EndQuorumEpochRequest:
     epoch: Epoch
     leader_id: NodeId
     preferred: tuple[ReplicaKey, ...]
+    history_id: int | None = None
 
 
 @attrs.frozen(kw_only=True)
@@ -99,6 +103,7 @@ class FetchRequest:
     max_bytes: int
     high_watermark: Offset | None = None
     """The high watermark that the replica knows; None: a version of Fetch (< 18) without this field."""
+    history_id: int | None = None
 
 
 @value_class
@@ -126,6 +131,7 @@ class FetchResponse:
     )
     recovery_id: uuid.UUID | None = None
     """The recovery that created this log: None if the quorum was never recovered without a majority."""
+    history_id: int | None = None
 
 
 @attrs.frozen(kw_only=True)
@@ -197,6 +203,7 @@ class UpdateVoterRequest:
     voter: ReplicaKey
     endpoints: tuple[Endpoint, ...]
     kraft_versions: tuple[int, int]
+    history_id: int | None = None
 
 
 @attrs.frozen(kw_only=True)

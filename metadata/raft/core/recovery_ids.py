@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, OffsetAndEpoch, cluster_of, quorum_name
-from quorate.metadata.raft.core import replication
+from quorate.metadata.raft.core import history_ids, replication
 from quorate.metadata.raft.core.effects import Peer, RejectClusterId
 from quorate.metadata.raft.core.events import RequestReceived
 from quorate.metadata.raft.core.messages import (
@@ -25,6 +25,7 @@ from quorate.metadata.raft.core.messages import (
     FetchRequest,
     FetchResponse,
     FetchSnapshotRequest,
+    LeaderAndEpoch,
     RemoveVoterRequest,
     Response,
 )
@@ -51,7 +52,12 @@ _ASK_AGAIN_MS: Final = 1_000
 
 def is_meant(core: "RaftCore", event: RequestReceived) -> bool:
     """Whether the request is for this log."""
-    said = event.cluster_id
+    said, history_id = event.cluster_id, history_ids.of_request(event.request)
+    if history_id != core.election.history_id and (
+        history_ids.differs(core, history_id)
+        or (isinstance(event.request, FetchRequest) and history_ids.cannot_vouch_for(core, history_id))
+    ):
+        return False
     if said is None or said == core.quorum_name:
         return True
     match event.request:
@@ -65,8 +71,19 @@ def is_meant(core: "RaftCore", event: RequestReceived) -> bool:
 
 def refuse(core: "RaftCore", event: RequestReceived) -> None:
     """Rejects a request. A replica of another log of this cluster gets this log's recovery id in the response."""
-    said = event.cluster_id or ""
-    core.warn_once(f"refuses requests for {_named(said)}: this is {_named(core.quorum_name)}")
+    said, own = event.cluster_id or core.quorum_name, core.election.history_id
+    if said != core.quorum_name:
+        core.warn_once(f"refuses requests for {_named(said)}: this is {_named(core.quorum_name)}")
+    elif own is not None:
+        theirs = history_ids.of_request(event.request)
+        core.warn_once(f"refuses requests for history {theirs} of this cluster: this is history {own}")
+    else:  # see `history_ids.cannot_vouch_for`
+        unknown = LeaderAndEpoch(Epoch(0))
+        error = ErrorCode.not_leader_or_follower
+        core.reply(
+            event.token, FetchResponse(leader=unknown, error=error, recovery_id=core.config.recovery_id)
+        )
+        return
     if isinstance(event.request, FetchRequest) and cluster_of(said) == core.config.cluster_id:
         core.reply(event.token, replication.refused(core, ErrorCode.inconsistent_topic_id))
     else:
@@ -74,17 +91,21 @@ def refuse(core: "RaftCore", event: RequestReceived) -> None:
 
 
 def is_from_another_log(core: "RaftCore", response: Response) -> bool:
-    return isinstance(response, FetchResponse) and response.recovery_id != core.config.recovery_id
+    return isinstance(response, FetchResponse) and (
+        response.recovery_id != core.config.recovery_id or history_ids.differs(core, response.history_id)
+    )
 
 
 def on_other_log(core: "RaftCore", peer: Peer, response: FetchResponse, now_ms: int) -> None:
-    """Handles a response from a log with another recovery id. The rest of the response is ignored."""
+    """Handles a response from a log with another recovery id or history id. The rest of the response is ignored."""
     core.fetch_at_ms = now_ms + _ASK_AGAIN_MS
     role, theirs = core.role, response.recovery_id
     if isinstance(role, Follower) and not core.is_voter:
         role.reconnecting = True  # the next Fetch goes to another server
     name = _named(quorum_name(core.config.cluster_id, theirs))
-    if theirs is None or response.leader.epoch <= core.election.epoch:
+    if theirs == core.config.recovery_id and response.history_id is not None:
+        history_ids.on_other_history(core, peer, response.history_id)
+    elif theirs is None or response.leader.epoch <= core.election.epoch:
         core.warn_once(
             f"does not follow {peer.endpoint}: it serves {name}, which was left behind (epoch "
             f"{response.leader.epoch}, here {core.election.epoch})",

@@ -15,6 +15,7 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.raft.core import (
     addresses,
     elections,
+    history_ids,
     joining,
     membership,
     pacing,
@@ -53,7 +54,7 @@ def append(core: "RaftCore", batches: Iterable[RecordBatch]) -> None:
             )
         if batch.epoch > core.election.epoch:
             raise InvariantViolated(f"a batch of epoch {batch.epoch} in epoch {core.election.epoch}")
-        log.epochs = log.epochs.with_append(batch.epoch, batch.base_offset)
+        log.epochs = log.epochs.with_append(batch.epoch, batch.base_offset, batch.append_time_ms)
         if batch.is_control:
             records = batch.records()
             by_hand = recovery_ids.is_beginning(records)
@@ -173,6 +174,7 @@ def _fetch(core: "RaftCore", now_ms: int) -> None:
         max_wait_ms=pacing.STEP_MS if now_ms < core.prompt_until_ms else core.config.fetch_max_wait_ms,
         max_bytes=core.config.fetch_max_bytes,
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
+        history_id=core.election.history_id,
     )
     core.send(peer, request, now_ms)
 
@@ -219,6 +221,7 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     _on_leader_response(core, role, now_ms)
+    history_ids.on_fetched(core, response)
     core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
     if peer.replica is None:
         addresses.on_served(core, addresses.leader_key(core, role), peer.endpoint)
@@ -484,7 +487,12 @@ def _reported_high_watermark(core: "RaftCore", role: Leader) -> Offset | None:
 
 def refused(core: "RaftCore", error: ErrorCode) -> FetchResponse:
     """An error response with the current leader and the recovery id."""
-    return FetchResponse(leader=core.leader_and_epoch, error=error, recovery_id=core.config.recovery_id)
+    return FetchResponse(
+        leader=core.leader_and_epoch,
+        error=error,
+        recovery_id=core.config.recovery_id,
+        history_id=core.election.history_id,
+    )
 
 
 def _empty_answer(core: "RaftCore", role: Leader) -> FetchResponse:
@@ -493,6 +501,7 @@ def _empty_answer(core: "RaftCore", role: Leader) -> FetchResponse:
         high_watermark=_reported_high_watermark(core, role),
         log_start=core.log.start,
         recovery_id=core.config.recovery_id,
+        history_id=core.election.history_id,
     )
 
 
@@ -512,6 +521,7 @@ def _answer(core: "RaftCore", role: Leader, request: FetchRequest, limit: Offset
         log_start=core.log.start,
         read=LogRead(request.offset, limit, max_bytes) if request.offset < limit else None,
         recovery_id=core.config.recovery_id,
+        history_id=core.election.history_id,
     )
 
 
@@ -622,6 +632,7 @@ def _advance_high_watermark(core: "RaftCore", now_ms: int) -> None:
         return
     if not role.high_watermark_known:
         role.high_watermark_known = True
+        history_ids.on_first_commit(core)
         core.note(f"leads epoch {core.election.epoch}: its first record is committed")
     core.high_watermark = candidate
     core.effects.committed = candidate

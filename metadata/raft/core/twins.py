@@ -96,6 +96,7 @@ def poll(core: "RaftCore", now_ms: int) -> None:
         voter=own.replica,
         endpoints=own.endpoints,
         kraft_versions=own.kraft_versions,
+        history_id=core.election.history_id,
     )
     core.send(Peer(core.id, search.found_at, own.replica, must_identify=True), request, now_ms)
 

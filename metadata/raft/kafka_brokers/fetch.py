@@ -168,7 +168,7 @@ def fetched_to_kafka(
     response: raft.FetchResponse, asked: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
     """The core's response for a Kafka broker."""
-    response = attrs.evolve(response, leader=_reachable(response.leader, asked.replica.id))
+    response = attrs.evolve(response, leader=_reachable(response.leader, asked.replica.id), history_id=None)
     found = response.batches
     if found and found[0].base_offset != asked.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.

@@ -6,6 +6,7 @@ directory id, so a voter does not return with its old identity (KIP-853). The ex
 list of initial controllers, which has the old id: it looks like the first one (docs/recovery.md).
 """
 
+import contextlib
 import enum
 import random
 import uuid
@@ -129,7 +130,10 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
                 if voters is not None:
                     first = plan.directory / snapshot_name(LOG_START)
                     replace_file(files, first, first_snapshot(voters, ()))
-            QuorumStateFile(files, plan.directory).write(ElectionState.primordial())
+            origin = None if voters is None else FIRST_OFFSET
+            QuorumStateFile(files, plan.directory).write(
+                attrs.evolve(ElectionState.primordial(), origin=origin)
+            )
             replace_file(files, plan.directory / META_PROPERTIES, meta.encode())
         finally:
             lock.release()
@@ -337,10 +341,20 @@ def discard_copy(directory: Path, recovery_id: uuid.UUID | None, files: Files | 
             for name in (*reversed(segments), *snapshots):
                 files.remove(directory / name)
                 files.sync_directory(directory)
+            _forget_history(QuorumStateFile(files, directory), epochs_too=recovery_id == meta.recovery_id)
             content = attrs.evolve(meta, recovery_id=recovery_id).encode()
             replace_file(files, directory / META_PROPERTIES, content)
     finally:
         lock.release()
+
+
+def _forget_history(elections: QuorumStateFile, *, epochs_too: bool) -> None:
+    """A recovery continues the epochs. Another history of the same recovery has counted them again."""
+    with contextlib.suppress(QuorumStateRefused):
+        known = elections.read()
+        if epochs_too and known.history_id is not None:
+            known = attrs.evolve(ElectionState.primordial(), was_voter=known.was_voter)
+        elections.write(attrs.evolve(known, origin=None, history_id=None))
 
 
 def _election(files: Files, log: Survey, directory: Path, *, is_controller: bool) -> ElectionState | None:

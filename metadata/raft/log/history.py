@@ -102,7 +102,7 @@ class LogHistory:
             raise InvariantViolated(
                 f"a batch of epoch {batch.epoch} cannot follow one of epoch {self.end_epoch}"
             )
-        self._epochs = self._epochs.with_append(batch.epoch, batch.base_offset)
+        self._epochs = self._epochs.with_append(batch.epoch, batch.base_offset, batch.append_time_ms)
         if batch.is_control:
             self._control.extend(quorum_records(batch))
         self.end_offset = batch.end_offset

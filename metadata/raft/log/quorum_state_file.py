@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
-from quorate.metadata.ids import Epoch, NodeId, ReplicaKey, uuid_from_text, uuid_to_text
+from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey, uuid_from_text, uuid_to_text
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.errors import REPLACE, QuorumStateRefused
@@ -118,6 +118,10 @@ def _encode(election: ElectionState) -> bytes:
     }
     if election.was_voter:
         fields["wasVoter"] = True
+    if election.history_id is not None:
+        fields["historyId"] = election.history_id
+    elif election.origin is not None:
+        fields["originOffset"] = election.origin
     return json.dumps({**fields, "crc32c": _crc(fields)}, separators=(",", ":")).encode() + b"\n"
 
 
@@ -148,11 +152,13 @@ def _decode(content: bytes) -> ElectionState:
         NodeId(leader) if leader >= 0 else None,
         key,
         was_voter=fields.get("wasVoter") is True,
+        origin=Offset(_number(fields, "originOffset", 0, bits=63)) if "originOffset" in fields else None,
+        history_id=_number(fields, "historyId", 0, bits=63) if "historyId" in fields else None,
     )
 
 
-def _number(fields: dict[str, Any], name: str, lowest: int) -> int:
+def _number(fields: dict[str, Any], name: str, lowest: int, bits: int = 31) -> int:
     value = fields.get(name)
-    if type(value) is not int or not lowest <= value < 2**31:
+    if type(value) is not int or not lowest <= value < 2**bits:
         raise ValueError(f"it has no valid {name}")
     return value
