@@ -170,6 +170,16 @@ async def test_a_disk_that_cannot_flush_ends_its_node_and_nobody_else(
         assert {one.value for one in writer.acknowledged} <= await values_in_log(cluster.files)
 
 
+async def test_a_leader_whose_files_are_removed_exits_and_names_one(make_cluster: MakeCluster) -> None:
+    async with make_cluster(controllers=1, brokers=0) as cluster:
+        leader = cluster.node(1)
+        await trio.Path(leader.files.data).rename(leader.files.data.with_name("moved"))
+        with trio.fail_after(WITHIN_S):
+            assert await leader.wait() == 1
+
+        assert "was removed while the node was running" in leader.files.log.read_text()
+
+
 def _check_last_words(node: NodeProcess) -> None:
     said = node.files.log.read_text()
     assert "Traceback" not in said

@@ -21,7 +21,7 @@ from quorate.admin.clusters.demo_parts import (
     values_in_log,
 )
 from quorate.admin.directories.offline_log import LogFiles
-from tests.e2e.commands import reach
+from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
 from tests.e2e.test_membership import quorum, registered, voters
@@ -193,3 +193,29 @@ async def test_a_backup_is_restored(make_cluster: MakeCluster, tmp_path: pathlib
             writer.go()
             await progress(writer)
             await writer.stop()
+
+
+async def test_a_broker_of_the_first_restore_discards_its_log_after_the_second(
+    make_cluster: MakeCluster, tmp_path: pathlib.Path
+) -> None:
+    async with make_cluster(controllers=1, brokers=1) as cluster:
+        files, controller, backup = cluster.files, cluster.node(1), tmp_path / "backup"
+        await command("snapshot", "save", backup, *reach(files, files.bootstrap))
+        voter = f"1@{controller.files.address}:{directory_id(controller)}"
+        recovery_ids = set()
+        for topic in ("first", "second"):
+            await kill(controller)
+            shutil.rmtree(controller.files.data)
+            done = await command(
+                "storage", "restore", backup, controller.files.config, "--initial-controllers", voter
+            )
+            recovery_ids.add(done["recovery_id"])
+            await kill(*cluster.brokers)
+            await controller.start()
+            await cluster.brokers[0].start()
+            await settled(cluster)
+            await command("topics", "create", "--topic", topic, *reach(files, files.bootstrap))
+
+        assert len(recovery_ids) == 1
+        assert await topics(cluster) == {"second"}
+        assert "serves history" in cluster.brokers[0].files.log.read_text()
