@@ -8,7 +8,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, random_uuid
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey, random_uuid
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.directory import (
@@ -51,7 +51,8 @@ def test_a_vote_is_written_on_a_full_disk():
     format_directory(plan(HERE), random.Random(1), files)
     found = open_directory(HERE, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
     fill_up(files)
-    vote = ElectionState(Epoch(7), NodeId(1))
+    voted = ReplicaKey(NodeId(1), found.meta.directory_id)
+    vote = ElectionState(Epoch(7), NodeId(1), voted, origin=found.election.origin)
     found.elections.write(vote)
 
     assert found.elections.read() == vote
