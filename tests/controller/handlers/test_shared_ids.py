@@ -9,6 +9,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, raft
 from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 from tests.controller.test_server import CLUSTER, Behind, Sent, leads, serving
@@ -91,7 +92,7 @@ def test_the_active_controller_tells_who_shares_an_id_and_whom_it_refuses(leadin
     world.add_broker(9)
     behind.image = world.image
     stands: Any = behind
-    stands.flushes = SimpleNamespace(speed=SimpleNamespace(observed=dict))
+    stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
     stands.active = SimpleNamespace(refused_brokers={9: "why"})
     if leading:
         leads(behind)

@@ -32,6 +32,15 @@ def create(admin: AdminClient, new: NewTopic) -> None:
         raise error
 
 
+def alter(admin: AdminClient, change: ConfigResource) -> None:
+    """Retried like `create`: librdkafka may drop that controller only now."""
+    error = admin.incremental_alter_configs([change])[change].exception()
+    if error is not None and error.args[0].name() == "_DESTROY_BROKER":
+        error = admin.incremental_alter_configs([change])[change].exception()
+    if error is not None:
+        raise error
+
+
 def walk(bootstrap: str, topic: str) -> dict[str, object]:
     admin = AdminClient({"bootstrap.servers": bootstrap, **librdkafka(given())})
     found: dict[str, object] = {}
@@ -43,8 +52,7 @@ def walk(bootstrap: str, topic: str) -> dict[str, object]:
     ]
     entry = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
     change = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])
-    for future in admin.incremental_alter_configs([change]).values():
-        future.result()
+    alter(admin, change)
     wanted = {"retention.ms": "1000", "cleanup.policy": "compact"}
     found["configs"] = eventually(lambda: configs(admin, topic, list(wanted)), wanted)
     admin.create_partitions([NewPartitions(topic, 4)])[topic].result()
