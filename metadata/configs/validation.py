@@ -403,7 +403,7 @@ def _has_placeholder(text: str) -> bool:
 
     A regular expression for it would take cubic time.
     """
-    return any(":" in closed.partition("${")[2][1:] for closed in text.split("}")[:-1])
+    return "${" in text and any(":" in closed.partition("${")[2][1:] for closed in text.split("}")[:-1])
 
 
 _SECURITY_KEYS = frozenset({
