@@ -5,6 +5,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from typing import Final, TypeVar
+from unittest.mock import patch
 
 import attrs
 import trio
@@ -24,6 +25,7 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.disk import disk_calls
 from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.node import RaftNode
@@ -336,15 +338,16 @@ async def running(
     )
     bench = Bench(clock, node, log, elections, peers, machine)
     prepare(bench)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(bench._run)
-        await trio.testing.wait_all_tasks_blocked()
-        try:
-            yield bench
-        finally:
-            log.release()
-            elections.may_end.set()
-            nursery.cancel_scope.cancel()
+    with patch.object(disk_calls, "PATIENCE_S", LONGEST_S):  # a busy machine must not suspend the node
+        async with trio.open_nursery() as nursery:
+            await nursery.start(bench._run)
+            await trio.testing.wait_all_tasks_blocked()
+            try:
+                yield bench
+            finally:
+                log.release()
+                elections.may_end.set()
+                nursery.cancel_scope.cancel()
 
 
 def records_of(log: MemoryLog, start: int) -> list[list[str]]:

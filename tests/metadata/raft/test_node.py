@@ -380,8 +380,9 @@ async def test_reads_that_take_long_are_answered_over_several_turns(mock_clock: 
 
         await bench.until_leader()
         bench.machine.when_shown = read_all
+        end = bench.log.end_offset
         bench.write("a")
-        await trio.testing.wait_all_tasks_blocked()
+        await bench.hears_of_all_below(end + 1)
 
         first = answered_in[0]
         assert answered_in == [first, first, first + 1, first + 1, first + 2]

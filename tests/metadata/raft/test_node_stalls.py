@@ -1,5 +1,7 @@
 """A node whose disk stalls, whose files are lost, or whose inbox is long keeps its event loop going."""
 
+from unittest.mock import patch
+
 import attrs
 import pytest
 import trio.testing
@@ -12,18 +14,14 @@ from tests.metadata.raft.log.building import point
 from tests.metadata.raft.node_rig import Bench, Clock, running, vote_request
 
 
-@pytest.fixture(autouse=True)
-def little_patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(disk_calls, "PATIENCE_S", 0.001)
-
-
 async def stall_in_a_vote(bench: Bench) -> list:
     """The replies, to this vote and to later requests."""
     replies: list = []
     bench.elections.may_end.clear()
     vote = attrs.evolve(vote_request(2, epoch=5), pre_vote=False, last=point(1_000, 4))
-    bench.node.receive(vote, "c", replies.append)
-    await trio.testing.wait_all_tasks_blocked()
+    with patch.object(disk_calls, "PATIENCE_S", 0):
+        bench.node.receive(vote, "c", replies.append)
+        await trio.testing.wait_all_tasks_blocked()
     return replies
 
 

@@ -300,12 +300,17 @@ async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads:
         reads.answer_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
     calls[-1].gone()
     counts = [len(answers.values)]
-    for _ in range(20):
-        await trio.lowlevel.checkpoint()
-        counts.append(len(answers.values))
 
-    assert (counts[0], counts[-1]) == (3, 9)
-    assert 6 in counts
+    class Counting(trio.abc.Instrument):
+        """A task would miss steps: trio runs the tasks of one turn in a random order."""
+
+        def after_task_step(self, task: trio.lowlevel.Task) -> None:
+            counts.append(len(answers.values))
+
+    trio.lowlevel.add_instrument(Counting())
+    await trio.testing.wait_all_tasks_blocked()
+
+    assert sorted(set(counts)) == [3, 6, 9]
 
 
 def test_many_unknown_names_are_a_slow_read() -> None:
