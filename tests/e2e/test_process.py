@@ -164,6 +164,7 @@ async def test_controller_logs_each_signal_and_keeps_serving(single):
         for name in logged:
             process.send_signal(signal.Signals[name])
             await until(lambda name=name: f'"{name}"' in node.log.read_text(), process)
+        await until(lambda: '"MainThread"' in node.log.read_text(), process)  # the last of the stacks
         await serves(files, process)
 
         process.terminate()
