@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 import typer.main
 
-from quorate.admin.cli.habits import UsageError, wants_json
+from quorate.admin.cli.alias_group import UsageError, wants_json
 from quorate.admin.cli.lazy import Entry, lazy_group
 from quorate.admin.cli.output import Form, Printer
 

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import typer
 
+from quorate.admin.cli.alias_group import UsageError
 from quorate.admin.cli.errors import CommandError, Fault, Interrupted, NoAnswer, Refused, WrongUsage
-from quorate.admin.cli.habits import UsageError
 
 
 def translate(error: BaseException) -> CommandError:

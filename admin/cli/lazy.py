@@ -13,7 +13,7 @@ import attrs
 import typer
 import typer.main
 
-from quorate.admin.cli.habits import Group
+from quorate.admin.cli.alias_group import AliasGroup
 
 
 @attrs.frozen
@@ -42,7 +42,7 @@ def lazy_group(entries: Sequence[Entry], **settings: Any) -> typer.Typer:
     """The `app` of such a group; `settings` are typer's."""
     by_name = {entry.name: entry for entry in entries}
 
-    class LazyGroup(Group):
+    class LazyGroup(AliasGroup):
         """Lists placeholders; the command that is called replaces its own."""
 
         def load(self, name: str, command: Any) -> Any:

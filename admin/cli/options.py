@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.cli.habits import Group
+from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.output import Form
 
 BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
@@ -15,7 +15,7 @@ DEFAULT_TIMEOUT_S: Final = 10.0
 def command_group(help: str) -> typer.Typer:
     """The `app` of a group's module."""
     return typer.Typer(
-        cls=Group, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help
+        cls=AliasGroup, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help
     )
 
 

@@ -72,9 +72,9 @@ class Printer:
         sys.stdout.write((compact if self.form is Form.JSON else text) + "\n")
         sys.stdout.flush()
 
-    def warn(self, doubts: Iterable[str]) -> None:
+    def warn(self, warnings: Iterable[str]) -> None:
         """Prints warnings about probable mistakes to stderr, each once. They do not change the answer."""
-        warn(doubts)
+        warn(warnings)
 
     @contextlib.contextmanager
     def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:

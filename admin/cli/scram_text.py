@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli import doubts
+from quorate.admin.cli import value_warnings
 from quorate.admin.cli.errors import WrongUsage
 from quorate.metadata.network.security.salted import salted_password, saslprep_warning
 from quorate.metadata.records.mechanism_names import SCRAM
@@ -143,7 +143,7 @@ def _understood(option: str, word: str, mechanism: int, values: dict[str, str]) 
 
 def password_doubts(text: ScramText) -> Iterator[str]:
     """Warnings about a password that is not stored as it was probably meant."""
-    yield from doubts.of_value("password", text.password or "")
+    yield from value_warnings.for_value("password", text.password or "")
     if (warning := saslprep_warning(text.password or "")) is not None:
         yield warning if text.name is None else f"user {text.name}: {warning}"
 

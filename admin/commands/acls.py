@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.cli import doubts, parsing
+from quorate.admin.cli import parsing, value_warnings
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup, confirm
@@ -444,12 +444,12 @@ def _doubts(
 ) -> Iterable[str]:
     for target, operation in rights:
         if target.type is not Resource.CLUSTER:
-            yield from doubts.of_resource(target.type, target.name, pattern)
-        yield from doubts.of_operation(target.type, operation)
+            yield from value_warnings.for_resource(target.type, target.name, pattern)
+        yield from value_warnings.for_operation(target.type, operation)
     for permission, principal, host in who:
         word = permission.name.lower()
-        yield from doubts.of_principal(f"--{word}-principal", principal)
-        yield from doubts.of_host(f"--{word}-host", host)
+        yield from value_warnings.for_principal(f"--{word}-principal", principal)
+        yield from value_warnings.for_host(f"--{word}-host", host)
 
 
 def _combined(

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.cli import completion, doubts, parsing
+from quorate.admin.cli import completion, parsing, value_warnings
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup
@@ -321,11 +321,14 @@ async def alter_configs(
     )
     _check_changes(changes)
     session.printer.warn(
-        doubt for change in changes for doubt in doubts.of_value(change.name, change.value or "")
+        warning for change in changes for warning in value_warnings.for_value(change.name, change.value or "")
     )
     if any(entity.type is ResourceType.BROKER for entity in entities):
         session.printer.warn(
-            doubt for one in changes if one.value is not None for doubt in doubts.of_broker_config(one.name)
+            warning
+            for one in changes
+            if one.value is not None
+            for warning in value_warnings.for_broker_config(one.name)
         )
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
     await _alter(session, entities, changes, validate_only=validate_only)

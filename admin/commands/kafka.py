@@ -179,10 +179,10 @@ async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProce
                     for one in processes:
                         await one.start()
                     await _ready(session, processes)
-                    doubts = await _look_at_features(session, processes[0].files)
+                    warnings = await _look_at_features(session, processes[0].files)
                     took_s = time.monotonic() - began
                     session.printer.line(_document(quorum, processes), _text(quorum, processes, took_s))
-                    session.printer.warn(doubts)
+                    session.printer.warn(warnings)
                     await report_ends(processes, _ended)
             finally:
                 with trio.CancelScope(shield=True):

@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
+from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.habits import Group
 from quorate.admin.cli.make_command import looks_offline
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.web.options import NoBrowserOption, PortOption
 
-app = typer.Typer(cls=Group, rich_markup_mode=None, add_completion=False)
+app = typer.Typer(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 
 ScenarioOption = Annotated[
     pathlib.Path | None,

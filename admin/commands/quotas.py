@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import attrs
 import typer
 
-from quorate.admin.cli import doubts, parsing
+from quorate.admin.cli import parsing, value_warnings
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup
@@ -175,7 +175,7 @@ def _doubts(entities: Sequence[_Parts]) -> Iterable[str]:
     options = {_USER: "--user", _CLIENT: "--client"}
     for kind, name in (part for parts in entities for part in parts):
         if kind in options and name is not None:
-            yield from doubts.of_user(options[kind], name, defaults=True)
+            yield from value_warnings.for_user(options[kind], name, defaults=True)
 
 
 def _set(option: str, texts: list[str] | None) -> list[OpData]:

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli import doubts, parsing
+from quorate.admin.cli import parsing, value_warnings
 from quorate.admin.cli.command import Session, asks_cluster
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.options import command_group
@@ -199,8 +199,8 @@ async def _alter(
     """`removed`: (user, mechanism) of the passwords to remove."""
     _check(added, removed)
     if added:
-        session.printer.warn(doubt for name in names for doubt in doubts.of_user("--user", name))
-        session.printer.warn(doubt for one in added for doubt in password_doubts(one))
+        session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
+        session.printer.warn(warning for one in added for warning in password_doubts(one))
     # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
     for request in (*_deletions(removed), *_upsertions(names, added)):

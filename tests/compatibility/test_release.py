@@ -20,8 +20,8 @@ from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import Wanted, lay_out
 from tests import ROOT, unpack
 from tests.admin.command import quorate
-from tests.admin.test_documented_shapes import EXAMPLES
-from tests.admin.test_zookeeper_live import asked, server
+from tests.admin.commands.test_documented_shapes import EXAMPLES
+from tests.admin.commands.zookeeper.test_commands import asked, server
 from tests.compatibility.record import members, metrics
 
 PROMISED: Final = json.loads(pathlib.Path(__file__).with_name("0491d6f.json").read_text())

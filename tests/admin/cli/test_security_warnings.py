@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.cli import doubts
+from quorate.admin.cli import value_warnings
 from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.broker.config import BrokerConfig
@@ -53,10 +53,10 @@ def test_a_placeholder_in_the_settings_for_zookeeper_is_warned_of(tmp_path, caps
 
 
 def test_a_placeholder_in_an_option_is_warned_of():
-    (doubt,) = doubts.of_value("password", "${HUSH}")
+    (warning,) = value_warnings.for_value("password", "${HUSH}")
 
-    assert "sent as plain text" in doubt
-    assert "HUSH" not in doubt
+    assert "sent as plain text" in warning
+    assert "HUSH" not in warning
 
 
 @pytest.mark.parametrize(

@@ -26,8 +26,8 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
+from tests.admin.commands.storage.test_kraft import finalized, imported
 from tests.admin.disks import Disk
-from tests.admin.test_kraft_moving import finalized, imported
 
 ARTEFACTS = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"

@@ -9,7 +9,7 @@ import json
 import pytest
 
 from tests.admin.command import dev_cluster
-from tests.admin.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.secured import PASSWORD, USER, secured
 
 pytestmark = pytest.mark.e2e

@@ -48,8 +48,8 @@ _ELSEWHERE = {
     *("migrate plan", "migrate verify", "migrate status", "migrate rehearse"),
     *("zookeeper ls", "zookeeper get", "zookeeper dump", "zookeeper load", "zookeeper start"),
 }
-"""They need a cluster that asks who is there, or a ZooKeeper: test_tokens_live, test_migrate_commands,
-test_migrate_steps, test_zookeeper_live."""
+"""Commands that need a cluster with authentication, or a ZooKeeper. `test_tokens` and the tests in `migrate` and
+`zookeeper` check their shapes."""
 
 
 _TRIES = 100

@@ -16,7 +16,7 @@ from kazoo.client import KazooClient
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from tests import ROOT
 from tests.admin.command import Ran, check_golden, environment, quorate
-from tests.admin.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 
 pytestmark = pytest.mark.e2e
 

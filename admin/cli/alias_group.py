@@ -1,6 +1,6 @@
 """Accepts the command lines of similar tools: kafka-*.sh, etcdctl and kubectl, also pasted from web pages.
 
-`Group` is the class of every group of commands. It rewrites a command line to the order and the words that the parser
+`AliasGroup` is the class of every group of commands. It rewrites a command line to the form that the parser
 accepts: `topics --list`, `get topics`, `topics create orders`, `--bootstrap-server` before the
 command, an en dash. If the command is ambiguous, the error says what to type. Option values are never changed.
 """
@@ -97,7 +97,7 @@ UsageError: Final[Any] = typer.BadParameter.__mro__[1]
 """The parser's base class of usage errors; typer exports only this subclass."""
 
 
-class Unknown(UsageError):  # type: ignore[misc]  # mypy does not see typer's own classes
+class UsageErrorWithRemedy(UsageError):  # type: ignore[misc]  # mypy does not see typer's own classes
     """A usage error with a remedy."""
 
     def __init__(self, message: str, remedy: str, ctx: Any) -> None:
@@ -114,7 +114,7 @@ class _Piece:
     typed: tuple[str, ...] = ()
 
 
-class Group(typer.core.TyperGroup):
+class AliasGroup(typer.core.TyperGroup):
     """A group of commands that accepts other word orders and names."""
 
     def load(self, name: str, command: Any) -> Any:
@@ -195,7 +195,7 @@ def _as_the_parser_wants(ctx: Any, command: Any, args: Sequence[str]) -> list[st
         elif piece.name in _NEEDLESS or piece.name == f"--{command.name}":
             continue
         elif piece.name in _ANSWERS:
-            raise Unknown(f"No such option: {piece.name}", _ANSWERS[piece.name], ctx)
+            raise UsageErrorWithRemedy(f"No such option: {piece.name}", _ANSWERS[piece.name], ctx)
         else:
             pieces.append(piece)
     is_understood = all(piece.name in ("", "--", *known) for piece in pieces)
@@ -216,7 +216,7 @@ def _with_subject(ctx: Any, command: Any, pieces: list[_Piece]) -> list[_Piece]:
     is_clear = ctx.info_name in _SUBJECTS and not is_given and stand_together
     if not is_clear or (len(words) > 1 and not option.multiple):
         word = pieces[words[-1]].words[0]
-        raise Unknown(f"Unexpected argument {word!r}.", f"did you mean {subject} {word}?", ctx)
+        raise UsageErrorWithRemedy(f"Unexpected argument {word!r}.", f"did you mean {subject} {word}?", ctx)
     named = [_Piece(subject, (subject, pieces[at].words[0])) for at in words]
     return [*pieces[: words[0]], *named, *pieces[words[-1] + 1 :]]
 

@@ -27,8 +27,8 @@ from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.server import running_server
 from quorate.metadata.zookeeper.tree_dump import dump_lines
 from tests.admin.command import Ran, check_golden, dev_cluster
+from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.disks import Disk
-from tests.admin.test_documented_shapes import EXAMPLES, members
 from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, healthy_and, real

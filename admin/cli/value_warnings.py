@@ -21,7 +21,7 @@ _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
 """Blanks after the commas of a distinguished name; a certificate's name has none."""
 
 
-def of_principal(option: str, text: str) -> Iterable[str]:
+def for_principal(option: str, text: str) -> Iterable[str]:
     """`User:x,User:y`, `user:x`, `User: x`, `User:x*`, `User:CN=a, OU=b`."""
     kind, _, name = text.partition(":")
     several = _SECOND.split(text)
@@ -37,7 +37,7 @@ def of_principal(option: str, text: str) -> Iterable[str]:
         yield f"{text} has blanks where a certificate's name has none. Write {option} '{_SPACED.sub(',', text)}'"
 
 
-def of_host(option: str, text: str) -> Iterable[str]:
+def for_host(option: str, text: str) -> Iterable[str]:
     """A host that is neither an address nor a network; connections have only addresses."""
     if is_heeded(text):
         return
@@ -50,7 +50,7 @@ def of_host(option: str, text: str) -> Iterable[str]:
         yield f"{text} matches no client: host names are not resolved. Write {option} ADDRESS"
 
 
-def of_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
+def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     """`pa*` as a literal name, `*` as a prefix, two topics as one."""
     word = resource.name.lower().replace("_", "-")
     option, start = f"--{word}", name.rstrip("*")
@@ -73,7 +73,7 @@ def of_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
         yield f"'{name}' is not a valid topic name. {meant}"
 
 
-def of_operation(resource: Resource, operation: Operation) -> Iterable[str]:
+def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
     """An operation that does not apply to the resource, such as Read on the cluster."""
     known = MEANINGFUL.get(resource, ())
     if known and operation not in (*known, Operation.ALL):
@@ -81,7 +81,7 @@ def of_operation(resource: Resource, operation: Operation) -> Iterable[str]:
         yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {words}, All"
 
 
-def of_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
+def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
     """`User:bob` instead of `bob`; `*` and `<default>` instead of the option for the default entity."""
     if name.lower().startswith(_USER.lower()):
         yield f"'{name}' is taken as the user's name, including the type. Write {option} '{name[len(_USER) :].strip()}'"
@@ -93,7 +93,7 @@ def of_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
         yield f"'{name}' is one literal name. For each of them write {_repeated(option, name.split(','))}"
 
 
-def of_value(key: str, value: str) -> Iterable[str]:
+def for_value(key: str, value: str) -> Iterable[str]:
     """`k="v"`: quotation marks that the shell left. Around text with a comma they are not part of the value.
 
     `k=${v}`: a variable that the shell left.
@@ -107,7 +107,7 @@ def of_value(key: str, value: str) -> Iterable[str]:
         )
 
 
-def of_broker_config(key: str) -> Iterable[str]:
+def for_broker_config(key: str) -> Iterable[str]:
     """A listener's dynamic TLS config, which only Kafka's brokers apply."""
     if key != base_name(key) and base_name(key).startswith("ssl."):
         yield (

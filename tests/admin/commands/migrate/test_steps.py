@@ -34,7 +34,7 @@ from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import dump_lines
 from tests.admin import command
 from tests.admin.command import Ran, check_golden
-from tests.admin.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.metadata.zookeeper.kafka_znodes.trees import (
     ARTEFACTS,
     SECRET,

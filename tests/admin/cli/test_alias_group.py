@@ -9,8 +9,8 @@ import shlex
 import pytest
 
 from quorate.admin import app
+from quorate.admin.cli.alias_group import COMMON
 from quorate.admin.cli.explain import translate
-from quorate.admin.cli.habits import COMMON
 from quorate.admin.entry import main
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.cli import doubts
+from quorate.admin.cli import value_warnings
 from quorate.metadata.acls.permissions import Operation, Pattern, Resource
 
 LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
@@ -25,7 +25,7 @@ LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
     ],
 )
 def test_principals(text, meant):
-    _check(doubts.of_principal("--p", text), meant)
+    _check(value_warnings.for_principal("--p", text), meant)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_principals(text, meant):
     ],
 )
 def test_hosts(text, meant):
-    _check(doubts.of_host("--h", text), meant)
+    _check(value_warnings.for_host("--h", text), meant)
 
 
 @pytest.mark.parametrize(
@@ -65,14 +65,16 @@ def test_hosts(text, meant):
     ],
 )
 def test_resources(resource, name, pattern, meant):
-    _check(doubts.of_resource(resource, name, pattern), meant)
+    _check(value_warnings.for_resource(resource, name, pattern), meant)
 
 
 def test_operations():
-    _check(doubts.of_operation(Resource.CLUSTER, Operation.READ), "operations are Create, Alter")
-    _check(doubts.of_operation(Resource.TOPIC, Operation.IDEMPOTENT_WRITE), "operations are Read, Write")
-    _check(doubts.of_operation(Resource.CLUSTER, Operation.ALL), None)
-    _check(doubts.of_operation(Resource.TOPIC, Operation.READ), None)
+    _check(value_warnings.for_operation(Resource.CLUSTER, Operation.READ), "operations are Create, Alter")
+    _check(
+        value_warnings.for_operation(Resource.TOPIC, Operation.IDEMPOTENT_WRITE), "operations are Read, Write"
+    )
+    _check(value_warnings.for_operation(Resource.CLUSTER, Operation.ALL), None)
+    _check(value_warnings.for_operation(Resource.TOPIC, Operation.READ), None)
 
 
 @pytest.mark.parametrize(
@@ -88,18 +90,18 @@ def test_operations():
     ],
 )
 def test_users(name, meant):
-    _check(doubts.of_user("--user", name, defaults=True), meant)
+    _check(value_warnings.for_user("--user", name, defaults=True), meant)
 
 
 def test_client_ids_may_have_commas():
-    _check(doubts.of_user("--client", "a,b", defaults=True), None)
-    _check(doubts.of_user("--client", "*", defaults=True), "--client-defaults")
+    _check(value_warnings.for_user("--client", "a,b", defaults=True), None)
+    _check(value_warnings.for_user("--client", "*", defaults=True), "--client-defaults")
 
 
 def test_quotation_marks_that_the_shell_left():
-    _check(doubts.of_value("password", '"secret"'), "part of the value of password")
-    _check(doubts.of_value("password", 'se"cret"'), None)
-    assert "secret" not in "".join(doubts.of_value("password", '"secret"'))
+    _check(value_warnings.for_value("password", '"secret"'), "part of the value of password")
+    _check(value_warnings.for_value("password", 'se"cret"'), None)
+    assert "secret" not in "".join(value_warnings.for_value("password", '"secret"'))
 
 
 def _check(found, meant):
