@@ -48,8 +48,8 @@ from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.cost import LONG
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
-from quorate.controller.handlers.refused_brokers import RefusedBrokers
 from quorate.controller.handlers.registration import has_address_of
+from quorate.controller.handlers.rejected_brokers import RejectedBrokers
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
@@ -86,8 +86,8 @@ class _Leadership(Operations[UncommittedState]):
     """During a failover long requests get half of the time at most."""
 
     @cached_property
-    def refused(self) -> RefusedBrokers:
-        return RefusedBrokers()
+    def refused(self) -> RejectedBrokers:
+        return RejectedBrokers()
 
     def activate(
         self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
@@ -179,7 +179,7 @@ class _Leadership(Operations[UncommittedState]):
 
 
 def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
-    if (why := migration_guard.why_closed(context.image, request)) is not None:
+    if (why := migration_guard.rejection_reason(context.image, request)) is not None:
         raise RequestRejected(ErrorCode.not_controller, why)
     return HANDLERS[type(request)](context, request)
 
@@ -244,7 +244,7 @@ class ActiveController:
     @property
     def refused_brokers(self) -> Mapping[int, str]:
         """The reason by broker id, for brokers that still try to register."""
-        return {} if self._leadership is None else self._leadership.refused.lately(self._now_ms)
+        return {} if self._leadership is None else self._leadership.refused.recent(self._now_ms)
 
     @property
     def queue_length(self) -> int:

@@ -21,7 +21,7 @@ from quorate.controller.handlers import elections, isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.isr import Slice
 from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.tokens import MOST_REMOVED_AT_ONCE, remove_expired_tokens
+from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage
@@ -204,7 +204,7 @@ class Tasks:
 
     def _remove_expired_tokens(self, context: Context) -> ControllerResult[None]:
         result = remove_expired_tokens(context)
-        if len(result.records) == MOST_REMOVED_AT_ONCE:  # there may be more of them
+        if len(result.records) == MAX_REMOVED_AT_ONCE:  # there may be more of them
             self._tokens_due_ms = context.now_ms
         return result
 

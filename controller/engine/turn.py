@@ -152,7 +152,7 @@ class Operations(abc.ABC, Generic[U]):
             self._follow(result, deltas, outcome)
             self._on_accepted(pending, result.response, outcome)
             answer = pending.answer(result.response)
-        self._quotas.keep(context.allowance)
+        self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
         return answer
@@ -193,7 +193,7 @@ class Operations(abc.ABC, Generic[U]):
             budget = PartitionBudget()
         else:
             strict = pending.api_version >= strict_since
-            budget = self._quotas.allowance(
+            budget = self._quotas.budget(
                 image.quotas, pending.principal, pending.client_id, now_ms, strict=strict
             )
         return Context(
@@ -213,7 +213,7 @@ class Operations(abc.ABC, Generic[U]):
             voters=self.voters,
             observers=pending.observers,
             policies=self._policies,
-            allowance=budget,
+            budget=budget,
         )
 
     def _follow(

@@ -84,7 +84,7 @@ class Context:
     """The voter sets in the log, and the kraft.version."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The current observers: spare controllers and lightweight brokers, but not Apache Kafka's brokers."""
-    allowance: PartitionBudget = attrs.field(factory=PartitionBudget)
+    budget: PartitionBudget = attrs.field(factory=PartitionBudget)
     """How many partitions the request may create and delete. Handlers change it, as they change the state of `rng`."""
 
     @property

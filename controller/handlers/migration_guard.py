@@ -54,7 +54,7 @@ def is_dual_written(image: MetadataImage, request: object) -> bool:
     return image.migration is MigrationState.MIGRATION and not isinstance(request, _OF_NODES_AND_LEADERS)
 
 
-def why_closed(image: MetadataImage, request: object) -> str | None:
+def rejection_reason(image: MetadataImage, request: object) -> str | None:
     """Why this request is rejected at the moment; None if it is accepted."""
     if is_handed_back(image):
         if isinstance(request, ControllerRegistrationRequest):

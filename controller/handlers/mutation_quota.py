@@ -81,7 +81,7 @@ class MutationQuotas:
         self._buckets: dict[BucketKey, Bucket] = {}
         self._rates: dict[BucketKey, float] = {}
 
-    def allowance(
+    def budget(
         self, quotas: QuotasImage, principal: str, client_id: str | None, now_ms: int, *, strict: bool
     ) -> PartitionBudget:
         """This client's budget for a request."""
@@ -94,7 +94,7 @@ class MutationQuotas:
         bucket = self._buckets.get(key, Bucket(most, now_ms)).filled(rate, most, now_ms)
         return PartitionBudget(rate, bucket, strict, key)
 
-    def keep(self, budget: PartitionBudget) -> None:
+    def store(self, budget: PartitionBudget) -> None:
         """Stores the bucket after the request."""
         if budget.owner is None:
             return

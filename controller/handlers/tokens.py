@@ -30,7 +30,7 @@ from quorate.metadata.server.access.tokens import check_may_ask_for_tokens, spli
 MAX_PRINCIPAL_BYTES: Final = 32_767
 """The longest string in a record of Kafka's form; type and name are joined."""
 MAX_RENEWERS: Final = 1_000
-MOST_REMOVED_AT_ONCE: Final = 1_000
+MAX_REMOVED_AT_ONCE: Final = 1_000
 _LAST_MS: Final = 2**63 - 1
 """The latest time that fits into a record."""
 _USER: Final = "User"
@@ -129,11 +129,11 @@ def expire_delegation_token(
 
 
 def remove_expired_tokens(context: Context) -> ControllerResult[None]:
-    """A periodic task; it removes at most `MOST_REMOVED_AT_ONCE` tokens at a time."""
+    """A periodic task; it removes at most `MAX_REMOVED_AT_ONCE` tokens at a time."""
     expired = [
         token_id for token_id, token in context.image.tokens.sorted() if has_expired(token, context.wall_ms)
     ]
-    records = [RemoveDelegationTokenRecord(token_id=token_id) for token_id in expired[:MOST_REMOVED_AT_ONCE]]
+    records = [RemoveDelegationTokenRecord(token_id=token_id) for token_id in expired[:MAX_REMOVED_AT_ONCE]]
     return ControllerResult(records, None, atomic=False)
 
 

@@ -88,7 +88,7 @@ def create_topics(context: Context, request: CreateTopicsRequest) -> ControllerR
                 CreatableTopicResult(name=topic.name, error_code=refusal.code, error_message=refusal.message)
             )
     records = () if request.validate_only else creation.records
-    response = CreateTopicsResponse(throttle_time_ms=context.allowance.throttle_ms, topics=tuple(results))
+    response = CreateTopicsResponse(throttle_time_ms=context.budget.throttle_ms, topics=tuple(results))
     return ControllerResult(records, response)
 
 
@@ -105,7 +105,7 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
         _check_config_policy(context, topic.name, overrides)
     assignments = _assignments(creation, topic, len(overrides))
     _check_policy(context, topic, overrides, assignments)
-    context.allowance.take(len(assignments))
+    context.budget.take(len(assignments))
     topic_id = random_uuid(context.rng)
     creation.records.append(TopicRecord(name=topic.name, topic_id=topic_id))
     creation.records += [
@@ -336,7 +336,7 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
                     ErrorCode.invalid_request,
                     "The provided topic name maps to an ID that was already supplied.",
                 )
-            context.allowance.take(topic.partition_count)
+            context.budget.take(topic.partition_count)
         except RequestRejected as refusal:
             results.append(
                 DeletableTopicResult(
@@ -355,7 +355,7 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
         for result in results
         if result.error_code is ErrorCode.none
     ]
-    response = DeleteTopicsResponse(throttle_time_ms=context.allowance.throttle_ms, responses=tuple(results))
+    response = DeleteTopicsResponse(throttle_time_ms=context.budget.throttle_ms, responses=tuple(results))
     return ControllerResult(records, response)
 
 

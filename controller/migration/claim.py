@@ -1,7 +1,7 @@
 """The quorum's claim on a cluster in ZooKeeper: claiming, fenced writes, and release (shell; KIP-866).
 
 One transaction raises `/controller_epoch`, replaces `/controller` and signs `/migration`, each at the version that
-`verdict` evaluated. `/controller_epoch` is the fence: the transaction of every write checks its version, so that a
+`ownership` evaluated. `/controller_epoch` is the fence: the transaction of every write checks its version, so that a
 former controller, for example after a pause, cannot write. `/controller` is persistent, not ephemeral: brokers in
 ZooKeeper mode do not become the controller while the quorum elects another leader.
 
@@ -16,7 +16,7 @@ from typing import Final
 
 import attrs
 
-from quorate.controller.migration.verdict import ZNODES, Found
+from quorate.controller.migration.ownership import CLAIM_PATHS, ClaimZnodes
 from quorate.metadata.ids import Epoch, uuid_to_text
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -174,21 +174,21 @@ class Claim:
             raise MultiFailed(failed.code, failed.path, failed.index - FENCE_OPS) from None
 
 
-async def look(zk: ZooKeeper) -> Found:
+async def look(zk: ZooKeeper) -> ClaimZnodes:
     """Reads the znodes of a claim.
 
     Raises:
         ZooKeeperError
     """
     await zk.sync()
-    epoch, controller, migration = await zk.get_many(ZNODES)
-    return Found(epoch=epoch, controller=controller, migration=migration)
+    epoch, controller, migration = await zk.get_many(CLAIM_PATHS)
+    return ClaimZnodes(epoch=epoch, controller=controller, migration=migration)
 
 
 async def claim(
     zk: ZooKeeper,
     owner: Owner,
-    found: Found,
+    found: ClaimZnodes,
     wall_ms: int,
     *,
     is_signed: bool = False,

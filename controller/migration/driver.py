@@ -25,14 +25,14 @@ from quorate.controller.handlers.migration_guard import FLAG_WITHOUT_EFFECT
 from quorate.controller.migration import operations, readiness
 from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
+from quorate.controller.migration.dry_run import DryRun
 from quorate.controller.migration.finalize_request import FinalizeRequest
-from quorate.controller.migration.foresight import Foresight
 from quorate.controller.migration.live_brokers import LiveBrokers
 from quorate.controller.migration.operations import order_of
-from quorate.controller.migration.sides import Sides, Stopped
+from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, Ownership, ownership_of
+from quorate.controller.migration.reconciler import Reconciler, StepBlocked
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus
-from quorate.controller.migration.verdict import Found, Known, Verdict, judge
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
@@ -51,7 +51,7 @@ _S = DriverState
 
 _LOOK_AGAIN_S: Final = 1.0
 """The interval for polling ZooKeeper where no watch is set."""
-_EXPECTED: Final = (ZooKeeperError, ClaimRefused, FenceLost, Stopped, RequestRejected)
+_EXPECTED: Final = (ZooKeeperError, ClaimRefused, FenceLost, StepBlocked, RequestRejected)
 _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
 _LONG_PAUSE_S: Final = 60.0
@@ -107,7 +107,7 @@ class MigrationDriver:
         self._finalizing: FinalizeRequest | None = None
         self._moved = trio.Event()
         self._brokers: Final = LiveBrokers(self.status, now_ms)
-        self._sides: Final = Sides(
+        self._reconciler: Final = Reconciler(
             status=self.status,
             cluster_id=settings.cluster_id,
             secrets=settings.secrets,
@@ -117,7 +117,7 @@ class MigrationDriver:
             now_ms=now_ms,
             wall_ms=wall_ms,
         )
-        self.foresight: Final = Foresight(controller, self._sides, connect, settings.batch_records)
+        self.dry_run: Final = DryRun(controller, self._reconciler, connect, settings.batch_records)
 
     def document(self) -> dict[str, Any]:
         """The status (`MigrationStatus.document`)."""
@@ -246,7 +246,7 @@ class MigrationDriver:
             order = order_of(image)
             if order in (MigrationOrder.ROLL_BACK, MigrationOrder.HAND_BACK):
                 return order
-            await self._judge(zk)
+            await self._read_ownership(zk)
             live = await self._brokers.read(zk, image)
             if order is MigrationOrder.RUN and self.has_kafka_brokers():
                 await self._withdraw(epoch)
@@ -274,10 +274,10 @@ class MigrationDriver:
 
     async def _is_blocked(self, epoch: Epoch, zk: ZooKeeper, reading: Reading) -> bool:
         """Whether the copy is blocked. If so the order is withdrawn: a retry would find the same blockers."""
-        _, verdict = await self._judge(zk)
+        _, ownership = await self._read_ownership(zk)
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
         _, unfit = await self._settings.apart(trial)
-        found = readiness.blockers(reading, self._settings.cluster_id, (*unfit, *verdict.issues))
+        found = readiness.blockers(reading, self._settings.cluster_id, (*unfit, *ownership.issues))
         await self._brokers.read(zk, self._controller.image)
         self.status.blockers = found
         if not found and not self.has_kafka_brokers():
@@ -295,56 +295,60 @@ class MigrationDriver:
 
     # ---- the claim -----------------------------------------------------------------------------------
 
-    async def _judge(self, zk: ZooKeeper, known: Known | None = None) -> tuple[Found, Verdict]:
+    async def _read_ownership(
+        self, zk: ZooKeeper, known: LoggedClaims | None = None
+    ) -> tuple[ClaimZnodes, Ownership]:
         """Finds out which quorum has claimed the cluster, and updates the status."""
         found = await look(zk)
-        verdict = judge(found, known or Known.of(self._controller.image, self._controller.voters))
-        self.status.verdict = verdict
-        return found, verdict
+        ownership = ownership_of(
+            found, known or LoggedClaims.of(self._controller.image, self._controller.voters)
+        )
+        self.status.ownership = ownership
+        return found, ownership
 
     async def _first_claim(self, epoch: Epoch, zk: ZooKeeper, above: int) -> Claim | None:
         """The first claim for an order; None: another quorum has claimed the cluster. The log first gets a record of
         the claim and what it replaces, so that no later leader claims again after another quorum has replaced the
         claim."""
         self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
-        known = Known.of(self._controller.image, self._controller.voters)
+        known = LoggedClaims.of(self._controller.image, self._controller.voters)
         given = self._controller.image.migration_order
         assert given is not None
         for _ in range(_CLAIMS):
-            found, verdict = await self._judge(zk, known)
-            if not verdict.may_claim:
+            found, ownership = await self._read_ownership(zk, known)
+            if not ownership.may_claim:
                 return None
-            if not verdict.is_signed:
+            if not ownership.is_signed:
                 await self._controller.write(
                     epoch, "claim ZooKeeper", operations.note_claim(given.attempt, found.name)
                 )
             try:
-                return await self._claim(epoch, zk, found, verdict, above)
+                return await self._claim(epoch, zk, found, ownership, above)
             except ClaimRefused as refusal:  # nothing was written; perhaps a broker became the controller
                 self.status.failed(str(refusal), paths.CONTROLLER, self._wall_ms())
-        raise Stopped(f"{_CLAIMS} claims in a row failed because ZooKeeper changed")
+        raise StepBlocked(f"{_CLAIMS} claims in a row failed because ZooKeeper changed")
 
     async def _claim_again(self, epoch: Epoch, zk: ZooKeeper) -> Claim:
         """Renews the quorum's claim. If that was lost, waits for an order and writes nothing to ZooKeeper."""
         while True:
-            found, verdict = await self._judge(zk)
-            if verdict.may_claim:
+            found, ownership = await self._read_ownership(zk)
+            if ownership.may_claim:
                 self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
-                return await self._claim(epoch, zk, found, verdict)
+                return await self._claim(epoch, zk, found, ownership)
             lacking = self._brokers_in_the_way()
             order = order_of(self._controller.image)
             if order is MigrationOrder.HAND_BACK or (order is MigrationOrder.ROLL_BACK and not lacking):
                 await self._begin_hand_back(epoch)
                 await self._say_rolled_back(epoch)
             await self._brokers.refresh(zk, self._controller.image)
-            self._move(_S.CLAIM_LOST, verdict.words, lacking if order is MigrationOrder.ROLL_BACK else ())
+            self._move(_S.CLAIM_LOST, ownership.words, lacking if order is MigrationOrder.ROLL_BACK else ())
             await wait_for_change(self._controller, _LOOK_AGAIN_S)
 
     async def _claim(
-        self, epoch: Epoch, zk: ZooKeeper, found: Found, verdict: Verdict, above: int = 0
+        self, epoch: Epoch, zk: ZooKeeper, found: ClaimZnodes, ownership: Ownership, above: int = 0
     ) -> Claim:
         held = await claim(
-            zk, self._owner(epoch), found, self._wall_ms(), is_signed=verdict.is_signed, above=above
+            zk, self._owner(epoch), found, self._wall_ms(), is_signed=ownership.is_signed, above=above
         )
         self.status.controller_epoch = held.epoch
         _log.info("claimed the cluster in ZooKeeper", controller_epoch=held.epoch, epoch=epoch)
@@ -358,13 +362,13 @@ class MigrationDriver:
         self._move(_S.ZK_MIGRATION, "copying")
         began_ms = self._now_ms()
         level = self._controller.image.features.metadata_version
-        tree, reading = await self._sides.read_again(zk, level, before, checked)
+        tree, reading = await self._reconciler.read_again(zk, level, before, checked)
         if reading is not checked and await self._is_blocked(epoch, zk, reading):
             await held.release(reading.highest_controller_epoch)
             self._move(
                 _S.WAIT_FOR_CONTROLLER_QUORUM, "metadata written just before the claim cannot be copied"
             )
-            raise Stopped("there are blockers in ZooKeeper; nothing was copied")
+            raise StepBlocked("there are blockers in ZooKeeper; nothing was copied")
         order = self._controller.image.migration_order
         assert order is not None
         counts: Counter[str] = Counter()
@@ -417,8 +421,8 @@ class MigrationDriver:
             tree, _ = await self._read(zk)
         image = self._controller.image
         self._behind()
-        self._sides.require_sane(tree, image)
-        await self._carry_out(held, await self._sides.differing(tree, image, held.epoch))
+        self._reconciler.require_sane(tree, image)
+        await self._carry_out(held, await self._reconciler.differing(tree, image, held.epoch))
         await self._level(held, image)
 
     async def _write_both(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
@@ -451,7 +455,7 @@ class MigrationDriver:
         return () if forced else readiness.brokers_of_the_quorum(self._controller.image)
 
     async def _write_changes(self, held: Claim, image: MetadataImage) -> None:
-        changes = writes(self._written, image, self._sides.write_options(held.epoch))
+        changes = writes(self._written, image, self._reconciler.write_options(held.epoch))
         first = next(changes, None)
         if first is None:
             self._written = image  # no change for ZooKeeper: a fenced broker, a NoOp
@@ -530,7 +534,7 @@ class MigrationDriver:
             self._move(_S.DUAL_WRITE, "waiting to finalize", lacking)
             await wait_for_change(self._controller, _LOOK_AGAIN_S)
             return
-        if not against and not await self._sides.are_equal(zk, image):
+        if not against and not await self._reconciler.are_equal(zk, image):
             against.append(
                 "both sides differ" if self.status.last_failure is None else self.status.last_failure.text
             )
@@ -549,8 +553,8 @@ class MigrationDriver:
 
     async def _stay_finished(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Makes sure that /migration says it is finalized: the leader that finalized may have failed before that."""
-        found, verdict = await self._judge(zk)
-        if verdict.is_signed and found.finished is None:
+        found, ownership = await self._read_ownership(zk)
+        if ownership.is_signed and found.finished is None:
             await claim(
                 zk,
                 self._owner(epoch),
@@ -568,11 +572,11 @@ class MigrationDriver:
         await self._begin_hand_back(epoch)
         image = self._controller.image
         tree, reading = await self._read(zk)
-        self._sides.require_sane(tree, image)
-        changes = await self._sides.differing(tree, image, held.epoch)
+        self._reconciler.require_sane(tree, image)
+        changes = await self._reconciler.differing(tree, image, held.epoch)
         await self._carry_out(held, changes)
-        if not await self._sides.are_equal(zk, image, None if changes else tree):
-            raise Stopped("ZooKeeper is not equal to the log; the claim is not released before it is")
+        if not await self._reconciler.are_equal(zk, image, None if changes else tree):
+            raise StepBlocked("ZooKeeper is not equal to the log; the claim is not released before it is")
         await held.release(reading.highest_controller_epoch)
         await self._say_rolled_back(epoch)
 
@@ -593,10 +597,10 @@ class MigrationDriver:
 
     async def _release_unused_claim(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Releases a claim for a copy that failed: the brokers have no controller until then."""
-        found, verdict = await self._judge(zk)
-        if not (verdict.is_signed and found.is_held):
+        found, ownership = await self._read_ownership(zk)
+        if not (ownership.is_signed and found.is_held):
             return
-        held = await self._claim(epoch, zk, found, verdict)
+        held = await self._claim(epoch, zk, found, ownership)
         _, reading = await self._read(zk)
         await held.release(reading.highest_controller_epoch)
 
@@ -621,7 +625,7 @@ class MigrationDriver:
             self._finalizing = None
 
     async def _read(self, zk: ZooKeeper) -> tuple[Tree, Reading]:
-        return await self._sides.read(zk, self._controller.image.features.metadata_version)
+        return await self._reconciler.read(zk, self._controller.image.features.metadata_version)
 
     async def _order(
         self, epoch: Epoch, order: MigrationOrder, attempt: Any, *, expected: MigrationOrder

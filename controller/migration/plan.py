@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.controller.migration.downtime import Measurement, estimate_downtime
 from quorate.controller.migration.operations import gathered, try_copy
+from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, ownership_of
 from quorate.controller.migration.readiness import kafka_brokers, kafka_znodes
-from quorate.controller.migration.standstill import Look, standstill
-from quorate.controller.migration.verdict import Found, Known, judge
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.configs import BROKER, TOPIC
@@ -135,8 +135,8 @@ class Plan:
     def estimate(self, sample: Sample) -> Estimate:
         """Estimates from the times measured on this machine, and from assumptions for the rest."""
         writes = sum(self.sync_writes.values())
-        still = standstill(
-            Look(
+        still = estimate_downtime(
+            Measurement(
                 znodes=self.znodes,
                 batches=self.batches,
                 reading_s=sample.read_seconds,
@@ -245,8 +245,8 @@ def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     """The same, for a tree that is already decoded."""
     image, unreal = try_copy(reading.batches, MetadataImage.EMPTY)
     writes = list(reconcile(tree, image, _comparing(reading, options)))
-    known = Known() if options.replaces is None else Known(own=frozenset({options.replaces}))
-    claim = judge(Found.of(tree), known)
+    known = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))
+    claim = ownership_of(ClaimZnodes.of(tree), known)
     issues = (*reading.issues, *unreal, *claim.issues, *_more_issues(tree, reading, options))
     return Plan(
         reading=reading,

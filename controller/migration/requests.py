@@ -55,7 +55,7 @@ class MigrationRequests:
         """Until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.driver.run)
-            nursery.start_soon(keep_running, "estimating the migration", self.driver.foresight.run)
+            nursery.start_soon(keep_running, "estimating the migration", self.driver.dry_run.run)
             async for call in self._receive:
                 nursery.start_soon(self._answer, call)
 
@@ -92,7 +92,7 @@ class MigrationRequests:
                 case Refuse():
                     raise RequestRejected(ErrorCode.invalid_request, decision.why)
                 case Give() if request.step in (RUN, REPLACE) and self.driver.has_kafka_brokers():
-                    self.driver.foresight.ask()  # no order is given; the status has the blockers
+                    self.driver.dry_run.request()  # no order is given; the status has the blockers
                 case Give() if not request.validate_only:
                     order = operations.give_order(
                         decision.order,
@@ -107,7 +107,7 @@ class MigrationRequests:
                     with trio.move_on_after(_APPLIED_S):
                         await self.driver.order_applied()
                 case _ if request.validate_only:
-                    self.driver.foresight.ask()
+                    self.driver.dry_run.request()
                 case _:
                     pass
         return SteerMigrationResponse(offset=self._controller.image.offset, status=self.driver.status_text())

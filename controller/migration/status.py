@@ -12,8 +12,8 @@ import attrs
 from quorate.controller.handlers.migration_guard import is_handed_back, is_migrating
 from quorate.controller.migration import readiness
 from quorate.controller.migration.operations import order_of
+from quorate.controller.migration.ownership import Ownership
 from quorate.controller.migration.states import DriverState, check_move
-from quorate.controller.migration.verdict import Verdict
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder
@@ -116,9 +116,9 @@ class MigrationStatus:
     """This is the active controller."""
     is_disconnected: bool = False
     """The last connection to ZooKeeper failed."""
-    standstill: Mapping[str, Any] | None = None
+    downtime: Mapping[str, Any] | None = None
     """How long metadata writes are blocked during copy and rollback; measured on a request before an order."""
-    verdict: Verdict | None = None
+    ownership: Ownership | None = None
     """Which quorum has claimed the cluster in ZooKeeper, at the last check."""
 
     def matches(self, order: MigrationOrder) -> bool:
@@ -147,8 +147,8 @@ class MigrationStatus:
         if self.state is not _S.INACTIVE and not self.matches(order):
             return _NOT_YET
         asked = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
-        if asked and self.verdict is not None and not self.verdict.may_claim:
-            return f"{self.verdict.words}. {self.verdict.way_on}"
+        if asked and self.ownership is not None and not self.ownership.may_claim:
+            return f"{self.ownership.words}. {self.ownership.way_on}"
         return WHAT_TO_DO[self.state]
 
     def move(self, to: DriverState, why: str, wall_ms: int, waiting_for: Iterable[str] = ()) -> bool:
@@ -191,8 +191,8 @@ class MigrationStatus:
             "why": "ZooKeeper cannot be reached" if self.is_disconnected else self.why,
             "waiting_for": list(self.waiting_for),
             "what_to_do": self._what_to_do(order_of(image), kafka_brokers),
-            "claim": None if self.verdict is None else self.verdict.document(),
-            "standstill": self.standstill,
+            "claim": None if self.ownership is None else self.ownership.document(),
+            "standstill": self.downtime,
             "log": {
                 "migration_state": image.migration.name,
                 "offset": image.offset,

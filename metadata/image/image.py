@@ -54,7 +54,7 @@ class MetadataImage:
     """The last order about the move from ZooKeeper; None: there was none."""
     migration_claims: frozenset[uuid.UUID]
     """What this quorum knows in ZooKeeper as its own, besides the last order's attempt: earlier attempts, and what it
-    was allowed to claim over (`controller.migration.verdict`)."""
+    was allowed to claim over (`controller.migration.ownership`)."""
     recoveries: tuple[QuorumRecoveryRecord, ...]
     """The recoveries of the quorum without a majority of the old one; the last one counts."""
 

@@ -20,8 +20,8 @@ from quorate.metadata.protocol.refusals import refusal
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
+from tests.controller.cluster_state import ClusterState, config
 from tests.controller.test_server import CLUSTER, Behind, Sent
-from tests.controller.world import World, config
 from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
 
@@ -34,25 +34,25 @@ class Controller:
     """A controller with an authorizer, a cluster with one topic, and rights of alice."""
 
     def __init__(self, *rights: Right) -> None:
-        self.world = World(config=config(has_authorizer=True, super_users=frozenset({NODE})))
-        self.world.add_broker(1)
-        self.world.add_topic(SECRET, (1,))
+        self.state = ClusterState(config=config(has_authorizer=True, super_users=frozenset({NODE})))
+        self.state.add_broker(1)
+        self.state.add_topic(SECRET, (1,))
         self.grant(rights)
 
     def grant(self, rights: Iterable[Right]) -> None:
-        self.world.replay(acl_records(rights))
+        self.state.replay(acl_records(rights))
 
     @property
     def secret(self) -> bytes:
-        return self.world.topic(SECRET).id.bytes
+        return self.state.topic(SECRET).id.bytes
 
     def handle(self, sent: Sent, *, loaded: bool = True) -> Behind:
         behind = Behind()
-        behind.image = self.world.image
-        behind.caught_up_image = self.world.image if loaded else None
+        behind.image = self.state.image
+        behind.caught_up_image = self.state.image if loaded else None
         stands: Any = behind
         ControllerServer(
-            config=self.world.config,
+            config=self.state.config,
             machine=stands,
             node=stands,
             slow=stands,
@@ -63,13 +63,13 @@ class Controller:
 
     def ask(self, case: Case, principal: str = ALICE) -> tuple[Any, bytes, ControllerResult[Any] | None]:
         """(response, its frame, the result of a handler)."""
-        request = case.request(self.world.topic(SECRET).id)
+        request = case.request(self.state.topic(SECRET).id)
         sent = Sent(request, principal=principal)
         behind = self.handle(sent)
         if type(request) not in HANDLERS:
             return sent.answer, sent.frames[0], None
         (pending,) = behind.submitted
-        context = self.world.context(permits=pending.permits, api_version=pending.api_version)
+        context = self.state.context(permits=pending.permits, api_version=pending.api_version)
         result = decided(context, pending.request)
         sent.call.answer(result.response)
         return result.response, sent.frames[0], result
@@ -85,7 +85,7 @@ def decided(context: Context, request: Any) -> ControllerResult[Any]:
 
 def without_own_words(case: Case, controller: Controller, frame: bytes) -> bytes:
     """What a frame says beyond what its asker said: names and ids are cut out of it."""
-    asked = Sent(case.request(controller.world.topic(SECRET).id)).call.frame
+    asked = Sent(case.request(controller.state.topic(SECRET).id)).call.frame
     for word in (SECRET.encode(), controller.secret):
         if word in asked:
             frame = frame.replace(word, b"")
@@ -156,7 +156,7 @@ def test_a_right_to_write_that_is_denied_or_somebody_elses_brings_no_producer_id
 ) -> None:
     """KIP-679: an ACL that allows it is not enough, it must be one that counts for the asker."""
     controller = Controller(on_topic(Operation.WRITE, "mine"))
-    controller.world.replay(acl_records(denied, permission=Permission.DENY))
+    controller.state.replay(acl_records(denied, permission=Permission.DENY))
     case = next(case for case in WRITES if case.name.startswith("InitProducerId"))
 
     response, _, result = controller.ask(case, principal)
@@ -184,7 +184,7 @@ def test_a_producer_id_for_who_may_write_to_some_topic(
     controller = Controller()
     for (name, pattern), permission in ((allowed, Permission.ALLOW), (denied, Permission.DENY)):
         (record,) = acl_records([on_topic(Operation.WRITE, name)], permission=permission)
-        controller.world.replay([attrs.evolve(record, pattern_type=int(pattern))])
+        controller.state.replay([attrs.evolve(record, pattern_type=int(pattern))])
     case = next(case for case in WRITES if case.name.startswith("InitProducerId"))
 
     response, _, _ = controller.ask(case)
@@ -194,7 +194,7 @@ def test_a_producer_id_for_who_may_write_to_some_topic(
 
 def test_a_producer_id_where_topics_without_acls_are_everybodys() -> None:
     controller = Controller(on_cluster(Operation.ALTER))
-    controller.world.config = attrs.evolve(controller.world.config, allow_everyone_if_no_acl_found=True)
+    controller.state.config = attrs.evolve(controller.state.config, allow_everyone_if_no_acl_found=True)
     case = next(case for case in WRITES if case.name.startswith("InitProducerId"))
 
     response, _, _ = controller.ask(case)
@@ -205,7 +205,7 @@ def test_a_producer_id_where_topics_without_acls_are_everybodys() -> None:
 def test_a_topic_that_is_there_looks_like_one_that_is_not() -> None:
     controller = Controller()
     for case in READS:
-        request = case.request(controller.world.topic(SECRET).id)
+        request = case.request(controller.state.topic(SECRET).id)
         if "by name" not in case.name:
             continue
         there, _, _ = controller.ask(case)
@@ -216,8 +216,8 @@ def test_a_topic_that_is_there_looks_like_one_that_is_not() -> None:
 
 def test_all_topics_are_those_that_may_be_seen_and_a_cursor_names_no_other() -> None:
     controller = Controller(on_topic(Operation.READ, "a"), on_topic(Operation.ALTER, "z"))
-    controller.world.add_topic("a", (1,))
-    controller.world.add_topic("z", (1,))
+    controller.state.add_topic("a", (1,))
+    controller.state.add_topic("z", (1,))
 
     for request in (cluster.MetadataRequest(topics=None), topics.DescribeTopicPartitionsRequest()):
         sent = Sent(request)
@@ -256,10 +256,10 @@ def test_authorized_operations_are_the_callers() -> None:
 def test_a_brokers_rights_are_not_its_clients(case: Case) -> None:
     """The sender of the envelope may do everything; what is inside is decided for who wrote it."""
     controller = Controller()
-    inner = Sent(case.request(controller.world.topic(SECRET).id), principal=ALICE)
+    inner = Sent(case.request(controller.state.topic(SECRET).id), principal=ALICE)
     outer = Sent(envelope_of(inner.call), principal=NODE)
     (pending,) = controller.handle(outer).submitted
-    context = controller.world.context(permits=pending.permits, api_version=pending.api_version)
+    context = controller.state.context(permits=pending.permits, api_version=pending.api_version)
     result = decided(context, pending.request)
 
     assert tuple(result.records) == ()
@@ -279,8 +279,8 @@ def test_an_envelope_needs_cluster_action_for_any_inner_principal() -> None:
 def test_what_an_acl_of_a_host_allows_depends_on_the_clients_host_and_not_the_brokers() -> None:
     controller = Controller()
     (record,) = acl_records([on_topic(Operation.DELETE, SECRET)])
-    controller.world.replay([type(record)(**{**_fields(record), "host": "10.0.0.7"})])
-    inner = Sent(WRITES[3].request(controller.world.topic(SECRET).id))
+    controller.state.replay([type(record)(**{**_fields(record), "host": "10.0.0.7"})])
+    inner = Sent(WRITES[3].request(controller.state.topic(SECRET).id))
     outer = Sent(envelope_of(inner.call), principal=NODE)
     outer.call.client_host = "10.9.9.9"
     (pending,) = controller.handle(outer).submitted

@@ -18,7 +18,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.server.log_levels import LOG_LEVELS, LogLevels
-from tests.controller.world import permit_only
+from tests.controller.cluster_state import permit_only
 
 SET, DELETE, APPEND, SUBTRACT = AlterOperation
 Change = tuple[int, str, str | None]

@@ -10,24 +10,24 @@ from quorate.controller.partition_health import NOT_PREFERRED, OFFLINE, Partitio
 from quorate.metadata.image.rows import CHUNK_SLOTS
 from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 
 Clock = trio.testing.MockClock
 
 
 @pytest.fixture
-def world() -> World:
-    world = World()
+def cluster() -> ClusterState:
+    cluster = ClusterState()
     for broker_id in (1, 2, 3):
-        world.add_broker(broker_id)
-    return world
+        cluster.add_broker(broker_id)
+    return cluster
 
 
-def lead(world: World, topic: str, partition: int, leader: int) -> None:
+def lead(cluster: ClusterState, topic: str, partition: int, leader: int) -> None:
     record = PartitionChangeRecord(
-        version=0, topic_id=world.topic(topic).id, partition_id=partition, leader=leader
+        version=0, topic_id=cluster.topic(topic).id, partition_id=partition, leader=leader
     )
-    world.replay([record])
+    cluster.replay([record])
 
 
 def count(topics: TopicsImage, before: Tally | None = None) -> Tally:
@@ -43,68 +43,68 @@ def by_walking(topics: TopicsImage) -> tuple[int, int]:
     return offline, sum(p.leader != p.preferred_replica for p in partitions)
 
 
-def test_a_healthy_cluster(world: World) -> None:
-    world.add_topic("t", [1, 2], [2, 3], [3, 1])
+def test_a_healthy_cluster(cluster: ClusterState) -> None:
+    cluster.add_topic("t", [1, 2], [2, 3], [3, 1])
 
-    found = count(world.image.topics)
+    found = count(cluster.image.topics)
 
     assert (found.offline, found.not_preferred, found.by_topic) == (0, 0, {})
 
 
-def test_unhealthy_partitions(world: World) -> None:
-    world.add_topic("t", [1, 2], [2, 3], [3, 1])
-    world.add_topic("u", [1, 2])
-    lead(world, "t", 0, 2)
-    lead(world, "t", 1, -1)
-    lead(world, "u", 0, -1)
+def test_unhealthy_partitions(cluster: ClusterState) -> None:
+    cluster.add_topic("t", [1, 2], [2, 3], [3, 1])
+    cluster.add_topic("u", [1, 2])
+    lead(cluster, "t", 0, 2)
+    lead(cluster, "t", 1, -1)
+    lead(cluster, "u", 0, -1)
 
-    found = count(world.image.topics)
+    found = count(cluster.image.topics)
 
     assert (found.offline, found.not_preferred) == (2, 3)
 
 
-def test_incremental_counts_equal_a_recount(world: World) -> None:
+def test_incremental_counts_equal_a_recount(cluster: ClusterState) -> None:
     rng = random.Random(5)
     for number in range(8):
-        world.add_topic(f"t{number}", *[[1, 2, 3]] * (1 + number * 20))
-    tally = count(world.image.topics)
+        cluster.add_topic(f"t{number}", *[[1, 2, 3]] * (1 + number * 20))
+    tally = count(cluster.image.topics)
     for step in range(60):
         number = rng.randrange(8)
         name = f"t{number}"
         if step % 20 == 19:
-            world.replay([RemoveTopicRecord(version=0, topic_id=world.topic(name).id)])
-            world.add_topic(name, *[[2, 1]] * (1 + number * 20))
+            cluster.replay([RemoveTopicRecord(version=0, topic_id=cluster.topic(name).id)])
+            cluster.add_topic(name, *[[2, 1]] * (1 + number * 20))
         else:
-            lead(world, name, rng.randrange(1 + number * 20), rng.choice([-1, 1, 2]))
+            lead(cluster, name, rng.randrange(1 + number * 20), rng.choice([-1, 1, 2]))
         if step % 3 == 0:
-            tally = count(world.image.topics, tally)
-            assert (tally.offline, tally.not_preferred) == by_walking(world.image.topics)
+            tally = count(cluster.image.topics, tally)
+            assert (tally.offline, tally.not_preferred) == by_walking(cluster.image.topics)
 
 
-def test_a_topic_that_did_not_change_is_not_looked_at(world: World) -> None:
-    world.add_topic("large", *[[1, 2]] * (CHUNK_SLOTS * 10))
-    world.add_topic("small", [1, 2])
-    first = count(world.image.topics)
-    lead(world, "small", 0, -1)
+def test_a_topic_that_did_not_change_is_not_looked_at(cluster: ClusterState) -> None:
+    cluster.add_topic("large", *[[1, 2]] * (CHUNK_SLOTS * 10))
+    cluster.add_topic("small", [1, 2])
+    first = count(cluster.image.topics)
+    lead(cluster, "small", 0, -1)
 
-    steps = sum(1 for _ in recount(first, Tally(world.image.topics)))
+    steps = sum(1 for _ in recount(first, Tally(cluster.image.topics)))
 
     assert steps == 3  # the small one's chunk, and each topic
-    assert sum(1 for _ in recount(Tally(), Tally(world.image.topics))) == 3 + 10
+    assert sum(1 for _ in recount(Tally(), Tally(cluster.image.topics))) == 3 + 10
 
 
 async def test_the_newest_image_is_counted_and_the_age_of_the_count_is_reported(
-    world: World, autojump_clock: Clock, nursery: trio.Nursery
+    cluster: ClusterState, autojump_clock: Clock, nursery: trio.Nursery
 ) -> None:
-    world.add_topic("t", [1, 2])
-    health = PartitionHealth(lambda: world.image.topics)
+    cluster.add_topic("t", [1, 2])
+    health = PartitionHealth(lambda: cluster.image.topics)
     assert list(health.samples()) == []
 
     nursery.start_soon(health.run)
     await trio.testing.wait_all_tasks_blocked()
     assert [sample.value for sample in health.samples()] == [0, 0, 0]
 
-    lead(world, "t", 0, -1)
+    lead(cluster, "t", 0, -1)
     await trio.sleep(0.5)
     assert [sample.value for sample in health.samples()] == [0, 0, 0.5]
     await trio.sleep(0.75)

@@ -29,8 +29,8 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsRequest,
 )
 from quorate.metadata.server.config.settings import InvalidSettings
-from tests.controller.desk import Desk, create
-from tests.controller.world import World, config
+from tests.controller.cluster_state import ClusterState, config
+from tests.controller.stepped_controller import SteppedController, create
 
 VIOLATION = ErrorCode.policy_violation
 TOPIC, BROKER = int(ResourceType.TOPIC), int(ResourceType.BROKER)
@@ -49,11 +49,11 @@ class Asked:
             raise PolicyViolation("not here")
 
 
-def guarded(create_topic: Asked | None = None, alter_config: Asked | None = None) -> World:
-    world = World(policies=Policies(create_topic, alter_config))
-    world.add_broker(1)
-    world.add_broker(2)
-    return world
+def guarded(create_topic: Asked | None = None, alter_config: Asked | None = None) -> ClusterState:
+    cluster = ClusterState(policies=Policies(create_topic, alter_config))
+    cluster.add_broker(1)
+    cluster.add_broker(2)
+    return cluster
 
 
 def topic(name: str, **fields: Any) -> CreatableTopic:
@@ -62,21 +62,21 @@ def topic(name: str, **fields: Any) -> CreatableTopic:
 
 def test_a_topic_that_is_forbidden_does_not_keep_the_others_from_being_created() -> None:
     policy = Asked(lambda request: request.name == "b")
-    world = guarded(policy)
+    cluster = guarded(policy)
 
-    response = world.run(create_topics, CreateTopicsRequest(topics=(topic("a"), topic("b"), topic("c"))))
+    response = cluster.run(create_topics, CreateTopicsRequest(topics=(topic("a"), topic("b"), topic("c"))))
 
     assert [(one.error_code, one.error_message) for one in response.topics] == [
         (ErrorCode.none, None),
         (VIOLATION, "not here"),
         (ErrorCode.none, None),
     ]
-    assert world.image.topics.names() == ["a", "c"]
+    assert cluster.image.topics.names() == ["a", "c"]
 
 
 def test_a_policy_receives_the_details_of_a_topic() -> None:
     policy = Asked()
-    world = guarded(policy)
+    cluster = guarded(policy)
     retention = CreatableTopicConfig(name="retention.ms", value="5")
     chosen = topic(
         "chosen",
@@ -86,7 +86,7 @@ def test_a_policy_receives_the_details_of_a_topic() -> None:
     )
     default = topic("default", num_partitions=-1, replication_factor=-1, configs=(retention,))
 
-    world.run(create_topics, CreateTopicsRequest(topics=(chosen, default), validate_only=True))
+    cluster.run(create_topics, CreateTopicsRequest(topics=(chosen, default), validate_only=True))
 
     assert policy.requests == [
         TopicToCreate(
@@ -98,8 +98,8 @@ def test_a_policy_receives_the_details_of_a_topic() -> None:
         ),
         TopicToCreate(
             name="default",
-            num_partitions=world.config.num_partitions,
-            replication_factor=world.config.default_replication_factor,
+            num_partitions=cluster.config.num_partitions,
+            replication_factor=cluster.config.default_replication_factor,
             replicas_assignments=None,
             configs={"retention.ms": "5"},
         ),
@@ -108,21 +108,21 @@ def test_a_policy_receives_the_details_of_a_topic() -> None:
 
 def test_it_is_not_asked_about_what_is_refused_anyway() -> None:
     policy = Asked()
-    world = guarded(policy)
-    world.add_topic("there", (1,))
+    cluster = guarded(policy)
+    cluster.add_topic("there", (1,))
 
     refused = (topic("there"), topic("?"), topic("many", replication_factor=3))
-    world.run(create_topics, CreateTopicsRequest(topics=refused))
+    cluster.run(create_topics, CreateTopicsRequest(topics=refused))
 
     assert policy.requests == []
 
 
 def test_configs_of_a_new_topic_are_looked_at_as_changes_too() -> None:
     policy = Asked(lambda request: request.configs.get("retention.ms") == "1")
-    world = guarded(None, policy)
+    cluster = guarded(None, policy)
     short = topic("short", configs=(CreatableTopicConfig(name="retention.ms", value="1"),))
 
-    response = world.run(create_topics, CreateTopicsRequest(topics=(short, topic("plain"))))
+    response = cluster.run(create_topics, CreateTopicsRequest(topics=(short, topic("plain"))))
 
     assert [one.error_code for one in response.topics] == [VIOLATION, ErrorCode.none]
     assert policy.requests == [
@@ -145,35 +145,35 @@ def setting(kind: int, name: str, **values: str | None) -> IncrementalAlterConfi
     )
 
 
-def alter(world: World, *resources: IncrementalAlterConfigsResource) -> list[ErrorCode]:
+def alter(cluster: ClusterState, *resources: IncrementalAlterConfigsResource) -> list[ErrorCode]:
     request = IncrementalAlterConfigsRequest(resources=resources)
-    return [one.error_code for one in world.run(incremental_alter_configs, request).responses]
+    return [one.error_code for one in cluster.run(incremental_alter_configs, request).responses]
 
 
 def test_a_change_that_is_forbidden_does_not_keep_the_others_from_being_made() -> None:
     policy = Asked(lambda request: request.resource_name == "b")
-    world = guarded(None, policy)
+    cluster = guarded(None, policy)
     for name in ("a", "b"):
-        world.add_topic(name, (1,))
+        cluster.add_topic(name, (1,))
 
-    assert alter(world, setting(TOPIC, "b", retention_ms="1"), setting(TOPIC, "a", retention_ms="2")) == [
+    assert alter(cluster, setting(TOPIC, "b", retention_ms="1"), setting(TOPIC, "a", retention_ms="2")) == [
         VIOLATION,
         ErrorCode.none,
     ]
-    assert dict(world.image.configs.of(TOPIC, "b")) == {}
-    assert dict(world.image.configs.of(TOPIC, "a")) == {"retention.ms": "2"}
+    assert dict(cluster.image.configs.of(TOPIC, "b")) == {}
+    assert dict(cluster.image.configs.of(TOPIC, "a")) == {"retention.ms": "2"}
 
 
 def test_a_policy_receives_the_details_of_a_change() -> None:
     policy = Asked()
-    world = guarded(None, policy)
-    world.add_topic("t", (1,))
-    alter(world, setting(TOPIC, "t", retention_ms="1", retention_bytes="1"))
-    alter(world, setting(BROKER, "", log_retention_ms="1"))
+    cluster = guarded(None, policy)
+    cluster.add_topic("t", (1,))
+    alter(cluster, setting(TOPIC, "t", retention_ms="1", retention_bytes="1"))
+    alter(cluster, setting(BROKER, "", log_retention_ms="1"))
     policy.requests.clear()
 
-    alter(world, setting(TOPIC, "t", retention_ms="1", retention_bytes=None, segment_ms="7"))
-    alter(world, setting(BROKER, "", log_retention_ms="1"))
+    alter(cluster, setting(TOPIC, "t", retention_ms="1", retention_bytes=None, segment_ms="7"))
+    alter(cluster, setting(BROKER, "", log_retention_ms="1"))
 
     assert policy.requests == [
         ConfigsToAlter(
@@ -187,17 +187,17 @@ def test_a_policy_receives_the_details_of_a_change() -> None:
 
 def test_what_the_older_call_deletes_by_not_naming_it_is_not_shown() -> None:
     policy = Asked()
-    world = guarded(None, policy)
-    world.add_topic("t", (1,))
-    alter(world, setting(TOPIC, "t", retention_ms="1"))
+    cluster = guarded(None, policy)
+    cluster.add_topic("t", (1,))
+    alter(cluster, setting(TOPIC, "t", retention_ms="1"))
     policy.requests.clear()
     named = AlterableConfig(name="segment.ms", value="7")
     resource = AlterConfigsResource(resource_type=TOPIC, resource_name="t", configs=(named,))
 
-    world.run(alter_configs, AlterConfigsRequest(resources=(resource,)))
+    cluster.run(alter_configs, AlterConfigsRequest(resources=(resource,)))
 
     assert [request.configs for request in policy.requests] == [{"segment.ms": "7"}]
-    assert dict(world.image.configs.of(TOPIC, "t")) == {"segment.ms": "7"}
+    assert dict(cluster.image.configs.of(TOPIC, "t")) == {"segment.ms": "7"}
 
 
 def test_a_policy_with_a_bug_costs_its_caller_the_answer_and_nobody_else_anything() -> None:
@@ -205,13 +205,15 @@ def test_a_policy_with_a_bug_costs_its_caller_the_answer_and_nobody_else_anythin
         def validate(self, request: Any) -> None:
             raise KeyError(request.name)
 
-    desk = Desk(config=config(broker_session_timeout_ms=10**9), policies=Policies(Broken())).lead()
-    desk.broker(1)
+    node = SteppedController(
+        config=config(broker_session_timeout_ms=10**9), policies=Policies(Broken())
+    ).lead()
+    node.broker(1)
 
-    response = desk.ask(create("t"))
+    response = node.call(create("t"))
 
     assert [one.error_code for one in response.topics] == [ErrorCode.unknown_server_error]
-    assert desk.ask(desk.beat(1)).error_code is ErrorCode.none
+    assert node.call(node.heartbeat(1)).error_code is ErrorCode.none
 
 
 # --- finding them

@@ -30,7 +30,7 @@ from quorate.metadata.raft.messages_codec import request_to_wire, response_from_
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
-from tests.controller.world import config
+from tests.controller.cluster_state import config
 from tests.metadata.protocol.messages import values
 from tests.paper.rig import KEYS, Bench
 from tests.sizes import size

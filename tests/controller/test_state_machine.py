@@ -15,7 +15,7 @@ from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 from tests.metadata.network.security.rights import acl_records, on_topic
 
 
@@ -114,11 +114,11 @@ async def test_rights_count_once_the_log_was_caught_up_with_and_ever_after() -> 
 
 
 async def test_the_log_names_hosts_of_acls_that_match_nobody_once() -> None:
-    world = World()
-    world.replay(
+    cluster = ClusterState()
+    cluster.replay(
         acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host="10.0.0.0/99")
     )
-    machine = ControllerMachine(cast(Any, Following(image=world.image)), wall_ms=lambda: 0)
+    machine = ControllerMachine(cast(Any, Following(image=cluster.image)), wall_ms=lambda: 0)
     machine.node = cast(Any, Node())
 
     with structlog.testing.capture_logs() as logs:

@@ -36,7 +36,7 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
         wanted = Wanted(controllers=1, brokers=0, controller_settings=_NOBODY_IS_FENCED)
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
         (controller,) = files.controllers
-        write_log(controller.data, controller.id, client.desk.log)
+        write_log(controller.data, controller.id, client.node.log)
         async with running(files) as cluster:
             await cluster.ready(within_s=_PATIENCE_S)
             await _snapshot_of(cluster.node(controller.id))

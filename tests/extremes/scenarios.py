@@ -14,8 +14,8 @@ from quorate.metadata.protocol import acls, brokers, configs, credentials, quota
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
-from tests.controller.desk import registration
-from tests.controller.world import incarnation
+from tests.controller.cluster_state import incarnation
+from tests.controller.stepped_controller import registration
 from tests.sizes import size
 
 STRING_BYTES = 32_767
@@ -254,7 +254,7 @@ def large_registrations(client, shape):
         )
     # With these, the registration is larger than a batch.
     cordoned = tuple(uuid.UUID(int=2**127 + number) for number in range(4_000))
-    client.ask(client.desk.beat(INT32_MAX, want_fence=True, cordoned_log_dirs=cordoned))
+    client.ask(client.node.heartbeat(INT32_MAX, want_fence=True, cordoned_log_dirs=cordoned))
     client.ask(brokers.UnregisterControllerRequest(controller_id=INT32_MAX - 2))
     client.ask(broker(0))
     client.ask(brokers.UnregisterBrokerRequest(broker_id=0))
@@ -289,7 +289,7 @@ def long_replica_lists(client, shape):
     ids = tuple(range(INT32_MAX - 10, INT32_MAX - 10 - shape.many, -1))
     for broker_id in ids:
         client.ask(broker(broker_id))
-        client.ask(client.desk.beat(broker_id))
+        client.ask(client.node.heartbeat(broker_id))
     for name, replicas, count in (("packed", ids[:254], size(10, full=200)), ("wide", ids[:-1], 2)):
         placed = tuple(
             topics.CreatableReplicaAssignment(partition_index=index, broker_ids=replicas)

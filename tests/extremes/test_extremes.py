@@ -40,7 +40,7 @@ def test_acknowledged_extremes_arrive_on_every_route(scenario, shape):
     client = Client.of_new_cluster()
     scenario(client, shape)
     assert client.wrote >= set(SCENARIOS[scenario])
-    image, log = client.image, client.desk.log
+    image, log = client.image, client.node.log
 
     with tempfile.TemporaryDirectory() as name:
         scratch = pathlib.Path(name)
@@ -71,7 +71,7 @@ def test_extremes_acknowledged_in_dual_write_reach_zookeeper(scenario, shape):
 async def dual_write(scenario, shape):
     made = await copied(settings={**SETTINGS, "password_encoder_secret": SECRETS[0]})
     async with made.running():
-        scenario(Client(made.quorum.desk), shape)
+        scenario(Client(made.quorum.node), shape)
         made.quorum.notify()
         status = made.driver.status
         with trio.fail_after(300):

@@ -12,7 +12,7 @@ from quorate.metadata.records.batch import MAX_BATCH_RECORDS, decode_batches
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
 from tests.admin.disks import CLUSTER
-from tests.controller.desk import Desk
+from tests.controller.stepped_controller import SteppedController
 from tests.extremes import routes
 
 
@@ -22,19 +22,19 @@ def test_first_records_beyond_one_batch_become_visible_together():
         for number in range(100)
     ]
     stored = decode_batches(first_snapshot(None, (*format_records(), *users)))
-    desk = Desk()
-    desk.step(
+    node = SteppedController()
+    node.step(
         BootstrapRead(tuple(record for batch in stored if not batch.is_control for record in batch.records()))
     )
-    desk.elect(1)
-    desk.commit()
-    desk.claim()
-    desk.turn()
+    node.elect(1)
+    node.commit()
+    node.activate()
+    node.turn()
 
-    desk.commit(1)
-    assert not desk.controller.committed_image.features.levels
-    desk.commit()
-    assert len(desk.controller.committed_image.credentials.users()) == 100
+    node.commit(1)
+    assert not node.controller.committed_image.features.levels
+    node.commit()
+    assert len(node.controller.committed_image.credentials.users()) == 100
 
 
 def test_a_batch_of_kafkas_with_more_records_than_ours_is_imported(tmp_path):

@@ -66,7 +66,7 @@ def assert_refused(response, words):
 
 @each_refusal
 async def test_dual_write_refuses_by_name(words, autojump_clock):
-    client = Client((await copied()).quorum.desk)
+    client = Client((await copied()).quorum.node)
 
     assert_refused(client.ask(REFUSED[words]), words)
     assert not client.wrote
@@ -91,7 +91,7 @@ async def test_zookeeper_mode_refuses_by_name_and_keeps_its_controller(words, au
 
 
 async def test_a_token_too_large_for_its_znode_is_refused(autojump_clock):
-    client = Client((await copied(settings=SETTINGS)).quorum.desk)
+    client = Client((await copied(settings=SETTINGS)).quorum.node)
     renewers = (tokens.TokenPrincipal(principal_type="User", principal_name=LONG),) * 32
 
     response = client.ask(tokens.CreateDelegationTokenRequest(renewers=renewers), principal="User:a")
@@ -104,7 +104,7 @@ async def test_a_topic_that_outgrows_its_znode_is_refused(autojump_clock):
     made = await copied()
     ids = tuple(range(2**31 - 100, 2**31))
     made.quorum.register(*ids, migrating=False)
-    client = Client(made.quorum.desk)
+    client = Client(made.quorum.node)
     placed = tuple(
         topics.CreatableReplicaAssignment(partition_index=index, broker_ids=ids) for index in range(890)
     )
@@ -118,7 +118,7 @@ async def test_a_topic_that_outgrows_its_znode_is_refused(autojump_clock):
 
 
 async def test_a_larger_jute_maxbuffer_admits_a_larger_znode(autojump_clock):
-    client = Client((await copied(settings={"jute_maxbuffer": 2_000_000})).quorum.desk)
+    client = Client((await copied(settings={"jute_maxbuffer": 2_000_000})).quorum.node)
 
     client.ask(plugin_configs(32))
 

@@ -35,7 +35,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartition,
     ReassignableTopic,
 )
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 from tests.sizes import size
 
 TOPIC = 2
@@ -111,16 +111,16 @@ class Administrators(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.world = World()
+        self.cluster = ClusterState()
         self.model = Model()
 
     @initialize()
     def brokers(self) -> None:
         for broker in range(1, BROKERS + 1):
-            self.world.add_broker(broker, fenced=broker == BROKERS)
+            self.cluster.add_broker(broker, fenced=broker == BROKERS)
 
     def ask(self, request: Any) -> Any:
-        return self.world.run(HANDLERS[type(request)], request)
+        return self.cluster.run(HANDLERS[type(request)], request)
 
     # ---- topics
 
@@ -222,7 +222,7 @@ class Administrators(RuleBasedStateMachine):
         assert [part.error_code for one in response.responses for part in one.partitions] == [expected]
         if expected is not NONE:
             return
-        found = self.world.partition(name, index)
+        found = self.cluster.partition(name, index)
         staying = [one for one in found.replicas if one not in found.removing_replicas]
         if goal is None:
             assert (found.adding_replicas, found.removing_replicas) == ((), ())
@@ -424,7 +424,7 @@ class Administrators(RuleBasedStateMachine):
 
     @invariant()
     def the_image_holds_what_the_model_holds(self) -> None:
-        image = self.world.image
+        image = self.cluster.image
         assert {topic.name: sum(1 for _ in topic.indexes()) for topic in image.topics} == self.model.topics
         assert {
             name: dict(configs) for (kind, name), configs in image.configs.resources() if kind == TOPIC
@@ -442,7 +442,7 @@ class Administrators(RuleBasedStateMachine):
 
     @invariant()
     def the_image_goes_into_records_and_comes_back(self) -> None:
-        image = self.world.image
+        image = self.cluster.image
         delta = MetadataDelta(MetadataImage.EMPTY)
         for offset, record in enumerate(image_records(image)):
             delta.replay(record, offset)

@@ -12,8 +12,8 @@ from quorate.controller.handlers import isr
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import NO_LEADER, RECOVERING
-from tests.controller.handlers.test_eligible_leaders import fence, in_sync, restart, unfence, world_with
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
+from tests.controller.handlers.test_eligible_leaders import cluster_with, fence, in_sync, restart, unfence
 from tests.metadata.records.building import image_of
 from tests.sizes import size
 
@@ -34,14 +34,14 @@ class Data:
         self.min_isr = min_isr
         self.complete = set(BROKERS)
 
-    def write(self, world: World) -> None:
-        now = world.partition("t")
+    def write(self, cluster: ClusterState) -> None:
+        now = cluster.partition("t")
         if now.leader != NO_LEADER and len(now.isr) >= self.min_isr:
             self.complete = set(now.isr)
 
-    def follow(self, world: World, before: int) -> None:
+    def follow(self, cluster: ClusterState, before: int) -> None:
         """What a decision made of the partition may not lose anything, unless it says so."""
-        now = world.partition("t")
+        now = cluster.partition("t")
         if now.leader not in (NO_LEADER, before) and now.leader_recovery_state == RECOVERING:
             self.complete = {now.leader}  # what the new leader has is all there is from now on
         assert now.leader == NO_LEADER or now.leader in now.isr
@@ -55,28 +55,28 @@ class Data:
 @given(min_isr=st.integers(1, 3), steps=STEPS)
 @settings(max_examples=size(100, full=300), deadline=None)
 def test_no_clean_election_loses_what_was_committed(min_isr: int, steps: list[tuple[str, int]]) -> None:
-    world, data = world_with(min_isr), Data(min_isr)
+    cluster, data = cluster_with(min_isr), Data(min_isr)
     for life, (what, broker_id) in enumerate(steps, 1):
-        before = world.partition("t").leader
-        broker = world.broker(broker_id)
+        before = cluster.partition("t").leader
+        broker = cluster.broker(broker_id)
         if what == "write":
-            data.write(world)
+            data.write(cluster)
         elif what == "fence":
-            fence(world, broker_id)
+            fence(cluster, broker_id)
         elif what == "unfence" and broker.fenced:
-            unfence(world, broker_id)
+            unfence(cluster, broker_id)
         elif what == "shut down" and not broker.fenced and not broker.in_controlled_shutdown:
-            world.replay(isr.begin_controlled_shutdown(world.context(), broker).records)
+            cluster.replay(isr.begin_controlled_shutdown(cluster.context(), broker).records)
         elif what in ("clean", "unclean"):
-            world.sessions.clear()
+            cluster.sessions.clear()
             if what == "unclean":
                 data.complete.discard(broker_id)
-            assert restart(world, broker_id, cleanly=what == "clean", life=life) is ErrorCode.none
+            assert restart(cluster, broker_id, cleanly=what == "clean", life=life) is ErrorCode.none
         elif what == "caught up" and before != NO_LEADER:
-            members = {*world.partition("t").isr, broker_id}
-            if in_sync(world, *sorted(members)) is ErrorCode.none and before in data.complete:
+            members = {*cluster.partition("t").isr, broker_id}
+            if in_sync(cluster, *sorted(members)) is ErrorCode.none and before in data.complete:
                 data.complete.add(broker_id)
         elif what == "slow" and before not in (NO_LEADER, broker_id):
-            in_sync(world, *(m for m in world.partition("t").isr if m != broker_id))
-        data.follow(world, before)
-    assert digest(image_of(image_records(world.image))) == digest(world.image)
+            in_sync(cluster, *(m for m in cluster.partition("t").isr if m != broker_id))
+        data.follow(cluster, before)
+    assert digest(image_of(image_records(cluster.image))) == digest(cluster.image)

@@ -17,7 +17,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.migration import claim, driver, operations, sides, verdict
+from quorate.controller.migration import claim, driver, operations, ownership, reconciler
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.verify import Phase, VerifyOptions, verify
@@ -27,8 +27,8 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import Op, Result, ZooKeeperError
-from tests.controller.desk import create, set_config
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
+from tests.controller.stepped_controller import create, set_config
 from tests.sim.planted_bugs import planted
 
 _TREE = real_tree("small.jsonl")
@@ -183,7 +183,7 @@ def _wrong(made: Migration, created: Sequence[str], end: DriverState) -> str | N
         return "nobody can take the cluster back: /controller or /migration is still there"
     reading = read(nodes, ReadOptions(secrets=SECRETS))
     epoch = reading.controller_epoch or 0
-    if epoch <= max(reading.highest_controller_epoch, made.quorum.desk.log[-1].epoch):
+    if epoch <= max(reading.highest_controller_epoch, made.quorum.node.log[-1].epoch):
         return f"whoever leads in ZooKeeper begins at epoch {epoch}, below what states of partitions carry"
     return None
 
@@ -270,11 +270,11 @@ def given_back_with_an_old_epoch() -> Iterator[None]:
     trial=beside_another_quorum,
 )
 def claims_known_by_the_cluster_alone() -> Iterator[None]:
-    def trusting(found: verdict.Found, known: verdict.Known) -> verdict.Verdict:
+    def trusting(found: ownership.ClaimZnodes, known: ownership.LoggedClaims) -> ownership.Ownership:
         signature = found.signature
-        return verdict.judge(found, attrs.evolve(known, own=known.own | ({signature} - {None})))
+        return ownership.ownership_of(found, attrs.evolve(known, own=known.own | ({signature} - {None})))
 
-    with patch.object(driver, "judge", trusting):
+    with patch.object(driver, "ownership_of", trusting):
         yield
 
 
@@ -284,5 +284,5 @@ def claims_known_by_the_cluster_alone() -> Iterator[None]:
     trial=migrations,
 )
 def no_reconciling_after_a_failover() -> Iterator[None]:
-    with patch.object(sides, "reconcile", lambda *arguments: iter(())):
+    with patch.object(reconciler, "reconcile", lambda *arguments: iter(())):
         yield

@@ -120,7 +120,7 @@ class _ClusterReader:
         return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH, missing)
 
     def _mentioned(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
-        """None: missing or undecodable; `controller.migration.verdict` evaluates these znodes."""
+        """None: missing or undecodable; `controller.migration.ownership` evaluates these znodes."""
         node = self.family.get(path)
         try:
             return decode(node.data) if node is not None and node.data else None

@@ -23,24 +23,24 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.features import METADATA_VERSION, format_records
-from tests.controller.desk import (
+from tests.controller.cluster_state import directory
+from tests.controller.stepped_controller import (
     OTHER,
-    Desk,
+    SteppedController,
     codes,
     control_batch,
+    controller_with_broker,
     create,
     data_batch,
     registration,
-    running_desk,
     set_config,
 )
-from tests.controller.world import directory
 
 
 @pytest.fixture
-def desk() -> Desk:
+def node() -> SteppedController:
     """An active controller with one running broker."""
-    return running_desk()
+    return controller_with_broker()
 
 
 # --- bugs
@@ -50,16 +50,18 @@ def poison(context: Context, request: CreateTopicsRequest) -> ControllerResult[A
     raise ZeroDivisionError("a bug")
 
 
-def test_a_poisonous_request_keeps_the_leader(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_poisonous_request_keeps_the_leader(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setitem(table.HANDLERS, CreateTopicsRequest, poison)
-    token = desk.submit(create("t"))
+    token = node.submit(create("t"))
 
-    effects = desk.turn()
+    effects = node.turn()
 
     assert effects.resign is None
-    assert desk.controller.active_epoch == 1
-    assert codes(desk.answers[token]) == [ErrorCode.unknown_server_error]
-    assert desk.controller.counters.faults == 1
+    assert node.controller.active_epoch == 1
+    assert codes(node.responses[token]) == [ErrorCode.unknown_server_error]
+    assert node.controller.counters.faults == 1
     assert isinstance(effects.faults[0].error, ZeroDivisionError)
     assert "CreateTopicsRequest" in effects.faults[0].what
 
@@ -74,7 +76,7 @@ def test_a_poisonous_request_keeps_the_leader(desk: Desk, monkeypatch: pytest.Mo
     ids=["impossible", "too long", "not encodable"],
 )
 def test_records_that_make_no_sense_leave_no_trace(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, records: list[Any]
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch, records: list[Any]
 ) -> None:
     good = TopicRecord(name="half", topic_id=directory(2))
 
@@ -82,119 +84,123 @@ def test_records_that_make_no_sense_leave_no_trace(
         return ControllerResult([good, *records], None)
 
     monkeypatch.setitem(table.HANDLERS, IncrementalAlterConfigsRequest, half_good)
-    before = desk.submit(create("before"))
-    bad = desk.submit(set_config("t", "x", "y"))
-    after = desk.submit(create("after"))
-    desk.turn()
-    desk.commit()
+    before = node.submit(create("before"))
+    bad = node.submit(set_config("t", "x", "y"))
+    after = node.submit(create("after"))
+    node.turn()
+    node.commit()
 
-    assert codes(desk.answers[bad]) == [ErrorCode.unknown_server_error]
-    assert codes(desk.answers[before]) == codes(desk.answers[after]) == [ErrorCode.none]
-    assert desk.controller.committed_image.topics.names() == ["after", "before"]
-    assert desk.controller.active_epoch == 1
+    assert codes(node.responses[bad]) == [ErrorCode.unknown_server_error]
+    assert codes(node.responses[before]) == codes(node.responses[after]) == [ErrorCode.none]
+    assert node.controller.committed_image.topics.names() == ["after", "before"]
+    assert node.controller.active_epoch == 1
 
 
-def test_a_failing_task_is_tried_again_later(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failing_task_is_tried_again_later(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def broken(*_: Any) -> Any:
         raise ZeroDivisionError("a bug")
 
     monkeypatch.setattr("quorate.controller.handlers.isr.fence", broken)
-    desk.pass_time(8_999)
-    desk.now_ms += 1
+    node.pass_time(8_999)
+    node.now_ms += 1
 
-    effects = desk.turn()
+    effects = node.turn()
 
     assert [fault.what for fault in effects.faults] == ["fence broker 1"]
-    assert desk.controller.active_epoch == 1
+    assert node.controller.active_epoch == 1
     monkeypatch.undo()
-    desk.pass_time(999)
-    assert not desk.is_fenced(1), "not before a pause"
-    desk.pass_time(1)
-    assert desk.is_fenced(1)
+    node.pass_time(999)
+    assert not node.is_fenced(1), "not before a pause"
+    node.pass_time(1)
+    assert node.is_fenced(1)
 
 
-def test_a_bug_after_the_records_were_taken_in_resigns(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bug_after_the_records_were_taken_in_resigns(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def broken(*_: Any, **__: Any) -> Any:
         raise ZeroDivisionError("a bug")
 
-    waiting = desk.submit(create("t"))
+    waiting = node.submit(create("t"))
     monkeypatch.setattr("quorate.controller.engine.sessions.BrokerSessions.follow", broken)
-    desk.submit(registration(5))
+    node.submit(registration(5))
 
-    effects = desk.turn()
+    effects = node.turn()
 
     assert effects.append == ()
     assert effects.resign is not None
-    assert desk.controller.active_epoch is None
-    assert desk.controller.counters.faults == 1
-    desk.log.append(control_batch(desk.log_end, 2, OTHER))
-    desk.commit()
-    assert codes(desk.answers[waiting]) == [ErrorCode.not_controller]
+    assert node.controller.active_epoch is None
+    assert node.controller.counters.faults == 1
+    node.log.append(control_batch(node.log_end, 2, OTHER))
+    node.commit()
+    assert codes(node.responses[waiting]) == [ErrorCode.not_controller]
 
 
 def test_a_committed_record_that_makes_no_sense_stops_the_process() -> None:
-    desk = Desk()
-    desk.log += [data_batch(0, 1, [RemoveTopicRecord(topic_id=directory(1))])]
+    node = SteppedController()
+    node.log += [data_batch(0, 1, [RemoveTopicRecord(topic_id=directory(1))])]
 
     with pytest.raises(InvariantViolated, match="cannot be interpreted"):
-        desk.commit()
+        node.commit()
 
 
 def test_a_gap_in_what_is_committed_stops_the_process() -> None:
-    desk = Desk()
+    node = SteppedController()
 
     with pytest.raises(InvariantViolated):
-        desk.step(Committed((data_batch(5, 1, [NoOpRecord()]),)))
+        node.step(Committed((data_batch(5, 1, [NoOpRecord()]),)))
 
 
 # --- publications
 
 
-def test_active_and_standby_publish_the_same(desk: Desk) -> None:
-    desk.ask(create("a", "b", partitions=2))
-    desk.ask(set_config("a", "flush.ms", "5"))
+def test_active_and_standby_publish_the_same(node: SteppedController) -> None:
+    node.call(create("a", "b", partitions=2))
+    node.call(set_config("a", "flush.ms", "5"))
     for name in "cd":
-        desk.submit(create(name))
-    desk.turn()
-    desk.commit()
+        node.submit(create(name))
+    node.turn()
+    node.commit()
 
-    standby = Desk()
-    standby.log = desk.log
+    standby = SteppedController()
+    standby.log = node.log
     standby.commit()
 
-    assert standby.controller.committed_image == desk.controller.committed_image
+    assert standby.controller.committed_image == node.controller.committed_image
 
 
-def test_a_publication_leads_from_one_image_to_the_next(desk: Desk) -> None:
-    image = desk.controller.committed_image
-    desk.effects.clear()
-    desk.ask(create("a"))
-    desk.submit(create("b"))
-    desk.submit(set_config("a", "flush.ms", "5"))
-    desk.turn()
-    desk.commit()
+def test_a_publication_leads_from_one_image_to_the_next(node: SteppedController) -> None:
+    image = node.controller.committed_image
+    node.effects.clear()
+    node.call(create("a"))
+    node.submit(create("b"))
+    node.submit(set_config("a", "flush.ms", "5"))
+    node.turn()
+    node.commit()
 
-    publications = [p for effects in desk.effects for p in effects.publications]
+    publications = [p for effects in node.effects for p in effects.publications]
     assert len(publications) == 2
     for publication in publications:
         assert publication.deltas[0].image is image
         for before, after in zip(publication.deltas, publication.deltas[1:], strict=False):
             assert after.image.provenance.offset > before.image.provenance.offset
         image = publication.image
-    assert image is desk.controller.committed_image
+    assert image is node.controller.committed_image
     assert {name for d in publications[1].deltas for name in d.created_topics.values()} == {"b"}
 
 
 def test_a_standby_publishes_once_for_many_batches() -> None:
-    desk = Desk()
-    desk.log += [
+    node = SteppedController()
+    node.log += [
         data_batch(0, 1, format_records()),
         data_batch(1, 1, [TopicRecord(name="a", topic_id=directory(1))]),
         control_batch(2, 2),
         data_batch(3, 2, [TopicRecord(name="b", topic_id=directory(2))]),
     ]
 
-    effects = desk.commit()
+    effects = node.commit()
 
     assert len(effects.publications) == 1
     published = effects.publications[0]
@@ -203,31 +209,31 @@ def test_a_standby_publishes_once_for_many_batches() -> None:
 
 
 def test_a_standby_does_not_show_half_a_transaction() -> None:
-    desk = Desk()
-    desk.log += [
+    node = SteppedController()
+    node.log += [
         data_batch(0, 1, [*format_records(), BeginTransactionRecord()]),
         data_batch(2, 1, [TopicRecord(name="a", topic_id=directory(1))]),
         data_batch(3, 1, [EndTransactionRecord()]),
     ]
 
-    desk.commit(1)
-    assert desk.controller.committed_image.features.level(METADATA_VERSION) == 21
-    effects = desk.commit(1)
+    node.commit(1)
+    assert node.controller.committed_image.features.level(METADATA_VERSION) == 21
+    effects = node.commit(1)
     assert effects.publications == ()
-    assert desk.controller.committed_image.topics.topic_count == 0
-    desk.commit(1)
-    assert desk.controller.committed_image.topics.names() == ["a"]
-    assert desk.controller.committed_image.offset == 3
+    assert node.controller.committed_image.topics.topic_count == 0
+    node.commit(1)
+    assert node.controller.committed_image.topics.names() == ["a"]
+    assert node.controller.committed_image.offset == 3
 
 
 def test_a_snapshot_replaces_everything() -> None:
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all(format_records())
     image = delta.apply(Provenance(offset=99, epoch=4, append_time_ms=1))
-    desk = Desk()
+    node = SteppedController()
 
-    desk.step(SnapshotLoaded(OffsetAndEpoch(Offset(100), Epoch(4)), image))
+    node.step(SnapshotLoaded(OffsetAndEpoch(Offset(100), Epoch(4)), image))
 
-    assert desk.controller.committed_image is image
-    desk.step(Committed((data_batch(100, 4, [NoOpRecord()]),)))
-    assert desk.controller.committed_image.offset == 100
+    assert node.controller.committed_image is image
+    node.step(Committed((data_batch(100, 4, [NoOpRecord()]),)))
+    assert node.controller.committed_image.offset == 100

@@ -16,7 +16,7 @@ from quorate.metadata.records import (
     EndTransactionRecord,
     TopicRecord,
 )
-from tests.controller.desk import Desk, create, running_desk
+from tests.controller.stepped_controller import SteppedController, controller_with_broker, create
 
 BEGIN, END = BeginTransactionRecord(name="copy"), EndTransactionRecord()
 
@@ -29,21 +29,21 @@ def setting(name: str) -> ConfigRecord:
     return ConfigRecord(resource_type=4, resource_name="", name=name, value="1")
 
 
-def write(desk: Desk, *records: AnyDataRecord) -> None:
+def write(node: SteppedController, *records: AnyDataRecord) -> None:
     def run(_context: Context) -> ControllerResult[None]:
         return ControllerResult(records, None)
 
-    epoch = desk.controller.active_epoch
+    epoch = node.controller.active_epoch
     assert epoch is not None
-    assert desk.ask(OwnOperation(name="test", epoch=epoch, run=run)) is None
+    assert node.call(OwnOperation(name="test", epoch=epoch, run=run)) is None
 
 
-def names(desk: Desk) -> set[str]:
-    return {one.name for one in desk.controller.committed_image.topics}
+def names(node: SteppedController) -> set[str]:
+    return {one.name for one in node.controller.committed_image.topics}
 
 
-def standby_of(desk: Desk) -> Desk:
-    behind = Desk(log=[*desk.log])
+def standby_of(node: SteppedController) -> SteppedController:
+    behind = SteppedController(log=[*node.log])
     behind.commit()
     return behind
 
@@ -68,56 +68,56 @@ WRITES: list[Sequence[AnyDataRecord]] = [
 )
 def test_a_standby_sees_what_the_leader_sees(writes: list[Sequence[AnyDataRecord]]) -> None:
     """The leader takes most images from its chain, a standby replays; a batch may hold more than its transaction."""
-    desk = running_desk()
-    standby = standby_of(desk)
+    node = controller_with_broker()
+    standby = standby_of(node)
     for records in writes:
-        write(desk, *records)
-        standby.log = [*desk.log]
+        write(node, *records)
+        standby.log = [*node.log]
         standby.commit()
-        assert standby.controller.transaction_open is desk.controller.transaction_open
-        assert standby.controller.committed_image == desk.controller.committed_image
+        assert standby.controller.transaction_open is node.controller.transaction_open
+        assert standby.controller.committed_image == node.controller.committed_image
 
 
 def test_nothing_shows_before_the_end() -> None:
-    desk = running_desk()
+    node = controller_with_broker()
     for records in WRITES[:-1]:
-        write(desk, *records)
-    assert names(desk) == set()
-    assert {one.name for one in desk.controller.newest_image.topics} == {"copied-0", "copied-1"}
+        write(node, *records)
+    assert names(node) == set()
+    assert {one.name for one in node.controller.newest_image.topics} == {"copied-0", "copied-1"}
 
-    write(desk, *WRITES[-1])
+    write(node, *WRITES[-1])
 
-    assert names(desk) == {"copied-0", "copied-1", "copied-2"}
+    assert names(node) == {"copied-0", "copied-1", "copied-2"}
 
 
 def test_what_others_write_meanwhile_comes_with_it() -> None:
-    desk = running_desk()
-    write(desk, BEGIN)
-    desk.ask(create("asked"))
-    assert names(desk) == set()
-    write(desk, END)
-    assert names(desk) == {"asked"}
+    node = controller_with_broker()
+    write(node, BEGIN)
+    node.call(create("asked"))
+    assert names(node) == set()
+    write(node, END)
+    assert names(node) == {"asked"}
 
 
 def test_a_leader_that_dies_inside_leaves_nothing() -> None:
-    desk = running_desk()
+    node = controller_with_broker()
     for records in WRITES[:-1]:
-        write(desk, *records)
-    desk.lose()
-    desk.lead(epoch=3)
+        write(node, *records)
+    node.lose_leadership()
+    node.lead(epoch=3)
 
-    assert names(desk) == set()
-    assert not desk.controller.transaction_open
-    write(desk, topic(7))
-    assert names(desk) == {"copied-7"}
-    assert standby_of(desk).controller.committed_image == desk.controller.committed_image
+    assert names(node) == set()
+    assert not node.controller.transaction_open
+    write(node, topic(7))
+    assert names(node) == {"copied-7"}
+    assert standby_of(node).controller.committed_image == node.controller.committed_image
 
 
 def test_an_operation_of_another_epoch_is_refused() -> None:
     """What it continues was aborted: outside of its transaction it would be believed at once."""
-    desk = running_desk()
-    refused = desk.ask(
+    node = controller_with_broker()
+    refused = node.call(
         OwnOperation(name="late", epoch=Epoch(0), run=lambda _context: ControllerResult([topic(0)], None))
     )
     assert "late belongs to epoch 0" in refused.message
-    assert names(desk) == set()
+    assert names(node) == set()

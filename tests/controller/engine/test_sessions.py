@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
-from tests.controller.world import incarnation
+from tests.controller.cluster_state import incarnation
 
 TIMEOUT_MS = 100
 

@@ -15,7 +15,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
-from tests.controller.desk import control_batch, data_batch
+from tests.controller.stepped_controller import control_batch, data_batch
 
 BASE = Offset(100)
 

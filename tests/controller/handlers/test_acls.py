@@ -9,7 +9,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Acl, Operation, Perm
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest
 from quorate.metadata.records.features import format_records
-from tests.controller.world import World, config, refused
+from tests.controller.cluster_state import ClusterState, config, rejection_code
 from tests.metadata.network.security.rights import acl_records, on_topic
 
 TOPIC, GROUP, CLUSTER = 2, 3, 4
@@ -31,8 +31,8 @@ def creation(**changes: Any) -> AclCreation:
     return AclCreation(**(values | changes))
 
 
-def create(world: World, *creations: AclCreation) -> list[ErrorCode]:
-    response = world.run(create_acls, CreateAclsRequest(creations=creations))
+def create(cluster: ClusterState, *creations: AclCreation) -> list[ErrorCode]:
+    response = cluster.run(create_acls, CreateAclsRequest(creations=creations))
     return [result.error_code for result in response.results]
 
 
@@ -46,19 +46,19 @@ def wanted(**changes: Any) -> DeleteAclsFilter:
     return DeleteAclsFilter(**(values | changes))
 
 
-def names(world: World) -> list[str]:
-    return sorted(acl.resource_name for acl in world.image.acls.ids)
+def names(cluster: ClusterState) -> list[str]:
+    return sorted(acl.resource_name for acl in cluster.image.acls.ids)
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def cluster() -> ClusterState:
+    return ClusterState()
 
 
-def test_an_acl_is_written_as_it_was_asked_for(world: World) -> None:
-    assert create(world, creation()) == [ErrorCode.none]
+def test_an_acl_is_written_as_it_was_asked_for(cluster: ClusterState) -> None:
+    assert create(cluster, creation()) == [ErrorCode.none]
 
-    assert list(world.image.acls.ids) == [
+    assert list(cluster.image.acls.ids) == [
         Acl(
             resource_type=TOPIC,
             resource_name="orders",
@@ -71,10 +71,10 @@ def test_an_acl_is_written_as_it_was_asked_for(world: World) -> None:
     ]
 
 
-def test_one_that_exists_is_a_success_and_no_record(world: World) -> None:
-    assert create(world, creation(), creation()) == [ErrorCode.none] * 2
-    assert len(world.image.acls) == 1
-    assert list(world.decide(create_acls, CreateAclsRequest(creations=(creation(),))).records) == []
+def test_one_that_exists_is_a_success_and_no_record(cluster: ClusterState) -> None:
+    assert create(cluster, creation(), creation()) == [ErrorCode.none] * 2
+    assert len(cluster.image.acls) == 1
+    assert list(cluster.decide(create_acls, CreateAclsRequest(creations=(creation(),))).records) == []
 
 
 @pytest.mark.parametrize(
@@ -95,20 +95,20 @@ def test_one_that_exists_is_a_success_and_no_record(world: World) -> None:
     ],
 )
 def test_what_means_nothing_is_refused_and_the_others_are_made(
-    world: World, changes: dict[str, Any], words: str
+    cluster: ClusterState, changes: dict[str, Any], words: str
 ) -> None:
     request = CreateAclsRequest(creations=(creation(**changes), creation(resource_name="fine")))
-    response = world.run(create_acls, request)
+    response = cluster.run(create_acls, request)
 
     bad, good = response.results
     assert (bad.error_code, good.error_code) == (ErrorCode.invalid_request, ErrorCode.none)
     assert bad.error_message.startswith(words)
-    assert names(world) == ["fine"]
+    assert names(cluster) == ["fine"]
 
 
-def made_for(world: World, host: str, permission: int = ALLOW) -> tuple[ErrorCode, str]:
+def made_for(cluster: ClusterState, host: str, permission: int = ALLOW) -> tuple[ErrorCode, str]:
     request = CreateAclsRequest(creations=(creation(host=host, permission_type=permission),))
-    (result,) = world.run(create_acls, request).results
+    (result,) = cluster.run(create_acls, request).results
     return result.error_code, result.error_message or ""
 
 
@@ -130,47 +130,49 @@ def made_for(world: World, host: str, permission: int = ALLOW) -> tuple[ErrorCod
 def test_hosts_as_kafka_takes_them(
     level: int, host: str, code: ErrorCode, words: str, permission: int
 ) -> None:
-    world = World()
-    world.replay(format_records(level))
+    cluster = ClusterState()
+    cluster.replay(format_records(level))
 
-    found, text = made_for(world, host, permission)
+    found, text = made_for(cluster, host, permission)
 
     assert found is code
     assert text.startswith(words)
-    assert len(world.image.acls) == (code is ErrorCode.none)
+    assert len(cluster.image.acls) == (code is ErrorCode.none)
 
 
-def test_a_host_that_no_client_has_may_be_allowed_with_a_warning_and_not_denied(world: World) -> None:
-    assert made_for(world, "example.com", DENY)[0] is ErrorCode.invalid_request
-    assert len(world.image.acls) == 0
+def test_a_host_that_no_client_has_may_be_allowed_with_a_warning_and_not_denied(
+    cluster: ClusterState,
+) -> None:
+    assert made_for(cluster, "example.com", DENY)[0] is ErrorCode.invalid_request
+    assert len(cluster.image.acls) == 0
 
-    result = world.decide(create_acls, CreateAclsRequest(creations=(creation(host="example.com"),)))
+    result = cluster.decide(create_acls, CreateAclsRequest(creations=(creation(host="example.com"),)))
 
     assert len(result.records) == 1
     assert result.warning.startswith("ACLs allow nothing for the host 'example.com'")
 
 
 @pytest.mark.parametrize("host", ["10.0.0.0/8", "10.0.0.0/99", "example.com", ""])
-def test_an_acl_of_before_these_rules_may_be_asked_for_again(world: World, host: str) -> None:
+def test_an_acl_of_before_these_rules_may_be_asked_for_again(cluster: ClusterState, host: str) -> None:
     """By scripts that say every time what there should be."""
-    world.replay(acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host=host))
+    cluster.replay(acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host=host))
 
-    assert made_for(world, host, DENY)[0] is ErrorCode.none
-    assert made_for(world, host + "0", DENY)[0] is not ErrorCode.none
-    assert len(world.image.acls) == 1
+    assert made_for(cluster, host, DENY)[0] is ErrorCode.none
+    assert made_for(cluster, host + "0", DENY)[0] is not ErrorCode.none
+    assert len(cluster.image.acls) == 1
 
 
 @pytest.fixture
-def full(world: World) -> World:
+def full(cluster: ClusterState) -> ClusterState:
     create(
-        world,
+        cluster,
         creation(),
         creation(resource_name="ord", resource_pattern_type=PREFIXED),
         creation(resource_name="*", operation=WRITE, permission_type=DENY),
         creation(resource_name="payments", principal="User:bob", host="10.0.0.1"),
         creation(resource_name="app", resource_type=GROUP),
     )
-    return world
+    return cluster
 
 
 @pytest.mark.parametrize(
@@ -192,7 +194,7 @@ def full(world: World) -> World:
         ({"principal_filter": ""}, []),
     ],
 )
-def test_what_a_filter_means(full: World, changes: dict[str, Any], gone: list[str]) -> None:
+def test_what_a_filter_means(full: ClusterState, changes: dict[str, Any], gone: list[str]) -> None:
     before = names(full)
     response = full.run(delete_acls, DeleteAclsRequest(filters=(wanted(**changes),)))
 
@@ -202,7 +204,7 @@ def test_what_a_filter_means(full: World, changes: dict[str, Any], gone: list[st
     assert names(full) == sorted(set(before) - set(gone))
 
 
-def test_each_filter_returns_all_its_matches_and_each_acl_is_deleted_once(full: World) -> None:
+def test_each_filter_returns_all_its_matches_and_each_acl_is_deleted_once(full: ClusterState) -> None:
     response = full.run(
         delete_acls,
         DeleteAclsRequest(filters=(wanted(resource_name_filter="app"), wanted(resource_type_filter=GROUP))),
@@ -216,7 +218,7 @@ def test_each_filter_returns_all_its_matches_and_each_acl_is_deleted_once(full: 
     "changes",
     [{"resource_type_filter": 0}, {"pattern_type_filter": 5}, {"operation": 0}, {"permission_type": 4}],
 )
-def test_a_filter_with_an_unknown_number_removes_nothing(full: World, changes: dict[str, Any]) -> None:
+def test_a_filter_with_an_unknown_number_removes_nothing(full: ClusterState, changes: dict[str, Any]) -> None:
     before = names(full)
     response = full.run(
         delete_acls, DeleteAclsRequest(filters=(wanted(**changes), wanted(resource_name_filter="app")))
@@ -230,10 +232,13 @@ def test_a_filter_with_an_unknown_number_removes_nothing(full: World, changes: d
 
 
 def test_more_than_one_request_may_change() -> None:
-    world = World(config=config(max_records_per_operation=2))
+    cluster = ClusterState(config=config(max_records_per_operation=2))
     three = CreateAclsRequest(creations=tuple(creation(resource_name=name) for name in "abc"))
-    assert refused(world, create_acls, three) is ErrorCode.policy_violation
+    assert rejection_code(cluster, create_acls, three) is ErrorCode.policy_violation
 
     for name in "abc":
-        create(world, creation(resource_name=name))
-    assert refused(world, delete_acls, DeleteAclsRequest(filters=(wanted(),))) is ErrorCode.invalid_request
+        create(cluster, creation(resource_name=name))
+    assert (
+        rejection_code(cluster, delete_acls, DeleteAclsRequest(filters=(wanted(),)))
+        is ErrorCode.invalid_request
+    )

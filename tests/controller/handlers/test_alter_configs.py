@@ -19,7 +19,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
-from tests.controller.world import World, config, incarnation, permit_only, refused
+from tests.controller.cluster_state import ClusterState, config, incarnation, permit_only, rejection_code
 
 SET, DELETE, APPEND, SUBTRACT = AlterOperation
 TOPIC = ResourceType.TOPIC
@@ -29,8 +29,8 @@ CLIENT_METRICS = ResourceType.CLIENT_METRICS
 
 
 @pytest.fixture
-def world() -> World:
-    made = World()
+def cluster() -> ClusterState:
+    made = ClusterState()
     made.add_broker(1)
     made.add_topic("t", (1,))
     made.add_topic("u", (1,))
@@ -48,9 +48,9 @@ def resource(type_: int, name: str, *changes: tuple[int, str, str | None]) -> An
     )
 
 
-def alter(world: World, *resources: Any, validate_only: bool = False) -> list[ErrorCode]:
+def alter(cluster: ClusterState, *resources: Any, validate_only: bool = False) -> list[ErrorCode]:
     request = IncrementalAlterConfigsRequest(resources=resources, validate_only=validate_only)
-    results = world.run(incremental_alter_configs, request).responses
+    results = cluster.run(incremental_alter_configs, request).responses
     assert [(r.resource_type, r.resource_name) for r in results] == [
         (r.resource_type, r.resource_name) for r in resources
     ]
@@ -58,100 +58,100 @@ def alter(world: World, *resources: Any, validate_only: bool = False) -> list[Er
     return [r.error_code for r in results]
 
 
-def replace(world: World, type_: int, name: str, configs: dict[str, str | None]) -> ErrorCode:
+def replace(cluster: ClusterState, type_: int, name: str, configs: dict[str, str | None]) -> ErrorCode:
     entries = tuple(AlterableConfig(name=key, value=value) for key, value in configs.items())
     request = AlterConfigsRequest(
         resources=(AlterConfigsResource(resource_type=type_, resource_name=name, configs=entries),)
     )
-    code: ErrorCode = world.run(alter_configs, request).responses[0].error_code
+    code: ErrorCode = cluster.run(alter_configs, request).responses[0].error_code
     return code
 
 
-def configs_of(world: World, type_: int, name: str) -> dict[str, str]:
-    return dict(world.image.configs.of(type_, name))
+def configs_of(cluster: ClusterState, type_: int, name: str) -> dict[str, str]:
+    return dict(cluster.image.configs.of(type_, name))
 
 
 # --- what is written
 
 
-def test_set_and_delete(world: World) -> None:
-    assert alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6"))) == [
+def test_set_and_delete(cluster: ClusterState) -> None:
+    assert alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6"))) == [
         ErrorCode.none
     ]
-    assert configs_of(world, TOPIC, "t") == {"retention.ms": "5", "flush.ms": "6"}
+    assert configs_of(cluster, TOPIC, "t") == {"retention.ms": "5", "flush.ms": "6"}
 
-    assert alter(world, resource(TOPIC, "t", (DELETE, "retention.ms", None))) == [ErrorCode.none]
-    assert configs_of(world, TOPIC, "t") == {"flush.ms": "6"}
-
-
-def test_append_starts_from_the_default_and_adds_nothing_twice(world: World) -> None:
-    alter(world, resource(TOPIC, "t", (APPEND, "cleanup.policy", "compact,delete")))
-    assert configs_of(world, TOPIC, "t") == {"cleanup.policy": "delete,compact"}
-
-    alter(world, resource(TOPIC, "t", (SUBTRACT, "cleanup.policy", "delete")))
-    assert configs_of(world, TOPIC, "t") == {"cleanup.policy": "compact"}
+    assert alter(cluster, resource(TOPIC, "t", (DELETE, "retention.ms", None))) == [ErrorCode.none]
+    assert configs_of(cluster, TOPIC, "t") == {"flush.ms": "6"}
 
 
-def test_a_value_that_does_not_change_is_not_written(world: World) -> None:
-    alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5")))
-    before = world.next_offset
+def test_append_starts_from_the_default_and_adds_nothing_twice(cluster: ClusterState) -> None:
+    alter(cluster, resource(TOPIC, "t", (APPEND, "cleanup.policy", "compact,delete")))
+    assert configs_of(cluster, TOPIC, "t") == {"cleanup.policy": "delete,compact"}
 
-    assert alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5"), (DELETE, "flush.ms", None))) == [
+    alter(cluster, resource(TOPIC, "t", (SUBTRACT, "cleanup.policy", "delete")))
+    assert configs_of(cluster, TOPIC, "t") == {"cleanup.policy": "compact"}
+
+
+def test_a_value_that_does_not_change_is_not_written(cluster: ClusterState) -> None:
+    alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5")))
+    before = cluster.next_offset
+
+    assert alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (DELETE, "flush.ms", None))) == [
         ErrorCode.none
     ]
-    assert world.next_offset == before
+    assert cluster.next_offset == before
 
 
 @pytest.mark.parametrize("name", ["1", ""])
-def test_a_brokers_value_is_written_even_if_it_does_not_change(world: World, name: str) -> None:
+def test_a_brokers_value_is_written_even_if_it_does_not_change(cluster: ClusterState, name: str) -> None:
     for _ in range(2):
-        before = world.next_offset
-        alter(world, resource(BROKER, name, (SET, "log.cleaner.threads", "2")))
-        assert world.next_offset == before + 1
+        before = cluster.next_offset
+        alter(cluster, resource(BROKER, name, (SET, "log.cleaner.threads", "2")))
+        assert cluster.next_offset == before + 1
 
 
-def test_a_refused_resource_does_not_keep_the_others_from_changing(world: World) -> None:
+def test_a_refused_resource_does_not_keep_the_others_from_changing(cluster: ClusterState) -> None:
     codes = alter(
-        world,
+        cluster,
         resource(TOPIC, "t", (SET, "retention.ms", "5")),
         resource(TOPIC, "t2", (SET, "retention.ms", "5")),
         resource(TOPIC, "u", (SET, "retention.ms", "6")),
     )
 
     assert codes == [ErrorCode.none, ErrorCode.unknown_topic_or_partition, ErrorCode.none]
-    assert configs_of(world, TOPIC, "t") == {"retention.ms": "5"}
-    assert configs_of(world, TOPIC, "u") == {"retention.ms": "6"}
+    assert configs_of(cluster, TOPIC, "t") == {"retention.ms": "5"}
+    assert configs_of(cluster, TOPIC, "u") == {"retention.ms": "6"}
 
 
-def test_one_bad_key_keeps_the_whole_resource_as_it_is(world: World) -> None:
-    codes = alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "never")))
+def test_one_bad_key_keeps_the_whole_resource_as_it_is(cluster: ClusterState) -> None:
+    codes = alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "never")))
 
     assert codes == [ErrorCode.invalid_config]
-    assert configs_of(world, TOPIC, "t") == {}
+    assert configs_of(cluster, TOPIC, "t") == {}
 
 
-def test_validate_only(world: World) -> None:
-    before = world.next_offset
+def test_validate_only(cluster: ClusterState) -> None:
+    before = cluster.next_offset
 
     codes = alter(
-        world,
+        cluster,
         resource(TOPIC, "t", (SET, "retention.ms", "5")),
         resource(TOPIC, "u", (SET, "retention.ms", "x")),
         validate_only=True,
     )
 
     assert codes == [ErrorCode.none, ErrorCode.invalid_config]
-    assert world.next_offset == before
+    assert cluster.next_offset == before
 
 
-def test_what_a_topic_would_have_is_validated_as_a_whole(world: World) -> None:
-    alter(world, resource(TOPIC, "t", (SET, "max.compaction.lag.ms", "10")))
+def test_what_a_topic_would_have_is_validated_as_a_whole(cluster: ClusterState) -> None:
+    alter(cluster, resource(TOPIC, "t", (SET, "max.compaction.lag.ms", "10")))
 
-    assert alter(world, resource(TOPIC, "t", (SET, "min.compaction.lag.ms", "11"))) == [
+    assert alter(cluster, resource(TOPIC, "t", (SET, "min.compaction.lag.ms", "11"))) == [
         ErrorCode.invalid_config
     ]
     assert alter(
-        world,
+        cluster,
         resource(TOPIC, "t", (SET, "min.compaction.lag.ms", "11"), (DELETE, "max.compaction.lag.ms", None)),
     ) == [ErrorCode.none]
 
@@ -165,16 +165,16 @@ def test_what_a_topic_would_have_is_validated_as_a_whole(world: World) -> None:
     ],
 )
 def test_a_key_that_kafka_removed_hinders_no_change(
-    world: World, type_: int, name: str, old: str, new: str, value: str
+    cluster: ClusterState, type_: int, name: str, old: str, new: str, value: str
 ) -> None:
     # KAFKA-19851. Kafka 3.9's brokers still heed it, so it stays until somebody deletes it; nobody sets it again.
-    world.replay([ConfigRecord(resource_type=type_, resource_name=name, name=old, value="false")])
+    cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=old, value="false")])
 
-    assert alter(world, resource(type_, name, (SET, new, value))) == [ErrorCode.none]
-    assert configs_of(world, type_, name) == {old: "false", new: value}
-    assert alter(world, resource(type_, name, (SET, old, "true"))) != [ErrorCode.none]
-    assert alter(world, resource(type_, name, (DELETE, old, None))) == [ErrorCode.none]
-    assert configs_of(world, type_, name) == {new: value}
+    assert alter(cluster, resource(type_, name, (SET, new, value))) == [ErrorCode.none]
+    assert configs_of(cluster, type_, name) == {old: "false", new: value}
+    assert alter(cluster, resource(type_, name, (SET, old, "true"))) != [ErrorCode.none]
+    assert alter(cluster, resource(type_, name, (DELETE, old, None))) == [ErrorCode.none]
+    assert configs_of(cluster, type_, name) == {new: value}
 
 
 @pytest.mark.parametrize(
@@ -225,7 +225,7 @@ def test_a_key_that_kafka_removed_hinders_no_change(
     ],
 )
 def test_what_is_stored_and_would_be_refused_now_hinders_no_change_of_other_keys(
-    world: World,
+    cluster: ClusterState,
     type_: int,
     name: str,
     stored: dict[str, str],
@@ -233,16 +233,16 @@ def test_what_is_stored_and_would_be_refused_now_hinders_no_change_of_other_keys
     judged: tuple[str, str],
 ) -> None:
     """`judged`: a change that is refused still, since it is about one of the stored keys."""
-    world.replay(
+    cluster.replay(
         [
             ConfigRecord(resource_type=type_, resource_name=name, name=key, value=value)
             for key, value in stored.items()
         ]
     )
 
-    assert alter(world, resource(type_, name, (SET, *other))) == [ErrorCode.none]
-    assert configs_of(world, type_, name) == {**stored, other[0]: other[1]}
-    assert alter(world, resource(type_, name, (SET, *judged))) != [ErrorCode.none]
+    assert alter(cluster, resource(type_, name, (SET, *other))) == [ErrorCode.none]
+    assert configs_of(cluster, type_, name) == {**stored, other[0]: other[1]}
+    assert alter(cluster, resource(type_, name, (SET, *judged))) != [ErrorCode.none]
 
 
 # --- what is refused
@@ -250,75 +250,77 @@ def test_what_is_stored_and_would_be_refused_now_hinders_no_change_of_other_keys
 
 @pytest.mark.parametrize(("level", "code"), [(29, ErrorCode.invalid_config), (30, ErrorCode.none)])
 def test_disks_are_cordoned_from_the_level_on_that_records_say_it(
-    world: World, level: int, code: ErrorCode
+    cluster: ClusterState, level: int, code: ErrorCode
 ) -> None:
-    world.replay([FeatureLevelRecord(name="metadata.version", feature_level=level)])
+    cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=level)])
 
-    assert alter(world, resource(BROKER, "1", (SET, "cordoned.log.dirs", "/disk-2"))) == [code]
-    assert replace(world, BROKER, "1", {"cordoned.log.dirs": ""}) is code
-    assert alter(world, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
+    assert alter(cluster, resource(BROKER, "1", (SET, "cordoned.log.dirs", "/disk-2"))) == [code]
+    assert replace(cluster, BROKER, "1", {"cordoned.log.dirs": ""}) is code
+    assert alter(cluster, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
 
 
-def test_disks_are_cordoned_by_the_broker_and_let_go_by_controllers_too(world: World) -> None:
+def test_disks_are_cordoned_by_the_broker_and_let_go_by_controllers_too(cluster: ClusterState) -> None:
     """KIP-1066: only the broker knows its directories."""
-    world.replay([FeatureLevelRecord(name="metadata.version", feature_level=30)])
+    cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=30)])
 
     def cordon(value: str, operation: int = SET) -> ErrorCode:
-        return alter(world, resource(BROKER, "1", (operation, "cordoned.log.dirs", value)))[0]
+        return alter(cluster, resource(BROKER, "1", (operation, "cordoned.log.dirs", value)))[0]
 
-    world.direct = True
+    cluster.direct = True
     assert cordon("/a") is ErrorCode.invalid_config
     assert cordon("") is ErrorCode.none
-    world.direct = False
+    cluster.direct = False
     assert cordon("/a,/b,/c") is ErrorCode.none
 
-    world.direct = True
+    cluster.direct = True
     assert cordon("/d", APPEND) is ErrorCode.invalid_config
     assert cordon("*") is ErrorCode.invalid_config
-    assert replace(world, BROKER, "1", {"cordoned.log.dirs": "/a,/d"}) is ErrorCode.invalid_config
+    assert replace(cluster, BROKER, "1", {"cordoned.log.dirs": "/a,/d"}) is ErrorCode.invalid_config
     assert cordon("/c , /a") is ErrorCode.none
     assert cordon("/a", SUBTRACT) is ErrorCode.none
-    assert configs_of(world, BROKER, "1") == {"cordoned.log.dirs": "/c"}
-    assert alter(world, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
+    assert configs_of(cluster, BROKER, "1") == {"cordoned.log.dirs": "/c"}
+    assert alter(cluster, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
 
 
-def test_a_controller_that_is_asked_itself_deletes_what_is_set_to_null(world: World) -> None:
+def test_a_controller_that_is_asked_itself_deletes_what_is_set_to_null(cluster: ClusterState) -> None:
     """A broker refuses it, as Kafka's do."""
-    world.direct = True
-    alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
+    cluster.direct = True
+    alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
 
-    assert alter(world, resource(TOPIC, "t", (SET, "retention.ms", None))) == [ErrorCode.none]
-    assert configs_of(world, TOPIC, "t") == {"flush.ms": "6"}
-    assert replace(world, TOPIC, "t", {"flush.ms": None}) is ErrorCode.none
-    assert configs_of(world, TOPIC, "t") == {}
-    assert alter(world, resource(TOPIC, "t", (APPEND, "cleanup.policy", None))) == [ErrorCode.invalid_request]
+    assert alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", None))) == [ErrorCode.none]
+    assert configs_of(cluster, TOPIC, "t") == {"flush.ms": "6"}
+    assert replace(cluster, TOPIC, "t", {"flush.ms": None}) is ErrorCode.none
+    assert configs_of(cluster, TOPIC, "t") == {}
+    assert alter(cluster, resource(TOPIC, "t", (APPEND, "cleanup.policy", None))) == [
+        ErrorCode.invalid_request
+    ]
 
 
 @pytest.mark.parametrize(
     ("direct", "code"), [(True, ErrorCode.unsupported_version), (False, ErrorCode.invalid_request)]
 )
-def test_a_type_of_resource_that_nobody_knows(world: World, direct: bool, code: ErrorCode) -> None:
-    world.direct = direct
+def test_a_type_of_resource_that_nobody_knows(cluster: ClusterState, direct: bool, code: ErrorCode) -> None:
+    cluster.direct = direct
 
-    assert alter(world, resource(3, "t", (SET, "x", "1")), resource(0, "t"), resource(0, "t")) == [code] * 3
-    assert replace(world, 64, "t", {}) is code
+    assert alter(cluster, resource(3, "t", (SET, "x", "1")), resource(0, "t"), resource(0, "t")) == [code] * 3
+    assert replace(cluster, 64, "t", {}) is code
 
 
 @pytest.mark.parametrize("level", [0, 1, 2])
 def test_dead_letters_are_configured_at_every_share_version_and_said_to_wait_for_2(
-    world: World, level: int
+    cluster: ClusterState, level: int
 ) -> None:
     """Kafka's controllers take the configs; only its brokers ask for share.version 2 (`supportsShareGroupDLQ`)."""
-    world.replay([FeatureLevelRecord(name="share.version", feature_level=level)])
+    cluster.replay([FeatureLevelRecord(name="share.version", feature_level=level)])
     name = "errors.deadletterqueue.topic.name"
     request = IncrementalAlterConfigsRequest(resources=(resource(GROUP, "g", (SET, name, "dlq.g")),))
 
-    result = world.decide(incremental_alter_configs, request)
+    result = cluster.decide(incremental_alter_configs, request)
 
     assert [record.value for record in result.records] == ["dlq.g"]
     assert (result.warning is None) == (level == 2)
     assert level == 2 or f"{name} of group 'g' has no effect at share.version {level}" in result.warning
-    assert alter(world, resource(TOPIC, "t", (SET, "errors.deadletterqueue.group.enable", "true"))) == [
+    assert alter(cluster, resource(TOPIC, "t", (SET, "errors.deadletterqueue.group.enable", "true"))) == [
         ErrorCode.none
     ]
 
@@ -349,36 +351,36 @@ def test_dead_letters_are_configured_at_every_share_version_and_said_to_wait_for
         (resource(CLIENT_METRICS, "m", (SET, "interval.ms", "1")), ErrorCode.invalid_request),
     ],
 )
-def test_what_is_refused(world: World, wanted: Any, code: ErrorCode) -> None:
-    before = world.next_offset
+def test_what_is_refused(cluster: ClusterState, wanted: Any, code: ErrorCode) -> None:
+    before = cluster.next_offset
 
-    assert alter(world, wanted) == [code]
-    assert world.next_offset == before
+    assert alter(cluster, wanted) == [code]
+    assert cluster.next_offset == before
 
 
-def test_a_resource_that_comes_twice(world: World) -> None:
+def test_a_resource_that_comes_twice(cluster: ClusterState) -> None:
     twice = resource(TOPIC, "t", (SET, "retention.ms", "5"))
 
-    codes = alter(world, twice, resource(TOPIC, "u", (SET, "retention.ms", "5")), twice)
+    codes = alter(cluster, twice, resource(TOPIC, "u", (SET, "retention.ms", "5")), twice)
 
     assert codes == [ErrorCode.invalid_request, ErrorCode.none, ErrorCode.invalid_request]
-    assert configs_of(world, TOPIC, "t") == {}
+    assert configs_of(cluster, TOPIC, "t") == {}
 
 
-def test_existence_is_judged_before_values(world: World) -> None:
-    assert alter(world, resource(TOPIC, "t2", (APPEND, "retention.ms", "5"))) == [
+def test_existence_is_judged_before_values(cluster: ClusterState) -> None:
+    assert alter(cluster, resource(TOPIC, "t2", (APPEND, "retention.ms", "5"))) == [
         ErrorCode.unknown_topic_or_partition
     ]
 
 
 @pytest.mark.parametrize("name", ["3000", "3001"])
-def test_controllers_have_configs_too(world: World, name: str) -> None:
-    world.run(
+def test_controllers_have_configs_too(cluster: ClusterState, name: str) -> None:
+    cluster.run(
         register_controller,
         ControllerRegistrationRequest(controller_id=3001, incarnation_id=incarnation(3001)),
     )
 
-    assert alter(world, resource(BROKER, name, (SET, "max.connections", "5"))) == [ErrorCode.none]
+    assert alter(cluster, resource(BROKER, name, (SET, "max.connections", "5"))) == [ErrorCode.none]
 
 
 @pytest.mark.parametrize(
@@ -406,17 +408,19 @@ def test_controllers_have_configs_too(world: World, name: str) -> None:
         ),
     ],
 )
-def test_rights(world: World, wanted: Any, right: tuple[Operation, Resource, str], code: ErrorCode) -> None:
-    world.permits = permit_only()
-    assert alter(world, wanted) == [code]
+def test_rights(
+    cluster: ClusterState, wanted: Any, right: tuple[Operation, Resource, str], code: ErrorCode
+) -> None:
+    cluster.permits = permit_only()
+    assert alter(cluster, wanted) == [code]
 
-    world.permits = permit_only(right)
-    assert alter(world, wanted) == [ErrorCode.none]
+    cluster.permits = permit_only(right)
+    assert alter(cluster, wanted) == [ErrorCode.none]
 
 
 def test_too_many_changes_refuse_the_whole_request() -> None:
-    world = World(config=config(max_records_per_operation=2))
-    world.add_topic("t", (1,))
+    cluster = ClusterState(config=config(max_records_per_operation=2))
+    cluster.add_topic("t", (1,))
     request = IncrementalAlterConfigsRequest(
         resources=(
             resource(
@@ -425,19 +429,19 @@ def test_too_many_changes_refuse_the_whole_request() -> None:
         )
     )
 
-    assert refused(world, incremental_alter_configs, request) is ErrorCode.policy_violation
+    assert rejection_code(cluster, incremental_alter_configs, request) is ErrorCode.policy_violation
 
 
 # --- the older call
 
 
-def test_what_is_not_named_is_deleted(world: World) -> None:
-    alter(world, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
+def test_what_is_not_named_is_deleted(cluster: ClusterState) -> None:
+    alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
 
-    assert replace(world, TOPIC, "t", {"flush.ms": "6", "segment.ms": "7"}) is ErrorCode.none
+    assert replace(cluster, TOPIC, "t", {"flush.ms": "6", "segment.ms": "7"}) is ErrorCode.none
 
-    assert configs_of(world, TOPIC, "t") == {"flush.ms": "6", "segment.ms": "7"}
-    assert {(r.name, r.value) for r in world.records[-2:] if isinstance(r, ConfigRecord)} == {
+    assert configs_of(cluster, TOPIC, "t") == {"flush.ms": "6", "segment.ms": "7"}
+    assert {(r.name, r.value) for r in cluster.records[-2:] if isinstance(r, ConfigRecord)} == {
         ("retention.ms", None),
         ("segment.ms", "7"),
     }
@@ -454,6 +458,6 @@ def test_what_is_not_named_is_deleted(world: World) -> None:
     ],
 )
 def test_what_the_older_call_refuses(
-    world: World, type_: int, name: str, configs: dict[str, str | None], code: ErrorCode
+    cluster: ClusterState, type_: int, name: str, configs: dict[str, str | None], code: ErrorCode
 ) -> None:
-    assert replace(world, type_, name, configs) is code
+    assert replace(cluster, type_, name, configs) is code

@@ -15,13 +15,13 @@ from quorate.metadata.protocol.brokers import (
     BrokerState,
 )
 from quorate.metadata.records import RECOVERED, RECOVERING, PartitionChangeRecord
-from tests.controller.world import World, directory, refused
+from tests.controller.cluster_state import ClusterState, directory, rejection_code
 
 
 @pytest.fixture
-def world() -> World:
+def cluster() -> ClusterState:
     """Broker 1 leads t-0 (replicas 1, 2, 3) at leader epoch 3 and partition epoch 7; in sync are 1 and 2."""
-    made = World()
+    made = ClusterState()
     for broker_id in (1, 2, 3, 4):
         made.add_broker(broker_id)
     made.add_topic("t", (1, 2, 3), isr=(1, 2), leader_epoch=3, partition_epoch=7)
@@ -38,23 +38,23 @@ def wanted(isr: tuple[int, ...], **fields: Any) -> AlterPartitionRequestPartitio
 
 
 def alter(
-    world: World,
+    cluster: ClusterState,
     *partitions: AlterPartitionRequestPartitionData,
     sender: int = 1,
     topic_id: uuid.UUID | None = None,
 ) -> list[AlterPartitionResponsePartitionData]:
     request = AlterPartitionRequest(
         broker_id=sender,
-        broker_epoch=world.broker(sender).epoch,
+        broker_epoch=cluster.broker(sender).epoch,
         topics=(
-            AlterPartitionRequestTopicData(topic_id=topic_id or world.topic("t").id, partitions=partitions),
+            AlterPartitionRequestTopicData(topic_id=topic_id or cluster.topic("t").id, partitions=partitions),
         ),
     )
-    return [*world.run(alter_partition, request).topics[0].partitions]
+    return [*cluster.run(alter_partition, request).topics[0].partitions]
 
 
-def test_the_isr_grows(world: World) -> None:
-    answer = alter(world, wanted((1, 2, 3)))[0]
+def test_the_isr_grows(cluster: ClusterState) -> None:
+    answer = alter(cluster, wanted((1, 2, 3)))[0]
 
     assert answer == AlterPartitionResponsePartitionData(
         partition_index=0,
@@ -64,32 +64,32 @@ def test_the_isr_grows(world: World) -> None:
         leader_recovery_state=RECOVERED,
         partition_epoch=8,
     )
-    assert world.partition("t").isr == (1, 2, 3)
+    assert cluster.partition("t").isr == (1, 2, 3)
 
 
-def test_the_isr_shrinks_without_a_new_leader_epoch(world: World) -> None:
-    answer = alter(world, wanted((1,)))[0]
+def test_the_isr_shrinks_without_a_new_leader_epoch(cluster: ClusterState) -> None:
+    answer = alter(cluster, wanted((1,)))[0]
 
     assert (answer.isr, answer.leader_epoch, answer.partition_epoch) == ((1,), 3, 8)
 
 
-def test_what_is_already_so_is_answered_without_a_record(world: World) -> None:
-    before = world.next_offset
+def test_what_is_already_so_is_answered_without_a_record(cluster: ClusterState) -> None:
+    before = cluster.next_offset
 
-    answer = alter(world, wanted((1, 2)))[0]
+    answer = alter(cluster, wanted((1, 2)))[0]
 
-    assert (answer.error_code, answer.partition_epoch, world.next_offset) == (ErrorCode.none, 7, before)
+    assert (answer.error_code, answer.partition_epoch, cluster.next_offset) == (ErrorCode.none, 7, before)
 
 
 @pytest.mark.parametrize(("sender", "epoch"), [(9, 1), (1, 10_000), (1, -1)])
-def test_an_unknown_broker_or_an_old_registration(world: World, sender: int, epoch: int) -> None:
+def test_an_unknown_broker_or_an_old_registration(cluster: ClusterState, sender: int, epoch: int) -> None:
     request = AlterPartitionRequest(broker_id=sender, broker_epoch=epoch)
 
-    assert refused(world, alter_partition, request) is ErrorCode.stale_broker_epoch
+    assert rejection_code(cluster, alter_partition, request) is ErrorCode.stale_broker_epoch
 
 
-def test_an_unknown_topic(world: World) -> None:
-    answer = alter(world, wanted((1,)), topic_id=uuid.UUID(int=5))[0]
+def test_an_unknown_topic(cluster: ClusterState) -> None:
+    answer = alter(cluster, wanted((1,)), topic_id=uuid.UUID(int=5))[0]
 
     assert answer.error_code is ErrorCode.unknown_topic_id
 
@@ -115,42 +115,42 @@ def test_an_unknown_topic(world: World) -> None:
         (wanted((1, 3), epochs={3: 10_000}), ErrorCode.ineligible_replica),
     ],
 )
-def test_fences(world: World, asked: AlterPartitionRequestPartitionData, code: ErrorCode) -> None:
-    before = world.next_offset
+def test_fences(cluster: ClusterState, asked: AlterPartitionRequestPartitionData, code: ErrorCode) -> None:
+    before = cluster.next_offset
 
-    assert alter(world, asked)[0].error_code is code
-    assert world.next_offset == before
+    assert alter(cluster, asked)[0].error_code is code
+    assert cluster.next_offset == before
 
 
-def test_only_the_leader_may_ask(world: World) -> None:
-    assert alter(world, wanted((1, 2)), sender=2)[0].error_code is ErrorCode.invalid_request
+def test_only_the_leader_may_ask(cluster: ClusterState) -> None:
+    assert alter(cluster, wanted((1, 2)), sender=2)[0].error_code is ErrorCode.invalid_request
     old = wanted((1, 2), partition_epoch=6)
-    assert alter(world, old, sender=2)[0].error_code is ErrorCode.invalid_request
+    assert alter(cluster, old, sender=2)[0].error_code is ErrorCode.invalid_request
 
 
 @pytest.mark.parametrize("state", [{"fenced": True}, {"in_controlled_shutdown": True}])
-def test_an_inactive_member(world: World, state: dict[str, bool]) -> None:
-    world.set_broker(3, **state)
+def test_an_inactive_member(cluster: ClusterState, state: dict[str, bool]) -> None:
+    cluster.set_broker(3, **state)
 
-    assert alter(world, wanted((1, 2, 3)))[0].error_code is ErrorCode.ineligible_replica
+    assert alter(cluster, wanted((1, 2, 3)))[0].error_code is ErrorCode.ineligible_replica
 
 
-def test_a_member_with_the_right_epoch(world: World) -> None:
-    epochs = {3: world.broker(3).epoch}
+def test_a_member_with_the_right_epoch(cluster: ClusterState) -> None:
+    epochs = {3: cluster.broker(3).epoch}
 
-    assert alter(world, wanted((1, 2, 3), epochs=epochs))[0].error_code is ErrorCode.none
+    assert alter(cluster, wanted((1, 2, 3), epochs=epochs))[0].error_code is ErrorCode.none
 
 
 def test_a_leader_recovers() -> None:
-    world = World()
+    cluster = ClusterState()
     for broker_id in (1, 2):
-        world.add_broker(broker_id)
-    world.add_topic(
+        cluster.add_broker(broker_id)
+    cluster.add_topic(
         "t", (1, 2), isr=(1,), leader_recovery_state=RECOVERING, leader_epoch=3, partition_epoch=7
     )
 
-    still = alter(world, wanted((1,), leader_recovery_state=RECOVERING))[0]
-    done = alter(world, wanted((1,), leader_recovery_state=RECOVERED))[0]
+    still = alter(cluster, wanted((1,), leader_recovery_state=RECOVERING))[0]
+    done = alter(cluster, wanted((1,), leader_recovery_state=RECOVERED))[0]
 
     assert (still.error_code, still.leader_recovery_state) == (ErrorCode.none, RECOVERING)
     assert (done.error_code, done.leader_recovery_state, done.partition_epoch) == (
@@ -160,28 +160,28 @@ def test_a_leader_recovers() -> None:
     )
 
 
-def test_a_reassignment_that_completes_and_takes_the_lead(world: World) -> None:
+def test_a_reassignment_that_completes_and_takes_the_lead(cluster: ClusterState) -> None:
     moving = PartitionChangeRecord(
         version=1,
         partition_id=0,
-        topic_id=world.topic("t").id,
+        topic_id=cluster.topic("t").id,
         replicas=(4, 1, 2, 3),
         directories=tuple(directory(r) for r in (4, 1, 2, 3)),
         removing_replicas=(1, 2, 3),
         adding_replicas=(4,),
     )
-    world.replay([moving])
+    cluster.replay([moving])
 
-    answer = alter(world, wanted((1, 2, 4), partition_epoch=8))[0]
+    answer = alter(cluster, wanted((1, 2, 4), partition_epoch=8))[0]
 
     assert answer.error_code is ErrorCode.new_leader_elected
-    partition = world.partition("t")
+    partition = cluster.partition("t")
     assert (partition.replicas, partition.isr, partition.leader) == ((4,), (4,), 4)
     assert partition.leader_epoch == 4
 
 
-def test_a_partition_that_comes_twice_is_changed_once(world: World) -> None:
-    answers = alter(world, wanted((1,)), wanted((1, 2, 3)))
+def test_a_partition_that_comes_twice_is_changed_once(cluster: ClusterState) -> None:
+    answers = alter(cluster, wanted((1,)), wanted((1, 2, 3)))
 
     assert [a.error_code for a in answers] == [ErrorCode.none, ErrorCode.invalid_request]
-    assert world.partition("t").isr == (1,)
+    assert cluster.partition("t").isr == (1,)

@@ -3,8 +3,8 @@
 import attrs
 
 from quorate.metadata.errors import ErrorCode
-from tests.controller.desk import Desk, registration
-from tests.controller.world import SESSION_MS
+from tests.controller.cluster_state import SESSION_MS
+from tests.controller.stepped_controller import SteppedController, registration
 
 HEARTBEAT_MS = 2_000
 
@@ -13,14 +13,14 @@ HEARTBEAT_MS = 2_000
 class Process:
     """A broker's process. All of them have the same id and copies of the same directories."""
 
-    desk: Desk
+    node: SteppedController
     life: int
     host: str = "here"
     epoch: int = -1
     connected: bool = True
 
     def registers(self) -> bool:
-        answer = self.desk.ask(registration(1, self.life, self.host), connected=lambda: self.connected)
+        answer = self.node.call(registration(1, self.life, self.host), connected=lambda: self.connected)
         if answer.error_code is ErrorCode.none:
             self.epoch = answer.broker_epoch
             return True
@@ -29,32 +29,34 @@ class Process:
 
     def beats(self) -> bool:
         """Whether it is still the broker."""
-        answer = self.desk.ask(self.desk.beat(1, broker_epoch=self.epoch), connected=lambda: self.connected)
+        answer = self.node.call(
+            self.node.heartbeat(1, broker_epoch=self.epoch), connected=lambda: self.connected
+        )
         assert answer.error_code in (ErrorCode.none, ErrorCode.stale_broker_epoch)
         return answer.error_code is ErrorCode.none
 
 
-def two(*, first_registers: bool = True) -> tuple[Desk, Process, Process]:
-    desk = Desk().lead()
-    first, second = Process(desk, 0), Process(desk, 1)
+def two(*, first_registers: bool = True) -> tuple[SteppedController, Process, Process]:
+    node = SteppedController().lead()
+    first, second = Process(node, 0), Process(node, 1)
     if first_registers:
         assert first.registers()
         assert first.beats()
-    return desk, first, second
+    return node, first, second
 
 
-def warnings(desk: Desk) -> list[str]:
-    return [text for effects in desk.effects for text in effects.warnings]
+def warnings(node: SteppedController) -> list[str]:
+    return [text for effects in node.effects for text in effects.warnings]
 
 
 def test_a_killed_broker_is_back_at_once() -> None:
-    desk, first, second = two()
+    node, first, second = two()
 
     first.connected = False
 
     assert second.registers()
     assert second.beats()
-    assert warnings(desk) == []
+    assert warnings(node) == []
 
 
 def test_it_is_back_at_once_although_it_came_before_its_former_selfs_last_words() -> None:
@@ -68,35 +70,35 @@ def test_it_is_back_at_once_although_it_came_before_its_former_selfs_last_words(
 
 
 def test_while_the_first_one_lives_a_clone_never_takes_its_place() -> None:
-    desk, first, clone = two()
+    node, first, clone = two()
     clone.host = "there"
     for _ in range(35):
         assert not clone.registers()
         assert first.beats()
-        desk.pass_time(HEARTBEAT_MS)
+        node.pass_time(HEARTBEAT_MS)
 
     first.connected = False  # for a moment: its network does that
     assert not clone.registers()
-    assert Process(desk, 2).registers(), "the first one was killed, and is back"
+    assert Process(node, 2).registers(), "the first one was killed, and is back"
 
-    told = warnings(desk)
+    told = warnings(node)
     assert len(told) == 3, "each of two sentences, and the second again after a minute"
     assert all("PLAINTEXT://here:9092" in text and "PLAINTEXT://there:9092" in text for text in told)
     assert "copies of the same directories" in told[-1]
 
 
 def test_a_clone_that_even_has_the_address_waits_for_the_end_of_the_session() -> None:
-    desk, first, clone = two()
+    node, first, clone = two()
     for _ in range(3):
         assert not clone.registers()
         assert first.beats()
-    assert desk.controller.refused_brokers[1].count("is refused") == 1
+    assert node.controller.refused_brokers[1].count("is refused") == 1
 
     first.connected = False
     assert not clone.registers()
-    desk.pass_time(SESSION_MS)
+    node.pass_time(SESSION_MS)
     assert clone.registers()
-    assert desk.controller.refused_brokers == {}
+    assert node.controller.refused_brokers == {}
 
 
 def test_two_that_start_together_do_not_take_turns() -> None:
@@ -109,18 +111,18 @@ def test_two_that_start_together_do_not_take_turns() -> None:
 
 
 def test_a_paused_broker_loses_its_id_with_its_session_and_does_not_take_it_back() -> None:
-    desk, first, second = two()
+    node, first, second = two()
     assert not second.registers()
-    desk.pass_time(SESSION_MS)
+    node.pass_time(SESSION_MS)
     assert second.registers()
-    assert desk.controller.refused_brokers == {}
+    assert node.controller.refused_brokers == {}
 
     assert not first.beats()
     assert not first.registers()
     assert second.beats()
 
-    assert "was broker 1 until it fell silent" in warnings(desk)[1]
-    assert "10.0.0.7" in warnings(desk)[1]
+    assert "was broker 1 until it fell silent" in warnings(node)[1]
+    assert "10.0.0.7" in warnings(node)[1]
 
 
 def test_a_lost_answer_to_a_registration_costs_nothing() -> None:
@@ -136,9 +138,9 @@ def test_a_lost_answer_to_a_registration_costs_nothing() -> None:
 
 
 def test_a_new_controller_has_to_hear_of_a_broker_before_its_silence_means_anything() -> None:
-    desk, first, clone = two()
-    desk.lose(epoch=2)
-    desk.lead(epoch=3)
+    node, first, clone = two()
+    node.lose_leadership(epoch=2)
+    node.lead(epoch=3)
 
     assert not clone.registers()
     assert first.beats()
@@ -148,10 +150,10 @@ def test_a_new_controller_has_to_hear_of_a_broker_before_its_silence_means_anyth
 
 
 def test_a_broker_that_died_with_the_controller_waits_for_a_session_at_most() -> None:
-    desk, _, second = two()
-    desk.lose(epoch=2)
-    desk.lead(epoch=3)
+    node, _, second = two()
+    node.lose_leadership(epoch=2)
+    node.lead(epoch=3)
 
     assert not second.registers()
-    desk.pass_time(SESSION_MS)
+    node.pass_time(SESSION_MS)
     assert second.registers()

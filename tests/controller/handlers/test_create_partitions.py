@@ -13,12 +13,12 @@ from quorate.metadata.protocol.topics import (
     CreatePartitionsTopic,
 )
 from quorate.metadata.records import PartitionChangeRecord
-from tests.controller.world import World, permit_only, refused
+from tests.controller.cluster_state import ClusterState, permit_only, rejection_code
 
 
 @pytest.fixture
-def world() -> World:
-    made = World()
+def cluster() -> ClusterState:
+    made = ClusterState()
     for broker_id in (1, 2, 3):
         made.add_broker(broker_id)
     made.add_topic("t", (1, 2), (2, 3))
@@ -26,20 +26,20 @@ def world() -> World:
 
 
 def grow(
-    world: World,
+    cluster: ClusterState,
     name: str,
     count: int,
     assignments: Sequence[Sequence[int]] | None = None,
     validate_only: bool = False,
 ) -> ErrorCode:
-    before = world.next_offset
+    before = cluster.next_offset
     request = CreatePartitionsRequest(
         topics=(_topic(name, count, assignments),), timeout_ms=1, validate_only=validate_only
     )
-    result = world.run(create_partitions, request).results[0]
+    result = cluster.run(create_partitions, request).results[0]
     if result.error_code is not ErrorCode.none:
         assert result.error_message
-        assert world.next_offset == before
+        assert cluster.next_offset == before
     code: ErrorCode = result.error_code
     return code
 
@@ -56,23 +56,23 @@ def _topic(
     )
 
 
-def test_the_controller_places_new_partitions_with_the_topics_factor(world: World) -> None:
-    assert grow(world, "t", 5) is ErrorCode.none
+def test_the_controller_places_new_partitions_with_the_topics_factor(cluster: ClusterState) -> None:
+    assert grow(cluster, "t", 5) is ErrorCode.none
 
-    topic = world.topic("t")
+    topic = cluster.topic("t")
     assert topic.partition_count == 5
-    assert world.partition("t", 0).replicas == (1, 2)
+    assert cluster.partition("t", 0).replicas == (1, 2)
     for index in (2, 3, 4):
-        partition = world.partition("t", index)
+        partition = cluster.partition("t", index)
         assert len(set(partition.replicas)) == 2
         assert (partition.isr, partition.leader) == (partition.replicas, partition.replicas[0])
 
 
-def test_by_hand(world: World) -> None:
-    assert grow(world, "t", 4, [(3, 1), (2, 1)]) is ErrorCode.none
+def test_by_hand(cluster: ClusterState) -> None:
+    assert grow(cluster, "t", 4, [(3, 1), (2, 1)]) is ErrorCode.none
 
-    assert world.partition("t", 2).replicas == (3, 1)
-    assert world.partition("t", 3).replicas == (2, 1)
+    assert cluster.partition("t", 2).replicas == (3, 1)
+    assert cluster.partition("t", 3).replicas == (2, 1)
 
 
 @pytest.mark.parametrize(
@@ -93,70 +93,70 @@ def test_by_hand(world: World) -> None:
     ],
 )
 def test_what_is_refused(
-    world: World, name: str, count: int, assignments: list[tuple[int, ...]] | None, code: ErrorCode
+    cluster: ClusterState, name: str, count: int, assignments: list[tuple[int, ...]] | None, code: ErrorCode
 ) -> None:
-    assert grow(world, name, count, assignments) is code
+    assert grow(cluster, name, count, assignments) is code
 
 
-def test_nobody_active_in_a_manual_assignment(world: World) -> None:
-    world.set_broker(1, fenced=True)
-    world.set_broker(2, in_controlled_shutdown=True)
+def test_nobody_active_in_a_manual_assignment(cluster: ClusterState) -> None:
+    cluster.set_broker(1, fenced=True)
+    cluster.set_broker(2, in_controlled_shutdown=True)
 
-    assert grow(world, "t", 3, [(1, 2)]) is ErrorCode.invalid_replica_assignment
-    assert grow(world, "t", 3, [(1, 3)]) is ErrorCode.none
-    assert world.partition("t", 2).isr == (3,)
+    assert grow(cluster, "t", 3, [(1, 2)]) is ErrorCode.invalid_replica_assignment
+    assert grow(cluster, "t", 3, [(1, 3)]) is ErrorCode.none
+    assert cluster.partition("t", 2).isr == (3,)
 
 
-def test_too_few_brokers_for_the_topics_factor(world: World) -> None:
+def test_too_few_brokers_for_the_topics_factor(cluster: ClusterState) -> None:
     for broker_id in (1, 2):
-        world.set_broker(broker_id, in_controlled_shutdown=True)
+        cluster.set_broker(broker_id, in_controlled_shutdown=True)
 
-    assert grow(world, "t", 3) is ErrorCode.invalid_replication_factor
+    assert grow(cluster, "t", 3) is ErrorCode.invalid_replication_factor
 
 
-def test_a_topic_that_comes_twice(world: World) -> None:
+def test_a_topic_that_comes_twice(cluster: ClusterState) -> None:
     request = CreatePartitionsRequest(topics=(_topic("t", 3), _topic("t", 4)), timeout_ms=1)
 
-    results = world.run(create_partitions, request).results
+    results = cluster.run(create_partitions, request).results
 
     assert [(r.name, r.error_code) for r in results] == [("t", ErrorCode.invalid_request)]
-    assert world.topic("t").partition_count == 2
+    assert cluster.topic("t").partition_count == 2
 
 
-def test_growing_needs_alter_on_the_topic(world: World) -> None:
-    world.permits = permit_only()
-    assert grow(world, "t", 3) is ErrorCode.topic_authorization_failed
-    assert grow(world, "unknown", 3) is ErrorCode.topic_authorization_failed
+def test_growing_needs_alter_on_the_topic(cluster: ClusterState) -> None:
+    cluster.permits = permit_only()
+    assert grow(cluster, "t", 3) is ErrorCode.topic_authorization_failed
+    assert grow(cluster, "unknown", 3) is ErrorCode.topic_authorization_failed
 
-    world.permits = permit_only((Operation.ALTER, Resource.TOPIC, "t"))
-    assert grow(world, "t", 3) is ErrorCode.none
-
-
-def test_validate_only(world: World) -> None:
-    before = world.next_offset
-
-    assert grow(world, "t", 3, validate_only=True) is ErrorCode.none
-    assert world.next_offset == before
+    cluster.permits = permit_only((Operation.ALTER, Resource.TOPIC, "t"))
+    assert grow(cluster, "t", 3) is ErrorCode.none
 
 
-def test_the_factor_is_that_after_a_reassignment_under_way(world: World) -> None:
+def test_validate_only(cluster: ClusterState) -> None:
+    before = cluster.next_offset
+
+    assert grow(cluster, "t", 3, validate_only=True) is ErrorCode.none
+    assert cluster.next_offset == before
+
+
+def test_the_factor_is_that_after_a_reassignment_under_way(cluster: ClusterState) -> None:
     # From (1, 2) to (3): for a while there are three replicas, and there will be one.
     change = PartitionChangeRecord(
         version=1,
         partition_id=0,
-        topic_id=world.topic("t").id,
+        topic_id=cluster.topic("t").id,
         replicas=(3, 1, 2),
-        directories=(*world.partition("t").directories, world.broker(3).log_dirs[0]),
+        directories=(*cluster.partition("t").directories, cluster.broker(3).log_dirs[0]),
         removing_replicas=(1, 2),
         adding_replicas=(3,),
     )
-    world.replay([change])
+    cluster.replay([change])
 
-    assert grow(world, "t", 3) is ErrorCode.none
-    assert len(world.partition("t", 2).replicas) == 1
+    assert grow(cluster, "t", 3) is ErrorCode.none
+    assert len(cluster.partition("t", 2).replicas) == 1
 
 
-def test_too_many_at_once(world: World) -> None:
+def test_too_many_at_once(cluster: ClusterState) -> None:
     request = CreatePartitionsRequest(topics=(_topic("t", 10_003),), timeout_ms=1)
 
-    assert refused(world, create_partitions, request) is ErrorCode.policy_violation
+    assert rejection_code(cluster, create_partitions, request) is ErrorCode.policy_violation

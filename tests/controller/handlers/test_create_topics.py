@@ -18,13 +18,13 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsRequest,
 )
 from quorate.metadata.records import ConfigRecord, PartitionRecord, TopicRecord
-from tests.controller.world import World, config, directory, permit_only, refused
+from tests.controller.cluster_state import ClusterState, config, directory, permit_only, rejection_code
 
 
 @pytest.fixture
-def world() -> World:
+def cluster() -> ClusterState:
     """Three brokers."""
-    made = World()
+    made = ClusterState()
     for broker_id in (1, 2, 3):
         made.add_broker(broker_id)
     return made
@@ -47,18 +47,18 @@ def topic(name: str = "t", **fields: Any) -> CreatableTopic:
     )
 
 
-def create(world: World, *topics: CreatableTopic, validate_only: bool = False) -> Any:
+def create(cluster: ClusterState, *topics: CreatableTopic, validate_only: bool = False) -> Any:
     """The result of each topic; the records are replayed."""
     request = CreateTopicsRequest(topics=topics, validate_only=validate_only)
-    return world.run(create_topics, request).topics
+    return cluster.run(create_topics, request).topics
 
 
-def code_of(world: World, wanted: CreatableTopic) -> ErrorCode:
+def code_of(cluster: ClusterState, wanted: CreatableTopic) -> ErrorCode:
     """The code for one topic; a refused topic leaves no records."""
-    before = world.next_offset
-    result: CreatableTopicResult = create(world, wanted)[0]
+    before = cluster.next_offset
+    result: CreatableTopicResult = create(cluster, wanted)[0]
     if result.error_code is not ErrorCode.none:
-        assert world.next_offset == before
+        assert cluster.next_offset == before
         assert result.error_message
     return result.error_code
 
@@ -66,50 +66,50 @@ def code_of(world: World, wanted: CreatableTopic) -> ErrorCode:
 # --- names
 
 
-def test_a_name_that_comes_twice_is_refused_once(world: World) -> None:
-    results = create(world, topic("a"), topic("b"), topic("a"))
+def test_a_name_that_comes_twice_is_refused_once(cluster: ClusterState) -> None:
+    results = create(cluster, topic("a"), topic("b"), topic("a"))
 
     assert [(r.name, r.error_code) for r in results] == [
         ("a", ErrorCode.invalid_request),
         ("b", ErrorCode.none),
     ]
-    assert world.image.topics.names() == ["b"]
+    assert cluster.image.topics.names() == ["b"]
 
 
-def test_the_metadata_log_is_not_a_topic(world: World) -> None:
-    assert code_of(world, topic("__cluster_metadata")) is ErrorCode.invalid_request
+def test_the_metadata_log_is_not_a_topic(cluster: ClusterState) -> None:
+    assert code_of(cluster, topic("__cluster_metadata")) is ErrorCode.invalid_request
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a" * 250, "a b", "ä", "a/b", "a\n"])
-def test_illegal_names(world: World, name: str) -> None:
-    assert code_of(world, topic(name)) is ErrorCode.invalid_topic_exception
+def test_illegal_names(cluster: ClusterState, name: str) -> None:
+    assert code_of(cluster, topic(name)) is ErrorCode.invalid_topic_exception
 
 
 @pytest.mark.parametrize("name", ["a" * 249, "A-z_0.9", "-", "_", "..."])
-def test_legal_names(world: World, name: str) -> None:
-    assert code_of(world, topic(name)) is ErrorCode.none
+def test_legal_names(cluster: ClusterState, name: str) -> None:
+    assert code_of(cluster, topic(name)) is ErrorCode.none
 
 
-def test_a_topic_that_exists(world: World) -> None:
-    world.add_topic("a_b", (1,))
+def test_a_topic_that_exists(cluster: ClusterState) -> None:
+    cluster.add_topic("a_b", (1,))
 
-    assert code_of(world, topic("a_b")) is ErrorCode.topic_already_exists
+    assert code_of(cluster, topic("a_b")) is ErrorCode.topic_already_exists
 
 
 @pytest.mark.parametrize("others", [0, 40])
-def test_names_that_differ_only_in_dots_and_underscores_collide(world: World, others: int) -> None:
+def test_names_that_differ_only_in_dots_and_underscores_collide(cluster: ClusterState, others: int) -> None:
     # Few topics are looked through, among many the possible names are looked up.
     for number in range(others):
-        world.add_topic(f"other-{number}", (1,))
-    world.add_topic("a.b_c", (1,))
+        cluster.add_topic(f"other-{number}", (1,))
+    cluster.add_topic("a.b_c", (1,))
 
     for name in ("a_b_c", "a.b.c", "a_b.c"):
-        assert code_of(world, topic(name)) is ErrorCode.invalid_topic_exception
-    assert code_of(world, topic("a-b_c")) is ErrorCode.none
+        assert code_of(cluster, topic(name)) is ErrorCode.invalid_topic_exception
+    assert code_of(cluster, topic("a-b_c")) is ErrorCode.none
 
 
-def test_names_collide_within_a_request_too(world: World) -> None:
-    results = create(world, topic("x.y"), topic("x_y"))
+def test_names_collide_within_a_request_too(cluster: ClusterState) -> None:
+    results = create(cluster, topic("x.y"), topic("x_y"))
 
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_topic_exception]
 
@@ -117,10 +117,10 @@ def test_names_collide_within_a_request_too(world: World) -> None:
 # --- rights
 
 
-def test_creation_needs_create_on_the_cluster_or_on_the_topic(world: World) -> None:
-    world.permits = permit_only((Operation.CREATE, Resource.TOPIC, "mine"))
+def test_creation_needs_create_on_the_cluster_or_on_the_topic(cluster: ClusterState) -> None:
+    cluster.permits = permit_only((Operation.CREATE, Resource.TOPIC, "mine"))
 
-    results = create(world, topic("mine"), topic("yours"))
+    results = create(cluster, topic("mine"), topic("yours"))
 
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.topic_authorization_failed]
     assert results[0].topic_config_error_code is ErrorCode.topic_authorization_failed
@@ -128,18 +128,18 @@ def test_creation_needs_create_on_the_cluster_or_on_the_topic(world: World) -> N
     assert results[0].num_partitions == -1
 
 
-def test_rights_are_judged_before_names(world: World) -> None:
-    world.permits = permit_only()
-    world.add_topic("secret", (1,))
+def test_rights_are_judged_before_names(cluster: ClusterState) -> None:
+    cluster.permits = permit_only()
+    cluster.add_topic("secret", (1,))
 
-    assert code_of(world, topic("secret")) is ErrorCode.topic_authorization_failed
-    assert code_of(world, topic("not legal")) is ErrorCode.topic_authorization_failed
+    assert code_of(cluster, topic("secret")) is ErrorCode.topic_authorization_failed
+    assert code_of(cluster, topic("not legal")) is ErrorCode.topic_authorization_failed
 
 
-def test_create_on_the_cluster_is_enough(world: World) -> None:
-    world.permits = permit_only((Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME))
+def test_create_on_the_cluster_is_enough(cluster: ClusterState) -> None:
+    cluster.permits = permit_only((Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME))
 
-    assert code_of(world, topic("any")) is ErrorCode.none
+    assert code_of(cluster, topic("any")) is ErrorCode.none
 
 
 # --- configs
@@ -155,26 +155,26 @@ def test_create_on_the_cluster_is_enough(world: World) -> None:
         {"min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"},
     ],
 )
-def test_bad_configs(world: World, configs: dict[str, str | None]) -> None:
-    assert code_of(world, topic(configs=configs)) is ErrorCode.invalid_config
+def test_bad_configs(cluster: ClusterState, configs: dict[str, str | None]) -> None:
+    assert code_of(cluster, topic(configs=configs)) is ErrorCode.invalid_config
 
 
 def test_a_check_between_configs_looks_at_what_the_topic_inherits() -> None:
-    world = World(config=config(static={"log.cleaner.max.compaction.lag.ms": "10"}))
-    world.add_broker(1)
+    cluster = ClusterState(config=config(static={"log.cleaner.max.compaction.lag.ms": "10"}))
+    cluster.add_broker(1)
 
-    assert code_of(world, topic(configs={"min.compaction.lag.ms": "11"})) is ErrorCode.invalid_config
-    assert code_of(world, topic(configs={"min.compaction.lag.ms": "10"})) is ErrorCode.none
-
-
-def test_existence_is_judged_before_configs(world: World) -> None:
-    world.add_topic("t", (1,))
-
-    assert code_of(world, topic(configs={"nonsense": "1"})) is ErrorCode.topic_already_exists
+    assert code_of(cluster, topic(configs={"min.compaction.lag.ms": "11"})) is ErrorCode.invalid_config
+    assert code_of(cluster, topic(configs={"min.compaction.lag.ms": "10"})) is ErrorCode.none
 
 
-def test_configs_are_written_between_topic_and_partitions(world: World) -> None:
-    result = world.decide(
+def test_existence_is_judged_before_configs(cluster: ClusterState) -> None:
+    cluster.add_topic("t", (1,))
+
+    assert code_of(cluster, topic(configs={"nonsense": "1"})) is ErrorCode.topic_already_exists
+
+
+def test_configs_are_written_between_topic_and_partitions(cluster: ClusterState) -> None:
+    result = cluster.decide(
         create_topics,
         CreateTopicsRequest(
             topics=(topic(num_partitions=2, configs={"retention.ms": "5", "flush.ms": "7"}),)
@@ -189,15 +189,15 @@ def test_configs_are_written_between_topic_and_partitions(world: World) -> None:
         PartitionRecord,
     ]
     assert result.atomic
-    world.replay(result.records)
-    assert dict(world.image.configs.of(ResourceType.TOPIC, "t")) == {"retention.ms": "5", "flush.ms": "7"}
+    cluster.replay(result.records)
+    assert dict(cluster.image.configs.of(ResourceType.TOPIC, "t")) == {"retention.ms": "5", "flush.ms": "7"}
 
 
 def test_the_answer_lists_every_effective_config() -> None:
-    world = World(config=config(static={"log.retention.hours": "2"}))
-    world.add_broker(1)
+    cluster = ClusterState(config=config(static={"log.retention.hours": "2"}))
+    cluster.add_broker(1)
 
-    result = create(world, topic(configs={"flush.ms": "7"}))[0]
+    result = create(cluster, topic(configs={"flush.ms": "7"}))[0]
     shown = {entry.name: entry for entry in result.configs}
 
     assert set(shown) >= {name for name, key in TOPIC_KEYS.items() if not key.hidden}
@@ -209,10 +209,10 @@ def test_the_answer_lists_every_effective_config() -> None:
     assert not any(entry.read_only or entry.is_sensitive for entry in result.configs)
 
 
-def test_versions_below_5_answer_no_details(world: World) -> None:
-    world.api_version = 4
+def test_versions_below_5_answer_no_details(cluster: ClusterState) -> None:
+    cluster.api_version = 4
 
-    result = create(world, topic())[0]
+    result = create(cluster, topic())[0]
 
     assert (result.configs, result.num_partitions, result.replication_factor) == (None, -1, -1)
 
@@ -221,115 +221,115 @@ def test_versions_below_5_answer_no_details(world: World) -> None:
 
 
 @pytest.mark.parametrize("factor", [0, -2])
-def test_impossible_replication_factors(world: World, factor: int) -> None:
+def test_impossible_replication_factors(cluster: ClusterState, factor: int) -> None:
     wanted = topic(replication_factor=factor)
 
-    assert code_of(world, wanted) is ErrorCode.invalid_replication_factor
+    assert code_of(cluster, wanted) is ErrorCode.invalid_replication_factor
 
 
 @pytest.mark.parametrize("partitions", [0, -2])
-def test_impossible_partition_counts(world: World, partitions: int) -> None:
-    assert code_of(world, topic(num_partitions=partitions)) is ErrorCode.invalid_partitions
+def test_impossible_partition_counts(cluster: ClusterState, partitions: int) -> None:
+    assert code_of(cluster, topic(num_partitions=partitions)) is ErrorCode.invalid_partitions
 
 
-def test_the_factor_is_judged_before_the_count(world: World) -> None:
+def test_the_factor_is_judged_before_the_count(cluster: ClusterState) -> None:
     wanted = topic(num_partitions=0, replication_factor=0)
 
-    assert code_of(world, wanted) is ErrorCode.invalid_replication_factor
+    assert code_of(cluster, wanted) is ErrorCode.invalid_replication_factor
 
 
-def test_more_replicas_than_brokers(world: World) -> None:
-    assert code_of(world, topic(replication_factor=4)) is ErrorCode.invalid_replication_factor
+def test_more_replicas_than_brokers(cluster: ClusterState) -> None:
+    assert code_of(cluster, topic(replication_factor=4)) is ErrorCode.invalid_replication_factor
 
 
-def test_brokers_in_controlled_shutdown_do_not_count(world: World) -> None:
-    world.set_broker(3, in_controlled_shutdown=True)
+def test_brokers_in_controlled_shutdown_do_not_count(cluster: ClusterState) -> None:
+    cluster.set_broker(3, in_controlled_shutdown=True)
 
-    assert code_of(world, topic("a", replication_factor=3)) is ErrorCode.invalid_replication_factor
-    assert code_of(world, topic("b", replication_factor=2)) is ErrorCode.none
+    assert code_of(cluster, topic("a", replication_factor=3)) is ErrorCode.invalid_replication_factor
+    assert code_of(cluster, topic("b", replication_factor=2)) is ErrorCode.none
 
 
-def test_all_brokers_fenced(world: World) -> None:
+def test_all_brokers_fenced(cluster: ClusterState) -> None:
     for broker_id in (1, 2, 3):
-        world.set_broker(broker_id, fenced=True)
+        cluster.set_broker(broker_id, fenced=True)
 
-    assert code_of(world, topic()) is ErrorCode.invalid_replication_factor
+    assert code_of(cluster, topic()) is ErrorCode.invalid_replication_factor
 
 
 def test_no_brokers_at_all() -> None:
-    assert code_of(World(), topic()) is ErrorCode.invalid_replication_factor
+    assert code_of(ClusterState(), topic()) is ErrorCode.invalid_replication_factor
 
 
-def test_a_fenced_broker_counts_but_is_not_in_sync(world: World) -> None:
-    world.set_broker(2, fenced=True)
+def test_a_fenced_broker_counts_but_is_not_in_sync(cluster: ClusterState) -> None:
+    cluster.set_broker(2, fenced=True)
 
-    create(world, topic(num_partitions=6, replication_factor=3))
+    create(cluster, topic(num_partitions=6, replication_factor=3))
 
-    for _, partition in world.topic("t").partitions():
+    for _, partition in cluster.topic("t").partitions():
         assert sorted(partition.replicas) == [1, 2, 3]
         assert sorted(partition.isr) == [1, 3]
         assert partition.leader == partition.isr[0] == partition.replicas[0]
 
 
-def test_brokers_without_data_step_back_for_those_with(world: World) -> None:
+def test_brokers_without_data_step_back_for_those_with(cluster: ClusterState) -> None:
     for broker_id in (4, 5, 6):
-        world.add_broker(broker_id, lightweight=True)
+        cluster.add_broker(broker_id, lightweight=True)
 
-    assert code_of(world, topic("a", replication_factor=4)) is ErrorCode.invalid_replication_factor
-    create(world, topic("b", num_partitions=12, replication_factor=3))
-    assert {r for _, p in world.topic("b").partitions() for r in p.replicas} == {1, 2, 3}
-    assert code_of(world, topic("c", manual=[(0, (1, 4))])) is ErrorCode.invalid_replica_assignment
+    assert code_of(cluster, topic("a", replication_factor=4)) is ErrorCode.invalid_replication_factor
+    create(cluster, topic("b", num_partitions=12, replication_factor=3))
+    assert {r for _, p in cluster.topic("b").partitions() for r in p.replicas} == {1, 2, 3}
+    assert code_of(cluster, topic("c", manual=[(0, (1, 4))])) is ErrorCode.invalid_replica_assignment
 
 
 def test_brokers_without_data_are_enough_among_themselves() -> None:
-    world = World()
+    cluster = ClusterState()
     for broker_id in (4, 5):
-        world.add_broker(broker_id, lightweight=True)
+        cluster.add_broker(broker_id, lightweight=True)
 
-    assert code_of(world, topic("a", replication_factor=2)) is ErrorCode.none
-    assert code_of(world, topic("b", manual=[(0, (5, 4))])) is ErrorCode.none
+    assert code_of(cluster, topic("a", replication_factor=2)) is ErrorCode.none
+    assert code_of(cluster, topic("b", manual=[(0, (5, 4))])) is ErrorCode.none
 
 
 def test_minus_one_asks_for_the_controllers_defaults() -> None:
-    world = World(config=config(num_partitions=4, default_replication_factor=2))
+    cluster = ClusterState(config=config(num_partitions=4, default_replication_factor=2))
     for broker_id in (1, 2):
-        world.add_broker(broker_id)
+        cluster.add_broker(broker_id)
 
-    result = create(world, topic(num_partitions=-1, replication_factor=-1))[0]
+    result = create(cluster, topic(num_partitions=-1, replication_factor=-1))[0]
 
     assert (result.num_partitions, result.replication_factor) == (4, 2)
-    assert world.topic("t").partition_count == 4
+    assert cluster.topic("t").partition_count == 4
 
 
-def test_a_new_partition_is_whole(world: World) -> None:
-    result = create(world, topic(replication_factor=3))[0]
+def test_a_new_partition_is_whole(cluster: ClusterState) -> None:
+    result = create(cluster, topic(replication_factor=3))[0]
 
-    partition = world.partition("t")
-    assert result.topic_id == world.topic("t").id
+    partition = cluster.partition("t")
+    assert result.topic_id == cluster.topic("t").id
     assert partition.isr == partition.replicas
     assert (partition.leader_epoch, partition.partition_epoch, partition.leader_recovery_state) == (0, 0, 0)
     assert partition.directories == tuple(directory(r) for r in partition.replicas)
 
 
 def test_the_directory_of_a_new_replica() -> None:
-    world = World()
+    cluster = ClusterState()
     for broker_id, directories in ((1, 1), (2, 2), (3, 0)):
-        world.add_broker(broker_id, directories=directories)
+        cluster.add_broker(broker_id, directories=directories)
 
-    create(world, topic(manual=[(0, (1, 2, 3))]))
+    create(cluster, topic(manual=[(0, (1, 2, 3))]))
 
-    assert world.partition("t").directories == (directory(1), UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY)
+    assert cluster.partition("t").directories == (directory(1), UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY)
 
 
 # --- manual assignment
 
 
 @pytest.mark.parametrize("field", ["num_partitions", "replication_factor"])
-def test_a_manual_assignment_says_it_all(world: World, field: str) -> None:
+def test_a_manual_assignment_says_it_all(cluster: ClusterState, field: str) -> None:
     fields: dict[str, Any] = {"manual": [(0, (1,))], field: 1}
     wanted = topic(**fields)
 
-    assert code_of(world, wanted) is ErrorCode.invalid_request
+    assert code_of(cluster, wanted) is ErrorCode.invalid_request
 
 
 @pytest.mark.parametrize(
@@ -345,45 +345,45 @@ def test_a_manual_assignment_says_it_all(world: World, field: str) -> None:
         [(0, (1, 2)), (1, (1,))],
     ],
 )
-def test_bad_manual_assignments(world: World, manual: list[tuple[int, tuple[int, ...]]]) -> None:
-    assert code_of(world, topic(manual=manual)) is ErrorCode.invalid_replica_assignment
+def test_bad_manual_assignments(cluster: ClusterState, manual: list[tuple[int, tuple[int, ...]]]) -> None:
+    assert code_of(cluster, topic(manual=manual)) is ErrorCode.invalid_replica_assignment
 
 
-def test_one_active_broker_is_enough_for_a_manual_assignment(world: World) -> None:
-    world.set_broker(1, fenced=True)
+def test_one_active_broker_is_enough_for_a_manual_assignment(cluster: ClusterState) -> None:
+    cluster.set_broker(1, fenced=True)
 
-    assert code_of(world, topic("a", manual=[(0, (1,))])) is ErrorCode.invalid_replica_assignment
-    assert code_of(world, topic("b", manual=[(0, (1, 2))])) is ErrorCode.none
-    assert world.partition("b").isr == (2,)
-    assert world.partition("b").leader == 2
+    assert code_of(cluster, topic("a", manual=[(0, (1,))])) is ErrorCode.invalid_replica_assignment
+    assert code_of(cluster, topic("b", manual=[(0, (1, 2))])) is ErrorCode.none
+    assert cluster.partition("b").isr == (2,)
+    assert cluster.partition("b").leader == 2
 
 
-def test_a_manual_assignment_may_come_in_any_order(world: World) -> None:
-    result = create(world, topic(manual=[(1, (2, 3)), (0, (1, 2))]))[0]
+def test_a_manual_assignment_may_come_in_any_order(cluster: ClusterState) -> None:
+    result = create(cluster, topic(manual=[(1, (2, 3)), (0, (1, 2))]))[0]
 
     assert (result.num_partitions, result.replication_factor) == (2, 2)
-    assert world.partition("t", 0).replicas == (1, 2)
-    assert world.partition("t", 1).replicas == (2, 3)
+    assert cluster.partition("t", 0).replicas == (1, 2)
+    assert cluster.partition("t", 1).replicas == (2, 3)
 
 
 # --- the request as a whole
 
 
-def test_validate_only_changes_nothing_and_answers_the_same(world: World) -> None:
-    before = world.next_offset
+def test_validate_only_changes_nothing_and_answers_the_same(cluster: ClusterState) -> None:
+    before = cluster.next_offset
 
-    results = create(world, topic("a", num_partitions=3), topic("a b"), validate_only=True)
+    results = create(cluster, topic("a", num_partitions=3), topic("a b"), validate_only=True)
 
-    assert world.next_offset == before
+    assert cluster.next_offset == before
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_topic_exception]
     assert results[0].num_partitions == 3
 
 
-def test_a_topic_that_is_refused_does_not_keep_the_others_from_being_created(world: World) -> None:
-    results = create(world, topic("a"), topic("no good"), topic("c", replication_factor=9), topic("d"))
+def test_a_topic_that_is_refused_does_not_keep_the_others_from_being_created(cluster: ClusterState) -> None:
+    results = create(cluster, topic("a"), topic("no good"), topic("c", replication_factor=9), topic("d"))
 
     assert [r.name for r in results if r.error_code is ErrorCode.none] == ["a", "d"]
-    assert world.image.topics.names() == ["a", "d"]
+    assert cluster.image.topics.names() == ["a", "d"]
 
 
 @pytest.mark.parametrize(
@@ -394,22 +394,24 @@ def test_a_topic_that_is_refused_does_not_keep_the_others_from_being_created(wor
         (topic("a", num_partitions=2**31 - 1),),
     ],
 )
-def test_too_many_records_refuse_the_whole_request(world: World, topics: tuple[CreatableTopic, ...]) -> None:
-    code = refused(world, create_topics, CreateTopicsRequest(topics=topics))
+def test_too_many_records_refuse_the_whole_request(
+    cluster: ClusterState, topics: tuple[CreatableTopic, ...]
+) -> None:
+    code = rejection_code(cluster, create_topics, CreateTopicsRequest(topics=topics))
 
     assert code is ErrorCode.policy_violation
 
 
-def test_the_largest_request(world: World) -> None:
-    assert create(world, topic("a", num_partitions=9_999))[0].error_code is ErrorCode.none
+def test_the_largest_request(cluster: ClusterState) -> None:
+    assert create(cluster, topic("a", num_partitions=9_999))[0].error_code is ErrorCode.none
 
 
 def test_ids_come_from_the_given_randomness() -> None:
-    worlds = [World(), World()]
-    for world in worlds:
-        world.add_broker(1)
+    clusters = [ClusterState(), ClusterState()]
+    for cluster in clusters:
+        cluster.add_broker(1)
 
-    first, second = (create(world, topic("a"), topic("b")) for world in worlds)
+    first, second = (create(cluster, topic("a"), topic("b")) for cluster in clusters)
 
     assert first == second
     assert first[0].topic_id != first[1].topic_id

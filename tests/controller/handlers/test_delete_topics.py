@@ -10,23 +10,23 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import DeletableTopicResult, DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.records import ConfigRecord
-from tests.controller.world import World, config, permit_only, refused
+from tests.controller.cluster_state import ClusterState, config, permit_only, rejection_code
 
 UNKNOWN = uuid.UUID(int=77_777)
 
 
 @pytest.fixture
-def world() -> World:
-    made = World()
+def cluster() -> ClusterState:
+    made = ClusterState()
     made.add_broker(1)
     made.add_topic("a", (1,))
     made.add_topic("b", (1,))
     return made
 
 
-def delete(world: World, *states: DeleteTopicState) -> list[DeletableTopicResult]:
+def delete(cluster: ClusterState, *states: DeleteTopicState) -> list[DeletableTopicResult]:
     request = DeleteTopicsRequest(topics=states, timeout_ms=1000)
-    return list(world.run(delete_topics, request).responses)
+    return list(cluster.run(delete_topics, request).responses)
 
 
 def by_name(name: str) -> DeleteTopicState:
@@ -37,25 +37,25 @@ def by_id(topic_id: uuid.UUID) -> DeleteTopicState:
     return DeleteTopicState(topic_id=topic_id)
 
 
-def test_by_name_and_by_id(world: World) -> None:
-    ids = {name: world.topic(name).id for name in "ab"}
+def test_by_name_and_by_id(cluster: ClusterState) -> None:
+    ids = {name: cluster.topic(name).id for name in "ab"}
 
-    results = delete(world, by_name("a"), by_id(ids["b"]))
+    results = delete(cluster, by_name("a"), by_id(ids["b"]))
 
     assert [(r.name, r.topic_id, r.error_code) for r in results] == [
         ("a", ids["a"], ErrorCode.none),
         ("b", ids["b"], ErrorCode.none),
     ]
-    assert world.image.topics.topic_count == 0
+    assert cluster.image.topics.topic_count == 0
 
 
-def test_configs_go_with_the_topic(world: World) -> None:
+def test_configs_go_with_the_topic(cluster: ClusterState) -> None:
     record = ConfigRecord(resource_type=2, resource_name="a", name="retention.ms", value="1")
-    world.replay([record])
+    cluster.replay([record])
 
-    delete(world, by_name("a"))
+    delete(cluster, by_name("a"))
 
-    assert not world.image.configs.of(ResourceType.TOPIC, "a")
+    assert not cluster.image.configs.of(ResourceType.TOPIC, "a")
 
 
 @pytest.mark.parametrize(
@@ -63,9 +63,12 @@ def test_configs_go_with_the_topic(world: World) -> None:
     [(2, ErrorCode.invalid_request), (3, ErrorCode.topic_deletion_disabled)],
 )
 def test_a_cluster_that_forbids_deletion(version: int, code: ErrorCode) -> None:
-    world = World(config=config(delete_topic_enable=False), api_version=version)
+    cluster = ClusterState(config=config(delete_topic_enable=False), api_version=version)
 
-    assert refused(world, delete_topics, DeleteTopicsRequest(topics=(by_name("a"),), timeout_ms=1)) is code
+    assert (
+        rejection_code(cluster, delete_topics, DeleteTopicsRequest(topics=(by_name("a"),), timeout_ms=1))
+        is code
+    )
 
 
 @pytest.mark.parametrize(
@@ -79,35 +82,37 @@ def test_a_cluster_that_forbids_deletion(version: int, code: ErrorCode) -> None:
         ([by_name("c")], [ErrorCode.unknown_topic_or_partition]),
     ],
 )
-def test_what_is_refused(world: World, states: list[DeleteTopicState], codes: list[ErrorCode]) -> None:
-    before = world.next_offset
+def test_what_is_refused(
+    cluster: ClusterState, states: list[DeleteTopicState], codes: list[ErrorCode]
+) -> None:
+    before = cluster.next_offset
 
-    results = delete(world, *states)
+    results = delete(cluster, *states)
 
     assert [r.error_code for r in results] == codes
     assert all(r.error_message for r in results)
-    assert world.next_offset == before
+    assert cluster.next_offset == before
 
 
-def test_one_topic_by_name_and_by_id_is_deleted_once(world: World) -> None:
-    results = delete(world, by_name("a"), by_id(world.topic("a").id))
+def test_one_topic_by_name_and_by_id_is_deleted_once(cluster: ClusterState) -> None:
+    results = delete(cluster, by_name("a"), by_id(cluster.topic("a").id))
 
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_request]
-    assert world.image.topics.names() == ["b"]
+    assert cluster.image.topics.names() == ["b"]
 
 
-def test_existence_is_hidden_from_those_who_may_not_see_it(world: World) -> None:
-    world.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "b"))
+def test_existence_is_hidden_from_those_who_may_not_see_it(cluster: ClusterState) -> None:
+    cluster.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "b"))
 
-    results = delete(world, by_name("a"), by_name("nowhere"), by_name("b"), by_id(world.topic("a").id))
+    results = delete(cluster, by_name("a"), by_name("nowhere"), by_name("b"), by_id(cluster.topic("a").id))
 
     assert [r.error_code for r in results] == [ErrorCode.topic_authorization_failed] * 4
 
 
-def test_who_may_see_learns_that_there_is_nothing(world: World) -> None:
-    world.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "c"))
+def test_who_may_see_learns_that_there_is_nothing(cluster: ClusterState) -> None:
+    cluster.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "c"))
 
-    assert delete(world, by_name("c"))[0].error_code is ErrorCode.unknown_topic_or_partition
+    assert delete(cluster, by_name("c"))[0].error_code is ErrorCode.unknown_topic_or_partition
 
 
 @pytest.mark.parametrize(
@@ -118,26 +123,26 @@ def test_who_may_see_learns_that_there_is_nothing(world: World) -> None:
     ],
 )
 def test_delete_on_the_cluster_or_on_the_topic(
-    world: World, right: list[tuple[Operation, Resource, str]]
+    cluster: ClusterState, right: list[tuple[Operation, Resource, str]]
 ) -> None:
-    world.permits = permit_only(*right)
+    cluster.permits = permit_only(*right)
 
-    assert delete(world, by_name("a"))[0].error_code is ErrorCode.none
+    assert delete(cluster, by_name("a"))[0].error_code is ErrorCode.none
 
 
-def test_who_may_delete_and_not_see_deletes_by_id_alone(world: World) -> None:
+def test_who_may_delete_and_not_see_deletes_by_id_alone(cluster: ClusterState) -> None:
     """DENY of DESCRIBE hides the topic from whoever names it; an id is nothing to hide."""
-    world.permits = permit_only((Operation.DELETE, Resource.TOPIC, "a"))
+    cluster.permits = permit_only((Operation.DELETE, Resource.TOPIC, "a"))
 
-    results = delete(world, by_name("a"), by_name("nowhere"))
+    results = delete(cluster, by_name("a"), by_name("nowhere"))
     assert [r.error_code for r in results] == [ErrorCode.topic_authorization_failed] * 2
-    assert delete(world, by_id(world.topic("a").id))[0].error_code is ErrorCode.none
+    assert delete(cluster, by_id(cluster.topic("a").id))[0].error_code is ErrorCode.none
 
 
 def test_too_many_at_once() -> None:
-    world = World(config=config(max_records_per_operation=1))
-    world.add_topic("a", (1,))
-    world.add_topic("b", (1,))
+    cluster = ClusterState(config=config(max_records_per_operation=1))
+    cluster.add_topic("a", (1,))
+    cluster.add_topic("b", (1,))
     request = DeleteTopicsRequest(topics=(by_name("a"), by_name("b")), timeout_ms=1)
 
-    assert refused(world, delete_topics, request) is ErrorCode.policy_violation
+    assert rejection_code(cluster, delete_topics, request) is ErrorCode.policy_violation

@@ -28,7 +28,7 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.features import KRAFT_VERSION, LIGHTWEIGHT, METADATA_VERSION, SHARE_VERSION
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 
 OWN_NODE = 3000
 
@@ -57,12 +57,12 @@ def voters(*ids: int, kraft_version: int = 1) -> VoterHistory:
     )
 
 
-def decide(world: World, *updates: FeatureUpdateKey, **context: Any) -> list[AnyDataRecord]:
-    return list(update_features(world.context(**context), request(*updates)).records)
+def decide(cluster: ClusterState, *updates: FeatureUpdateKey, **context: Any) -> list[AnyDataRecord]:
+    return list(update_features(cluster.context(**context), request(*updates)).records)
 
 
-def why_not(world: World, *updates: FeatureUpdateKey, **context: Any) -> str:
-    result = update_features(world.context(**context), request(*updates))
+def why_not(cluster: ClusterState, *updates: FeatureUpdateKey, **context: Any) -> str:
+    result = update_features(cluster.context(**context), request(*updates))
     assert result.records == ()
     assert result.response.results == ()
     assert result.response.error_code is ErrorCode.invalid_update_version
@@ -71,11 +71,11 @@ def why_not(world: World, *updates: FeatureUpdateKey, **context: Any) -> str:
     return message.partition("error: ")[2]
 
 
-def controller(world: World, node_id: int, lowest: int = 21, highest: int = 25) -> None:
+def controller(cluster: ClusterState, node_id: int, lowest: int = 21, highest: int = 25) -> None:
     ranges = (
         FeatureRange(name=METADATA_VERSION, min_supported_version=lowest, max_supported_version=highest),
     )
-    world.replay([
+    cluster.replay([
         RegisterControllerRecord(
             controller_id=NodeId(node_id),
             incarnation_id=uuid.UUID(int=node_id),
@@ -87,8 +87,8 @@ def controller(world: World, node_id: int, lowest: int = 21, highest: int = 25) 
 
 
 @pytest.fixture
-def world() -> World:
-    made = World()
+def cluster() -> ClusterState:
+    made = ClusterState()
     made.add_broker(1)
     made.add_broker(2, fenced=True)
     return made
@@ -97,29 +97,29 @@ def world() -> World:
 # --- up
 
 
-def test_an_upgrade(world: World) -> None:
-    assert decide(world, updating(METADATA_VERSION, 25)) == [
+def test_an_upgrade(cluster: ClusterState) -> None:
+    assert decide(cluster, updating(METADATA_VERSION, 25)) == [
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=25)
     ]
 
 
-def test_what_follows_is_written_in_the_versions_of_the_new_level(world: World) -> None:
-    world.run(update_features, request(updating(METADATA_VERSION, 25)))
+def test_what_follows_is_written_in_the_versions_of_the_new_level(cluster: ClusterState) -> None:
+    cluster.run(update_features, request(updating(METADATA_VERSION, 25)))
 
-    assert world.context().metadata_version == 25
-
-
-def test_a_level_that_is_final_already_needs_no_record(world: World) -> None:
-    assert decide(world, updating(METADATA_VERSION, 21)) == []
-    assert decide(world, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == []
-    assert decide(world) == []
+    assert cluster.context().metadata_version == 25
 
 
-def test_validate_only_checks_everything_and_writes_nothing(world: World) -> None:
-    result = update_features(world.context(), request(updating(METADATA_VERSION, 25), validate_only=True))
+def test_a_level_that_is_final_already_needs_no_record(cluster: ClusterState) -> None:
+    assert decide(cluster, updating(METADATA_VERSION, 21)) == []
+    assert decide(cluster, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == []
+    assert decide(cluster) == []
+
+
+def test_validate_only_checks_everything_and_writes_nothing(cluster: ClusterState) -> None:
+    result = update_features(cluster.context(), request(updating(METADATA_VERSION, 25), validate_only=True))
     assert result.records == ()
 
-    refused = update_features(world.context(), request(updating(METADATA_VERSION, 26), validate_only=True))
+    refused = update_features(cluster.context(), request(updating(METADATA_VERSION, 26), validate_only=True))
     assert refused.response.error_code is ErrorCode.invalid_update_version
 
 
@@ -127,9 +127,11 @@ def test_validate_only_checks_everything_and_writes_nothing(world: World) -> Non
     ("api_version", "named"), [(0, [METADATA_VERSION]), (1, [METADATA_VERSION]), (2, [])]
 )
 def test_results_feature_by_feature_are_of_old_versions(
-    world: World, api_version: int, named: list[str]
+    cluster: ClusterState, api_version: int, named: list[str]
 ) -> None:
-    result = update_features(world.context(api_version=api_version), request(updating(METADATA_VERSION, 25)))
+    result = update_features(
+        cluster.context(api_version=api_version), request(updating(METADATA_VERSION, 25))
+    )
 
     assert [one.feature for one in result.response.results] == named
     assert result.response.error_code is ErrorCode.none
@@ -138,166 +140,168 @@ def test_results_feature_by_feature_are_of_old_versions(
 # --- down
 
 
-def test_a_downgrade_that_loses_nothing(world: World) -> None:
-    world.run(update_features, request(updating(METADATA_VERSION, 22)))
+def test_a_downgrade_that_loses_nothing(cluster: ClusterState) -> None:
+    cluster.run(update_features, request(updating(METADATA_VERSION, 22)))
 
-    assert "without setting the upgrade type" in why_not(world, updating(METADATA_VERSION, 21))
-    assert decide(world, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == [
+    assert "without setting the upgrade type" in why_not(cluster, updating(METADATA_VERSION, 21))
+    assert decide(cluster, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == [
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=21)
     ]
-    assert decide(world, updating(METADATA_VERSION, 21, UNSAFE_DOWNGRADE)) != []
+    assert decide(cluster, updating(METADATA_VERSION, 21, UNSAFE_DOWNGRADE)) != []
 
 
 @pytest.mark.parametrize("target", [21, 22])
-def test_a_downgrade_that_could_lose_something(world: World, target: int) -> None:
-    world.run(update_features, request(updating(METADATA_VERSION, 25)))
+def test_a_downgrade_that_could_lose_something(cluster: ClusterState, target: int) -> None:
+    cluster.run(update_features, request(updating(METADATA_VERSION, 25)))
 
-    safe = why_not(world, updating(METADATA_VERSION, target, SAFE_DOWNGRADE))
-    unsafe = why_not(world, updating(METADATA_VERSION, target, UNSAFE_DOWNGRADE))
+    safe = why_not(cluster, updating(METADATA_VERSION, target, SAFE_DOWNGRADE))
+    unsafe = why_not(cluster, updating(METADATA_VERSION, target, UNSAFE_DOWNGRADE))
 
     assert "might delete metadata information: 4.0-IV1 (eligible leader replicas)" in safe
     assert "Unsafe metadata downgrade is not supported" in unsafe
-    assert decide(world, updating(METADATA_VERSION, 23, SAFE_DOWNGRADE)) != []
+    assert decide(cluster, updating(METADATA_VERSION, 23, SAFE_DOWNGRADE)) != []
 
 
 # --- what is refused
 
 
 @pytest.mark.parametrize("how", [0, 4, -1])
-def test_an_unknown_type_of_change(world: World, how: int) -> None:
-    assert "does not support the given upgrade type" in why_not(world, updating(METADATA_VERSION, 22, how))
+def test_an_unknown_type_of_change(cluster: ClusterState, how: int) -> None:
+    assert "does not support the given upgrade type" in why_not(cluster, updating(METADATA_VERSION, 22, how))
 
 
-def test_levels_that_cannot_be(world: World) -> None:
-    assert "cannot be less than 0" in why_not(world, updating(METADATA_VERSION, -1))
+def test_levels_that_cannot_be(cluster: ClusterState) -> None:
+    assert "cannot be less than 0" in why_not(cluster, updating(METADATA_VERSION, -1))
     assert "Local controller 3000 only supports versions 21-33" in why_not(
-        world, updating(METADATA_VERSION, 34)
+        cluster, updating(METADATA_VERSION, 34)
     )
-    assert "only supports" in why_not(world, updating(METADATA_VERSION, 2**15 - 1))
-    assert "cannot be less than 0" in why_not(world, updating(METADATA_VERSION, -(2**15)))
+    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 2**15 - 1))
+    assert "cannot be less than 0" in why_not(cluster, updating(METADATA_VERSION, -(2**15)))
     # What is not supported is said before what would be lost.
-    assert "only supports" in why_not(world, updating(METADATA_VERSION, 20, SAFE_DOWNGRADE))
-    assert "only supports" in why_not(world, updating(METADATA_VERSION, 0, UNSAFE_DOWNGRADE))
+    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 20, SAFE_DOWNGRADE))
+    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 0, UNSAFE_DOWNGRADE))
 
 
-def test_down_to_a_newer_level(world: World) -> None:
+def test_down_to_a_newer_level(cluster: ClusterState) -> None:
     assert "Can't downgrade to a newer version" in why_not(
-        world, updating(METADATA_VERSION, 22, SAFE_DOWNGRADE)
+        cluster, updating(METADATA_VERSION, 22, SAFE_DOWNGRADE)
     )
 
 
 @pytest.mark.parametrize("fenced", [False, True])
-def test_every_registered_broker_must_support_it(world: World, fenced: bool) -> None:
-    world.add_broker(7, fenced=fenced, features={METADATA_VERSION: (1, 22)})
+def test_every_registered_broker_must_support_it(cluster: ClusterState, fenced: bool) -> None:
+    cluster.add_broker(7, fenced=fenced, features={METADATA_VERSION: (1, 22)})
 
-    assert "Broker 7 only supports versions 1-22" in why_not(world, updating(METADATA_VERSION, 23))
-    assert decide(world, updating(METADATA_VERSION, 22)) != []
+    assert "Broker 7 only supports versions 1-22" in why_not(cluster, updating(METADATA_VERSION, 23))
+    assert decide(cluster, updating(METADATA_VERSION, 22)) != []
 
 
-def test_a_controller_that_blocks_the_level_of_unregistration_is_unregistered_below_it(world: World) -> None:
-    for broker_id in [*world.image.cluster.brokers]:
-        world.run(unregister_broker, UnregisterBrokerRequest(broker_id=broker_id))
-    controller(world, 3001, highest=30)
-    assert "Controller 3001 only supports versions 21-30" in why_not(world, updating(METADATA_VERSION, 33))
+def test_a_controller_that_blocks_the_level_of_unregistration_is_unregistered_below_it(
+    cluster: ClusterState,
+) -> None:
+    for broker_id in [*cluster.image.cluster.brokers]:
+        cluster.run(unregister_broker, UnregisterBrokerRequest(broker_id=broker_id))
+    controller(cluster, 3001, highest=30)
+    assert "Controller 3001 only supports versions 21-30" in why_not(cluster, updating(METADATA_VERSION, 33))
 
-    world.run(unregister_controller, UnregisterControllerRequest(controller_id=3001))
+    cluster.run(unregister_controller, UnregisterControllerRequest(controller_id=3001))
 
-    assert 3001 not in world.image.cluster.registered_controllers
-    assert decide(world, updating(METADATA_VERSION, 33)) != []
-    left = world.image.cluster.controllers[NodeId(3001)]  # what earlier releases and Kafka see
+    assert 3001 not in cluster.image.cluster.registered_controllers
+    assert decide(cluster, updating(METADATA_VERSION, 33)) != []
+    left = cluster.image.cluster.controllers[NodeId(3001)]  # what earlier releases and Kafka see
     assert (left.listeners, left.features[METADATA_VERSION].max_supported_version >= 33) == ((), True)
 
-    controller(world, 3001, highest=30)
-    assert "Controller 3001 only supports" in why_not(world, updating(METADATA_VERSION, 33))
+    controller(cluster, 3001, highest=30)
+    assert "Controller 3001 only supports" in why_not(cluster, updating(METADATA_VERSION, 33))
 
 
-def test_every_registered_controller_must_support_it(world: World) -> None:
-    controller(world, 3001, highest=22)
-    controller(world, OWN_NODE, highest=21)  # of a former life: what runs now is judged by itself
+def test_every_registered_controller_must_support_it(cluster: ClusterState) -> None:
+    controller(cluster, 3001, highest=22)
+    controller(cluster, OWN_NODE, highest=21)  # of a former life: what runs now is judged by itself
 
-    assert "Controller 3001 only supports versions 21-22" in why_not(world, updating(METADATA_VERSION, 23))
-    assert decide(world, updating(METADATA_VERSION, 22)) != []
+    assert "Controller 3001 only supports versions 21-22" in why_not(cluster, updating(METADATA_VERSION, 23))
+    assert decide(cluster, updating(METADATA_VERSION, 22)) != []
 
 
 @pytest.mark.parametrize("level", [31, 32, 33])
 def test_the_levels_of_4_4_need_every_broker_and_controller(level: int) -> None:
-    world = World()
+    cluster = ClusterState()
     newest = (7, 33)
-    world.add_broker(1, features={METADATA_VERSION: newest})
-    world.add_broker(2, features={METADATA_VERSION: (7, 30)})
-    controller(world, 3001, highest=30)
+    cluster.add_broker(1, features={METADATA_VERSION: newest})
+    cluster.add_broker(2, features={METADATA_VERSION: (7, 30)})
+    controller(cluster, 3001, highest=30)
     quorum = voters(OWN_NODE, 3001)
 
     assert "Broker 2 only supports versions 7-30" in why_not(
-        world, updating(METADATA_VERSION, level), voters=quorum
+        cluster, updating(METADATA_VERSION, level), voters=quorum
     )
-    world.add_broker(2, features={METADATA_VERSION: newest})
+    cluster.add_broker(2, features={METADATA_VERSION: newest})
     assert "Controller 3001 only supports versions 21-30" in why_not(
-        world, updating(METADATA_VERSION, level), voters=quorum
+        cluster, updating(METADATA_VERSION, level), voters=quorum
     )
-    controller(world, 3001, highest=33)
-    assert decide(world, updating(METADATA_VERSION, level), voters=quorum) == [
+    controller(cluster, 3001, highest=33)
+    assert decide(cluster, updating(METADATA_VERSION, level), voters=quorum) == [
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=level)
     ]
 
 
 def test_dead_letters_of_share_groups_depend_on_no_metadata_version() -> None:
     """Kafka's `ShareVersion` 2 goes with 4.4 by default, and works at any level."""
-    world = World()
-    world.add_broker(1, features={SHARE_VERSION: (0, 1)})
-    assert "Broker 1 only supports versions 0-1" in why_not(world, updating(SHARE_VERSION, 2))
+    cluster = ClusterState()
+    cluster.add_broker(1, features={SHARE_VERSION: (0, 1)})
+    assert "Broker 1 only supports versions 0-1" in why_not(cluster, updating(SHARE_VERSION, 2))
 
-    world.add_broker(1, features={SHARE_VERSION: (0, 2)})
-    assert decide(world, updating(SHARE_VERSION, 2)) == [
+    cluster.add_broker(1, features={SHARE_VERSION: (0, 2)})
+    assert decide(cluster, updating(SHARE_VERSION, 2)) == [
         FeatureLevelRecord(name=SHARE_VERSION, feature_level=2)
     ]
 
 
-def test_a_voter_that_is_not_registered_may_be_anything(world: World) -> None:
-    controller(world, 3001)
+def test_a_voter_that_is_not_registered_may_be_anything(cluster: ClusterState) -> None:
+    controller(cluster, 3001)
     quorum = voters(OWN_NODE, 3001, 3002)
 
     assert "Controller 3002 has not registered" in why_not(
-        world, updating(METADATA_VERSION, 22), voters=quorum
+        cluster, updating(METADATA_VERSION, 22), voters=quorum
     )
-    controller(world, 3002)
-    assert decide(world, updating(METADATA_VERSION, 22), voters=quorum) != []
+    controller(cluster, 3002)
+    assert decide(cluster, updating(METADATA_VERSION, 22), voters=quorum) != []
 
 
 @pytest.mark.parametrize("name", ["nonsense", "", LIGHTWEIGHT])
 @pytest.mark.parametrize("level", [0, 1])
-def test_features_that_are_not_known(world: World, name: str, level: int) -> None:
-    world.add_broker(3, lightweight=True)
+def test_features_that_are_not_known(cluster: ClusterState, name: str, level: int) -> None:
+    cluster.add_broker(3, lightweight=True)
 
-    assert "Local controller 3000 does not support this feature" in why_not(world, updating(name, level))
+    assert "Local controller 3000 does not support this feature" in why_not(cluster, updating(name, level))
 
 
-def test_a_feature_that_a_log_brought_along_can_only_be_given_up(world: World) -> None:
-    world.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
+def test_a_feature_that_a_log_brought_along_can_only_be_given_up(cluster: ClusterState) -> None:
+    cluster.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
 
-    assert "does not support this feature" in why_not(world, updating("group.version", 1))
-    assert decide(world, updating("group.version", 0, SAFE_DOWNGRADE)) == [
+    assert "does not support this feature" in why_not(cluster, updating("group.version", 1))
+    assert decide(cluster, updating("group.version", 0, SAFE_DOWNGRADE)) == [
         FeatureLevelRecord(name="group.version", feature_level=0)
     ]
 
 
-def test_one_that_fails_stops_all(world: World) -> None:
+def test_one_that_fails_stops_all(cluster: ClusterState) -> None:
     good, bad = updating(METADATA_VERSION, 22), updating("nonsense", 1)
 
     for pair in ((good, bad), (bad, good)):
-        assert "for feature nonsense" in why_not(world, *pair)
+        assert "for feature nonsense" in why_not(cluster, *pair)
 
 
-def test_a_feature_named_twice(world: World) -> None:
+def test_a_feature_named_twice(cluster: ClusterState) -> None:
     twice = request(updating(METADATA_VERSION, 22), updating(METADATA_VERSION, 23))
 
-    result = update_features(world.context(), twice)
+    result = update_features(cluster.context(), twice)
     assert (result.records, result.response.error_code) == ((), ErrorCode.invalid_request)
 
 
-def test_old_versions_are_reported_feature_by_feature(world: World) -> None:
+def test_old_versions_are_reported_feature_by_feature(cluster: ClusterState) -> None:
     asked = request(updating(METADATA_VERSION, 22), updating("nonsense", 1))
-    result = update_features(world.context(api_version=1), asked)
+    result = update_features(cluster.context(api_version=1), asked)
 
     assert (result.records, result.response.error_code) == ((), ErrorCode.none)
     good, bad = result.response.results
@@ -312,26 +316,26 @@ def test_old_versions_are_reported_feature_by_feature(world: World) -> None:
 # --- kraft.version and dependencies
 
 
-def quorum_features(world: World) -> None:
+def quorum_features(cluster: ClusterState) -> None:
     for broker_id in (1, 2):
-        world.add_broker(broker_id, features={KRAFT_VERSION: (0, 1)})
+        cluster.add_broker(broker_id, features={KRAFT_VERSION: (0, 1)})
 
 
-def test_kraft_version_is_the_quorums_and_stays(world: World) -> None:
-    quorum_features(world)
+def test_kraft_version_is_the_quorums_and_stays(cluster: ClusterState) -> None:
+    quorum_features(cluster)
     quorum = voters(OWN_NODE)
 
-    assert decide(world, updating(KRAFT_VERSION, 1), voters=quorum) == []
-    assert "The quorum is at 1" in why_not(world, updating(KRAFT_VERSION, 0, SAFE_DOWNGRADE), voters=quorum)
-    assert "The quorum is at 0" in why_not(world, updating(KRAFT_VERSION, 1))
+    assert decide(cluster, updating(KRAFT_VERSION, 1), voters=quorum) == []
+    assert "The quorum is at 1" in why_not(cluster, updating(KRAFT_VERSION, 0, SAFE_DOWNGRADE), voters=quorum)
+    assert "The quorum is at 0" in why_not(cluster, updating(KRAFT_VERSION, 1))
 
 
-def test_features_of_brokers_need_no_metadata_version(world: World) -> None:
+def test_features_of_brokers_need_no_metadata_version(cluster: ClusterState) -> None:
     """That new clusters have them from a level on is no dependency, in Kafka neither."""
     for broker_id in (1, 2):
-        world.add_broker(broker_id, features={"group.version": (0, 1), "transaction.version": (0, 2)})
+        cluster.add_broker(broker_id, features={"group.version": (0, 1), "transaction.version": (0, 2)})
 
-    world.run(update_features, request(updating("group.version", 1), updating("transaction.version", 2)))
+    cluster.run(update_features, request(updating("group.version", 1), updating("transaction.version", 2)))
 
     levels = {"group.version": 1, "transaction.version": 2, METADATA_VERSION: 21}
-    assert dict(world.context().image.features.levels) == levels
+    assert dict(cluster.context().image.features.levels) == levels

@@ -25,8 +25,8 @@ from quorate.metadata.records import (
     PartitionChangeRecord,
 )
 from quorate.metadata.records.features import METADATA_VERSION
-from tests.controller.desk import Desk, codes, create
-from tests.controller.world import World, directory, refused
+from tests.controller.cluster_state import ClusterState, directory, rejection_code
+from tests.controller.stepped_controller import SteppedController, codes, create
 
 FENCED, UNFENCED, SHUTTING_DOWN, STOP = ControlState
 
@@ -95,165 +95,165 @@ def test_costly_questions_are_asked_only_where_they_matter() -> None:
 
 
 @pytest.fixture
-def world() -> World:
+def cluster() -> ClusterState:
     """Broker 1 leads t-0, broker 2 is in its ISR."""
-    made = World()
+    made = ClusterState()
     made.add_broker(1)
     made.add_broker(2)
     made.add_topic("t", (1, 2))
     return made
 
 
-def beat(world: World, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
+def beat(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
     values: dict[str, Any] = {
-        "broker_epoch": world.broker(broker_id).epoch,
-        "current_metadata_offset": world.next_offset,
+        "broker_epoch": cluster.broker(broker_id).epoch,
+        "current_metadata_offset": cluster.next_offset,
         **fields,
     }
     return BrokerHeartbeatRequest(broker_id=broker_id, **values)
 
 
-def send(world: World, broker_id: int = 1, **fields: Any) -> tuple[bool, bool, bool]:
+def send(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> tuple[bool, bool, bool]:
     """(caught up, fenced, should shut down)"""
-    request = beat(world, broker_id, **fields)
+    request = beat(cluster, broker_id, **fields)
     offset, epoch = request.current_metadata_offset, request.broker_epoch
-    world.sessions.touch(broker_id, epoch, offset, world.now_ms)
-    response = world.run(broker_heartbeat, request)
-    world.sessions.partitions_done(broker_id, world.next_offset - 1, world.now_ms)
+    cluster.sessions.touch(broker_id, epoch, offset, cluster.now_ms)
+    response = cluster.run(broker_heartbeat, request)
+    cluster.sessions.partitions_done(broker_id, cluster.next_offset - 1, cluster.now_ms)
     return response.is_caught_up, response.is_fenced, response.should_shut_down
 
 
-def changes(world: World, since: int) -> list[type]:
+def changes(cluster: ClusterState, since: int) -> list[type]:
     return (
-        [type(record) for record in world.records[since - world.next_offset :]]
-        if since < world.next_offset
+        [type(record) for record in cluster.records[since - cluster.next_offset :]]
+        if since < cluster.next_offset
         else []
     )
 
 
 @pytest.mark.parametrize("change", [{"broker_epoch": 99}, {"broker_epoch": -1}])
-def test_an_old_registration(world: World, change: dict[str, int]) -> None:
-    assert refused(world, broker_heartbeat, beat(world, **change)) is ErrorCode.stale_broker_epoch
+def test_an_old_registration(cluster: ClusterState, change: dict[str, int]) -> None:
+    assert rejection_code(cluster, broker_heartbeat, beat(cluster, **change)) is ErrorCode.stale_broker_epoch
 
 
-def test_an_unknown_broker(world: World) -> None:
+def test_an_unknown_broker(cluster: ClusterState) -> None:
     request = BrokerHeartbeatRequest(broker_id=9, broker_epoch=1, current_metadata_offset=1)
 
-    assert refused(world, broker_heartbeat, request) is ErrorCode.stale_broker_epoch
+    assert rejection_code(cluster, broker_heartbeat, request) is ErrorCode.stale_broker_epoch
     with pytest.raises(RequestRejected):
-        assess(world.context(), request)
+        assess(cluster.context(), request)
 
 
-def test_an_ordinary_heartbeat_writes_nothing(world: World) -> None:
-    before = world.next_offset
+def test_an_ordinary_heartbeat_writes_nothing(cluster: ClusterState) -> None:
+    before = cluster.next_offset
 
-    assert send(world) == (True, False, False)
-    assert world.next_offset == before
+    assert send(cluster) == (True, False, False)
+    assert cluster.next_offset == before
 
 
 def test_from_fenced_to_running() -> None:
-    world = World()
-    epoch = world.add_broker(1, fenced=True).epoch
-    world.add_topic("t", (1,), leader=NO_LEADER)
-    before = world.next_offset
+    cluster = ClusterState()
+    epoch = cluster.add_broker(1, fenced=True).epoch
+    cluster.add_topic("t", (1,), leader=NO_LEADER)
+    before = cluster.next_offset
 
-    assert send(world, current_metadata_offset=epoch - 1, want_fence=True) == (False, True, False)
-    assert send(world, current_metadata_offset=epoch, want_fence=True) == (True, True, False)
-    assert send(world, current_metadata_offset=epoch - 1) == (False, True, False)
-    assert world.next_offset == before
-    assert send(world, current_metadata_offset=epoch) == (True, False, False)
+    assert send(cluster, current_metadata_offset=epoch - 1, want_fence=True) == (False, True, False)
+    assert send(cluster, current_metadata_offset=epoch, want_fence=True) == (True, True, False)
+    assert send(cluster, current_metadata_offset=epoch - 1) == (False, True, False)
+    assert cluster.next_offset == before
+    assert send(cluster, current_metadata_offset=epoch) == (True, False, False)
 
-    assert changes(world, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
-    assert not world.broker(1).fenced
-    assert world.partition("t").leader == 1
-
-
-def test_a_broker_asks_to_be_fenced(world: World) -> None:
-    before = world.next_offset
-
-    assert send(world, want_fence=True) == (True, True, False)
-
-    assert changes(world, before) == [PartitionChangeRecord, BrokerRegistrationChangeRecord]
-    assert world.partition("t").leader == 2
+    assert changes(cluster, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
+    assert not cluster.broker(1).fenced
+    assert cluster.partition("t").leader == 1
 
 
-def test_controlled_shutdown(world: World) -> None:
-    before = world.next_offset
-    assert send(world, want_shut_down=True) == (True, False, False)
-    assert changes(world, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
-    assert world.partition("t").leader == 2
+def test_a_broker_asks_to_be_fenced(cluster: ClusterState) -> None:
+    before = cluster.next_offset
+
+    assert send(cluster, want_fence=True) == (True, True, False)
+
+    assert changes(cluster, before) == [PartitionChangeRecord, BrokerRegistrationChangeRecord]
+    assert cluster.partition("t").leader == 2
+
+
+def test_controlled_shutdown(cluster: ClusterState) -> None:
+    before = cluster.next_offset
+    assert send(cluster, want_shut_down=True) == (True, False, False)
+    assert changes(cluster, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
+    assert cluster.partition("t").leader == 2
 
     # Broker 2 has not read of it yet.
-    before = world.next_offset
-    assert send(world, want_shut_down=True) == (True, False, False)
-    assert world.next_offset == before
+    before = cluster.next_offset
+    assert send(cluster, want_shut_down=True) == (True, False, False)
+    assert cluster.next_offset == before
 
-    world.sessions.touch(2, world.broker(2).epoch, world.next_offset - 1, world.now_ms)
-    assert send(world, want_shut_down=True) == (True, True, True)
-    assert world.broker(1).fenced
+    cluster.sessions.touch(2, cluster.broker(2).epoch, cluster.next_offset - 1, cluster.now_ms)
+    assert send(cluster, want_shut_down=True) == (True, True, True)
+    assert cluster.broker(1).fenced
     # The broker may not have heard the answer: it asks again and gets it again.
-    before = world.next_offset
-    assert send(world, want_shut_down=True) == (True, True, True)
-    assert world.next_offset == before
+    before = cluster.next_offset
+    assert send(cluster, want_shut_down=True) == (True, True, True)
+    assert cluster.next_offset == before
 
 
-def test_controlled_shutdown_cannot_be_called_off(world: World) -> None:
-    send(world, want_shut_down=True)
+def test_controlled_shutdown_cannot_be_called_off(cluster: ClusterState) -> None:
+    send(cluster, want_shut_down=True)
 
-    assert send(world, want_shut_down=False) == (True, False, False)
-    assert world.broker(1).in_controlled_shutdown
+    assert send(cluster, want_shut_down=False) == (True, False, False)
+    assert cluster.broker(1).in_controlled_shutdown
 
 
-def test_who_leads_nothing_may_stop_at_once(world: World) -> None:
-    assert send(world, 2, want_shut_down=True) == (True, True, True)
-    assert world.broker(2).fenced
-    assert world.partition("t").isr == (1,)
+def test_who_leads_nothing_may_stop_at_once(cluster: ClusterState) -> None:
+    assert send(cluster, 2, want_shut_down=True) == (True, True, True)
+    assert cluster.broker(2).fenced
+    assert cluster.partition("t").isr == (1,)
 
 
 def test_a_fenced_broker_may_stop_at_once() -> None:
-    world = World()
-    world.add_broker(1, fenced=True)
-    before = world.next_offset
+    cluster = ClusterState()
+    cluster.add_broker(1, fenced=True)
+    before = cluster.next_offset
 
-    assert send(world, want_shut_down=True) == (True, True, True)
-    assert world.next_offset == before
+    assert send(cluster, want_shut_down=True) == (True, True, True)
+    assert cluster.next_offset == before
 
 
 def test_a_broker_is_not_unfenced_before_its_partitions_are_settled() -> None:
-    world = World()
-    world.add_broker(1, fenced=True)
-    world.sessions.partitions_pending(1)
+    cluster = ClusterState()
+    cluster.add_broker(1, fenced=True)
+    cluster.sessions.partitions_pending(1)
 
-    assert not assess(world.context(), beat(world)).writes
-    assert assess(world.context(), beat(world)).response.is_fenced
-    assert assess(world.context(), beat(world)).response.is_caught_up
-    world.sessions.partitions_done(1, 0, 0)
-    assert assess(world.context(), beat(world)).writes
+    assert not assess(cluster.context(), beat(cluster)).writes
+    assert assess(cluster.context(), beat(cluster)).response.is_fenced
+    assert assess(cluster.context(), beat(cluster)).response.is_caught_up
+    cluster.sessions.partitions_done(1, 0, 0)
+    assert assess(cluster.context(), beat(cluster)).writes
 
 
 def test_a_directory_goes_offline() -> None:
-    world = World()
-    world.add_broker(1, directories=2)
-    world.add_broker(2)
-    world.add_topic("t", (1, 2), directories=(directory(1, 1), directory(2)))
+    cluster = ClusterState()
+    cluster.add_broker(1, directories=2)
+    cluster.add_broker(2)
+    cluster.add_topic("t", (1, 2), directories=(directory(1, 1), directory(2)))
 
-    assert send(world, offline_log_dirs=(directory(1, 1),)) == (True, False, False)
+    assert send(cluster, offline_log_dirs=(directory(1, 1),)) == (True, False, False)
 
-    assert world.broker(1).log_dirs == (directory(1, 0),)
-    assert world.partition("t").leader == 2
-    before = world.next_offset
-    send(world, offline_log_dirs=(directory(1, 1),))
-    assert world.next_offset == before
+    assert cluster.broker(1).log_dirs == (directory(1, 0),)
+    assert cluster.partition("t").leader == 2
+    before = cluster.next_offset
+    send(cluster, offline_log_dirs=(directory(1, 1),))
+    assert cluster.next_offset == before
 
 
-def test_a_broker_without_a_directory_is_fenced_and_stays_so(world: World) -> None:
+def test_a_broker_without_a_directory_is_fenced_and_stays_so(cluster: ClusterState) -> None:
     gone = (directory(1),)
 
-    assert send(world, offline_log_dirs=gone) == (True, True, False)
-    assert world.broker(1).fenced
-    assert send(world, offline_log_dirs=gone) == (True, True, False)
-    assert world.broker(1).fenced
-    assert send(world) == (True, False, False)
+    assert send(cluster, offline_log_dirs=gone) == (True, True, False)
+    assert cluster.broker(1).fenced
+    assert send(cluster, offline_log_dirs=gone) == (True, True, False)
+    assert cluster.broker(1).fenced
+    assert send(cluster) == (True, False, False)
 
 
 @pytest.mark.parametrize(
@@ -270,39 +270,42 @@ def test_a_broker_without_a_directory_is_fenced_and_stays_so(world: World) -> No
     ],
 )
 def test_what_writes(
-    world: World, prepare: Callable[[World], None], request_fields: dict[str, Any], writes: bool
+    cluster: ClusterState,
+    prepare: Callable[[ClusterState], None],
+    request_fields: dict[str, Any],
+    writes: bool,
 ) -> None:
-    prepare(world)
-    request = beat(world, **request_fields)
+    prepare(cluster)
+    request = beat(cluster, **request_fields)
 
-    assert assess(world.context(), request).writes is writes
-    assert bool(world.decide(broker_heartbeat, request).records) is writes
+    assert assess(cluster.context(), request).writes is writes
+    assert bool(cluster.decide(broker_heartbeat, request).records) is writes
 
 
-def test_states_of_the_image(world: World) -> None:
-    assert control_state(world.broker(1)) is UNFENCED
-    world.set_broker(1, in_controlled_shutdown=True)
-    assert control_state(world.broker(1)) is SHUTTING_DOWN
-    world.set_broker(1, fenced=True)
-    assert control_state(world.broker(1)) is STOP
+def test_states_of_the_image(cluster: ClusterState) -> None:
+    assert control_state(cluster.broker(1)) is UNFENCED
+    cluster.set_broker(1, in_controlled_shutdown=True)
+    assert control_state(cluster.broker(1)) is SHUTTING_DOWN
+    cluster.set_broker(1, fenced=True)
+    assert control_state(cluster.broker(1)) is STOP
 
 
 def test_a_broker_that_was_let_go_is_not_unfenced_by_a_heartbeat_that_crossed_the_news() -> None:
     """It would be made the leader of what only it has, and end in the next moment."""
-    desk = Desk().lead()
-    desk.broker(1)
-    assert codes(desk.ask(create("t"))) == [ErrorCode.none]
-    token = desk.submit(desk.beat(1, want_fence=False, want_shut_down=True))
-    desk.turn()
-    desk.submit(desk.beat(1, want_fence=False, want_shut_down=True))
-    crossing = desk.submit(desk.beat(1, want_fence=False, want_shut_down=False))
-    desk.turn()
-    desk.commit()
+    node = SteppedController().lead()
+    node.broker(1)
+    assert codes(node.call(create("t"))) == [ErrorCode.none]
+    token = node.submit(node.heartbeat(1, want_fence=False, want_shut_down=True))
+    node.turn()
+    node.submit(node.heartbeat(1, want_fence=False, want_shut_down=True))
+    crossing = node.submit(node.heartbeat(1, want_fence=False, want_shut_down=False))
+    node.turn()
+    node.commit()
 
-    assert token in desk.answers
-    assert desk.answers[crossing].should_shut_down
-    assert desk.is_fenced(1)
-    topic = desk.controller.newest_image.topics.by_name("t")
+    assert token in node.responses
+    assert node.responses[crossing].should_shut_down
+    assert node.is_fenced(1)
+    topic = node.controller.newest_image.topics.by_name("t")
     assert topic is not None
     assert topic.partition(0).leader == NO_LEADER  # type: ignore[union-attr]
 
@@ -311,16 +314,16 @@ def test_a_broker_that_was_let_go_is_not_unfenced_by_a_heartbeat_that_crossed_th
 
 
 @pytest.fixture
-def newest() -> World:
+def newest() -> ClusterState:
     """At 4.3-IV0: broker 1 has two directories, 2 has one, 3 leads nothing."""
-    made = World()
+    made = ClusterState()
     made.replay([FeatureLevelRecord(name=METADATA_VERSION, feature_level=30)])
     made.add_broker(1, directories=2)
     made.add_broker(2)
     return made
 
 
-def test_what_a_broker_says_of_its_directories_is_kept(newest: World) -> None:
+def test_what_a_broker_says_of_its_directories_is_kept(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=())
     assert newest.broker(1).cordoned_log_dirs == ()
     send(newest, cordoned_log_dirs=(directory(1, 1),))
@@ -332,13 +335,13 @@ def test_what_a_broker_says_of_its_directories_is_kept(newest: World) -> None:
     assert newest.next_offset == before
 
 
-def test_before_that_level_nothing_is_written_of_it(world: World) -> None:
-    before = world.next_offset
-    send(world, cordoned_log_dirs=(directory(1),))
-    assert world.next_offset == before
+def test_before_that_level_nothing_is_written_of_it(cluster: ClusterState) -> None:
+    before = cluster.next_offset
+    send(cluster, cordoned_log_dirs=(directory(1),))
+    assert cluster.next_offset == before
 
 
-def test_a_transition_comes_first_and_the_next_heartbeat_says_it_again(newest: World) -> None:
+def test_a_transition_comes_first_and_the_next_heartbeat_says_it_again(newest: ClusterState) -> None:
     newest.replay([
         BrokerRegistrationChangeRecord(
             version=3, broker_id=NodeId(1), broker_epoch=newest.broker(1).epoch, fenced=True
@@ -350,7 +353,7 @@ def test_a_transition_comes_first_and_the_next_heartbeat_says_it_again(newest: W
     assert newest.broker(1).cordoned_log_dirs == ()
 
 
-def test_a_broker_takes_nothing_new_when_all_its_directories_are_cordoned(newest: World) -> None:
+def test_a_broker_takes_nothing_new_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=(directory(1, 1),))
     assert {r for replicas in place_partitions(newest.context(), 8, 1) for r in replicas} == {1, 2}
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))

@@ -31,8 +31,8 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.records import NO_LEADER, ControlRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from tests.controller.desk import OTHER, Desk, control_batch, create, registration
-from tests.controller.world import config
+from tests.controller.cluster_state import config
+from tests.controller.stepped_controller import OTHER, SteppedController, control_batch, create, registration
 from tests.sizes import size
 
 TOPICS = st.sampled_from(["a", "a.b", "a_b", "c"])
@@ -48,8 +48,8 @@ class Controller(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.desk = Desk(config=config(broker_session_timeout_ms=3_000))
-        self.standby = Desk()
+        self.node = SteppedController(config=config(broker_session_timeout_ms=3_000))
+        self.standby = SteppedController()
         self.standby_seen = 0
         self.epoch = 1
         self.lives: dict[int, int] = {}
@@ -60,30 +60,30 @@ class Controller(RuleBasedStateMachine):
 
     @initialize()
     def begin(self) -> None:
-        self.desk.lead(1)
+        self.node.lead(1)
         if self.keeps_eligible_leaders:
-            self.desk.ask(features_at(**{METADATA_VERSION: 23}))
-            self.desk.ask(features_at(**{ELR_VERSION: 1}))
+            self.node.call(features_at(**{METADATA_VERSION: 23}))
+            self.node.call(features_at(**{ELR_VERSION: 1}))
         for broker_id in (1, 2, 3):
-            self.desk.broker(broker_id)
+            self.node.broker(broker_id)
 
     # --- what clients do
 
     @rule(name=TOPICS, partitions=st.integers(1, 4), factor=st.integers(1, 3))
     def create_topic(self, name: str, partitions: int, factor: int) -> None:
-        token = self.desk.submit(create(name, partitions=partitions, factor=factor))
+        token = self.node.submit(create(name, partitions=partitions, factor=factor))
         self.under_way[token] = ("create", name, partitions)
 
     @rule(name=TOPICS)
     def delete_topic(self, name: str) -> None:
         states = (DeleteTopicState(name=name),)
-        token = self.desk.submit(DeleteTopicsRequest(topics=states, timeout_ms=60_000))
+        token = self.node.submit(DeleteTopicsRequest(topics=states, timeout_ms=60_000))
         self.under_way[token] = ("delete", name)
 
     @rule(name=TOPICS, count=st.integers(1, 6))
     def grow_topic(self, name: str, count: int) -> None:
         wanted = (CreatePartitionsTopic(name=name, count=count),)
-        token = self.desk.submit(CreatePartitionsRequest(topics=wanted, timeout_ms=60_000))
+        token = self.node.submit(CreatePartitionsRequest(topics=wanted, timeout_ms=60_000))
         self.under_way[token] = ("grow", name, count)
 
     @rule(name=TOPICS, key=KEYS, value=st.sampled_from(["1", "2", "true", "nonsense", None]))
@@ -91,7 +91,7 @@ class Controller(RuleBasedStateMachine):
         operation = 0 if value is not None else 1
         change = IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
         resource = IncrementalAlterConfigsResource(resource_type=2, resource_name=name, configs=(change,))
-        token = self.desk.submit(IncrementalAlterConfigsRequest(resources=(resource,)))
+        token = self.node.submit(IncrementalAlterConfigsRequest(resources=(resource,)))
         self.under_way[token] = ("config", name, key, value)
 
     # --- what brokers do
@@ -99,59 +99,59 @@ class Controller(RuleBasedStateMachine):
     @rule(broker_id=BROKERS, new_process=st.booleans())
     def register(self, broker_id: int, new_process: bool) -> None:
         self.lives[broker_id] = self.lives.get(broker_id, 0) + new_process
-        token = self.desk.submit(registration(broker_id, self.lives[broker_id]))
+        token = self.node.submit(registration(broker_id, self.lives[broker_id]))
         self.under_way[token] = ("broker",)
 
     @rule(broker_id=BROKERS, want_fence=st.booleans(), want_shut_down=st.booleans())
     def heartbeat(self, broker_id: int, want_fence: bool, want_shut_down: bool) -> None:
-        beat = self.desk.beat(broker_id, want_fence=want_fence, want_shut_down=want_shut_down)
-        token = self.desk.submit(beat)
+        beat = self.node.heartbeat(broker_id, want_fence=want_fence, want_shut_down=want_shut_down)
+        token = self.node.submit(beat)
         self.under_way[token] = ("broker",)
 
     @rule(broker_id=BROKERS)
     def live(self, broker_id: int) -> None:
-        self.under_way[self.desk.submit(self.desk.beat(broker_id))] = ("broker",)
+        self.under_way[self.node.submit(self.node.heartbeat(broker_id))] = ("broker",)
 
     @rule(broker_id=BROKERS)
     def unregister(self, broker_id: int) -> None:
-        token = self.desk.submit(UnregisterBrokerRequest(broker_id=broker_id))
+        token = self.node.submit(UnregisterBrokerRequest(broker_id=broker_id))
         self.under_way[token] = ("broker",)
 
     # --- what the quorum does
 
     @rule()
     def turn(self) -> None:
-        self.desk.turn()
+        self.node.turn()
 
     @rule(count=st.none() | st.integers(1, 3))
     def commit(self, count: int | None) -> None:
-        waiting = len(self.desk.log) - self.desk.committed
-        self.desk.commit(None if count is None else min(count, waiting))
+        waiting = len(self.node.log) - self.node.committed
+        self.node.commit(None if count is None else min(count, waiting))
 
     @rule(ms=st.integers(1, 2_000))
     def pass_time(self, ms: int) -> None:
-        self.desk.pass_time(ms)
+        self.node.pass_time(ms)
 
-    @precondition(lambda self: self.desk.controller.active_epoch is not None)
+    @precondition(lambda self: self.node.controller.active_epoch is not None)
     @rule(kept=st.integers(0, 3))
     def fail_over_and_back(self, kept: int) -> None:
         """Another node leads for a moment; of the batches that were not committed it has the first `kept`."""
         self.epoch += 1
-        self.desk.lose(self.epoch)
-        del self.desk.log[self.desk.committed + kept :]
-        self.desk.log.append(control_batch(self.desk.log_end, self.epoch, OTHER))
+        self.node.lose_leadership(self.epoch)
+        del self.node.log[self.node.committed + kept :]
+        self.node.log.append(control_batch(self.node.log_end, self.epoch, OTHER))
         self.epoch += 1
-        self.desk.lead(self.epoch)
+        self.node.lead(self.epoch)
 
     # --- the laws
 
     @invariant()
     def what_was_told_is_what_was_committed(self) -> None:
-        for token in sorted(self.desk.answers.keys() & self.under_way.keys()):
-            self._believe(self.under_way.pop(token), self.desk.answers[token])
+        for token in sorted(self.node.responses.keys() & self.under_way.keys()):
+            self._believe(self.under_way.pop(token), self.node.responses[token])
         if self.under_way:
             return
-        image = self.desk.controller.committed_image
+        image = self.node.controller.committed_image
         assert {topic.name: topic.partition_count for topic in image.topics} == self.topics
         for name in self.topics:
             assert dict(image.configs.of(2, name)) == self.configs.get(name, {})
@@ -178,7 +178,7 @@ class Controller(RuleBasedStateMachine):
         self._check_partitions(leaders_too=self.slices is None)
 
     def _check_partitions(self, leaders_too: bool) -> None:
-        image = self.desk.controller.newest_image
+        image = self.node.controller.newest_image
         for topic in image.topics:
             for _, partition in topic.partitions():
                 assert len(set(partition.replicas)) == len(partition.replicas) == len(partition.directories)
@@ -194,13 +194,13 @@ class Controller(RuleBasedStateMachine):
 
     @invariant()
     def a_standby_has_the_same_image(self) -> None:
-        self.standby.log = self.desk.log[: self.desk.committed]
+        self.standby.log = self.node.log[: self.node.committed]
         self.standby.commit()
-        assert self.standby.controller.committed_image == self.desk.controller.committed_image
+        assert self.standby.controller.committed_image == self.node.controller.committed_image
 
     @invariant()
     def the_image_is_its_records(self) -> None:
-        image = self.desk.controller.committed_image
+        image = self.node.controller.committed_image
         delta = MetadataDelta(MetadataImage.EMPTY)
         for record in image_records(image):
             assert not isinstance(record, ControlRecord)
@@ -209,18 +209,18 @@ class Controller(RuleBasedStateMachine):
 
     @invariant()
     def nobody_met_a_bug(self) -> None:
-        assert self.desk.controller.counters.faults == 0
+        assert self.node.controller.counters.faults == 0
 
     def teardown(self) -> None:
         """In the end everything is answered, and every partition is led by an active broker or by none."""
-        if self.desk.controller.active_epoch is None:
+        if self.node.controller.active_epoch is None:
             return
-        while self.desk.controller.queue_length:
-            self.desk.turn()
-        self.desk.commit()
+        while self.node.controller.queue_length:
+            self.node.turn()
+        self.node.commit()
         self.what_was_told_is_what_was_committed()
         assert not self.under_way
-        self.desk.pass_time(500)
+        self.node.pass_time(500)
         self._check_partitions(leaders_too=True)
 
 

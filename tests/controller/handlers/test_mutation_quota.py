@@ -25,8 +25,8 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicState,
 )
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity
-from tests.controller.desk import Desk
-from tests.controller.world import config
+from tests.controller.cluster_state import config
+from tests.controller.stepped_controller import SteppedController
 
 BURST_S = 11
 """controller.quota.window.num times controller.quota.window.size.seconds."""
@@ -78,13 +78,13 @@ ONE = quotas({(USER,): 10.0})
 
 
 def allowed(buckets: MutationQuotas, now_ms: int, *, strict: bool = True) -> PartitionBudget:
-    return buckets.allowance(ONE, "User:u", "c", now_ms, strict=strict)
+    return buckets.budget(ONE, "User:u", "c", now_ms, strict=strict)
 
 
 def take(buckets: MutationQuotas, permits: int, now_ms: int, *, strict: bool = True) -> PartitionBudget:
     budget = allowed(buckets, now_ms, strict=strict)
     budget.take(permits)
-    buckets.keep(budget)
+    buckets.store(budget)
     return budget
 
 
@@ -117,8 +117,8 @@ def test_old_clients_get_what_they_ask_for_and_are_throttled() -> None:
 
 @pytest.mark.parametrize("rate", [5e-324, 1e-9])
 def test_with_the_smallest_rates_the_answer_can_still_be_said(rate: float) -> None:
-    desk = limited(rate)
-    response = desk.ask(creating("a", "b", partitions=1000), principal="User:alice", api_version=5)
+    node = limited(rate)
+    response = node.call(creating("a", "b", partitions=1000), principal="User:alice", api_version=5)
 
     assert response.throttle_time_ms == 2**31 - 1
 
@@ -136,27 +136,27 @@ def test_buckets_that_are_full_again_are_forgotten() -> None:
     every = quotas({(ANY_USER, ANY_CLIENT): 10.0})
     buckets = MutationQuotas(config())
     for number in range(MOST_BUCKETS + 50):
-        budget = buckets.allowance(every, "User:u", f"c{number}", 0, strict=True)
+        budget = buckets.budget(every, "User:u", f"c{number}", 0, strict=True)
         budget.take(BURST_S * 10 + 5)
-        buckets.keep(budget)
+        buckets.store(budget)
     assert len(buckets) == MOST_BUCKETS
 
-    later = buckets.allowance(every, "User:u", "c", BURST_S * 1_000 + 500, strict=True)
+    later = buckets.budget(every, "User:u", "c", BURST_S * 1_000 + 500, strict=True)
     later.take(1)
-    buckets.keep(later)
+    buckets.store(later)
     assert len(buckets) == 1
 
 
 # --- requests
 
 
-def limited(rate: float = 1.0, user: str | None = "alice") -> Desk:
-    desk = Desk(config=config(broker_session_timeout_ms=10**9)).lead()
-    desk.broker(1)
+def limited(rate: float = 1.0, user: str | None = "alice") -> SteppedController:
+    node = SteppedController(config=config(broker_session_timeout_ms=10**9)).lead()
+    node.broker(1)
     entity = (EntityData(entity_type="user", entity_name=user),)
     op = OpData(key=RATE, value=rate)
-    desk.ask(AlterClientQuotasRequest(entries=(AlteredEntry(entity=entity, ops=(op,)),)))
-    return desk
+    node.call(AlterClientQuotasRequest(entries=(AlteredEntry(entity=entity, ops=(op,)),)))
+    return node
 
 
 def creating(*names: str, partitions: int = 1, validate_only: bool = False) -> CreateTopicsRequest:
@@ -176,66 +176,66 @@ EXCEEDED = ErrorCode.throttling_quota_exceeded
 
 
 def test_topics_beyond_the_quota_are_refused_one_by_one() -> None:
-    desk = limited()
+    node = limited()
 
-    response = desk.ask(creating("a", "b", "c", partitions=BURST_S), principal="User:alice")
+    response = node.call(creating("a", "b", "c", partitions=BURST_S), principal="User:alice")
 
     assert codes(response.topics) == [ErrorCode.none, ErrorCode.none, EXCEEDED]
     assert response.throttle_time_ms == BURST_S * 1_000
-    assert desk.controller.newest_image.topics.names() == ["a", "b"]
-    assert codes(desk.ask(creating("d"), principal="User:bob").topics) == [ErrorCode.none]
+    assert node.controller.newest_image.topics.names() == ["a", "b"]
+    assert codes(node.call(creating("d"), principal="User:bob").topics) == [ErrorCode.none]
 
-    desk.pass_time(BURST_S * 1_000)
-    response = desk.ask(creating("c"), principal="User:alice")
+    node.pass_time(BURST_S * 1_000)
+    response = node.call(creating("c"), principal="User:alice")
     assert (codes(response.topics), response.throttle_time_ms) == ([ErrorCode.none], 0)
 
 
 def test_before_version_6_they_are_created_and_the_client_shall_wait() -> None:
-    desk = limited()
+    node = limited()
 
-    response = desk.ask(creating("a", "b", "c", partitions=BURST_S), principal="User:alice", api_version=5)
+    response = node.call(creating("a", "b", "c", partitions=BURST_S), principal="User:alice", api_version=5)
 
     assert codes(response.topics) == [ErrorCode.none] * 3
     assert response.throttle_time_ms == 2 * BURST_S * 1_000
 
 
 def test_growing_and_deleting_count_as_well() -> None:
-    desk = limited()
-    desk.ask(creating("a", "b", partitions=BURST_S), principal="User:root")
-    desk.ask(creating("c", partitions=BURST_S + 1), principal="User:alice")
+    node = limited()
+    node.call(creating("a", "b", partitions=BURST_S), principal="User:root")
+    node.call(creating("c", partitions=BURST_S + 1), principal="User:alice")
     grow = CreatePartitionsRequest(
         topics=(CreatePartitionsTopic(name="a", count=BURST_S + 1),), timeout_ms=1_000
     )
     delete = DeleteTopicsRequest(topics=(DeleteTopicState(name="b"),), timeout_ms=1_000)
 
-    assert codes(desk.ask(grow, principal="User:alice", api_version=3).results) == [EXCEEDED]
-    refused = desk.ask(delete, principal="User:alice", api_version=5)
+    assert codes(node.call(grow, principal="User:alice", api_version=3).results) == [EXCEEDED]
+    refused = node.call(delete, principal="User:alice", api_version=5)
     assert codes(refused.responses) == [EXCEEDED]
     assert refused.throttle_time_ms > 0
-    old = desk.ask(grow, principal="User:alice", api_version=2)
+    old = node.call(grow, principal="User:alice", api_version=2)
     assert codes(old.results) == [ErrorCode.none]
     assert old.throttle_time_ms == 2_000
-    old = desk.ask(delete, principal="User:alice", api_version=4)
+    old = node.call(delete, principal="User:alice", api_version=4)
     assert codes(old.responses) == [ErrorCode.none]
     assert old.throttle_time_ms == (2 + BURST_S) * 1_000
 
 
 def test_what_is_refused_for_another_reason_takes_nothing() -> None:
-    desk = limited()
-    desk.ask(creating("a", partitions=BURST_S), principal="User:alice")
+    node = limited()
+    node.call(creating("a", partitions=BURST_S), principal="User:alice")
 
-    desk.ask(creating("a", "?", partitions=50), principal="User:alice")
+    node.call(creating("a", "?", partitions=50), principal="User:alice")
 
-    response = desk.ask(creating("b"), principal="User:alice")
+    response = node.call(creating("b"), principal="User:alice")
     assert codes(response.topics) == [ErrorCode.none]
 
 
 def test_a_new_leader_begins_with_full_buckets() -> None:
-    desk = limited()
-    desk.ask(creating("a", partitions=BURST_S + 1), principal="User:alice")
-    assert codes(desk.ask(creating("b"), principal="User:alice").topics) == [EXCEEDED]
-    desk.lose(epoch=2)
+    node = limited()
+    node.call(creating("a", partitions=BURST_S + 1), principal="User:alice")
+    assert codes(node.call(creating("b"), principal="User:alice").topics) == [EXCEEDED]
+    node.lose_leadership(epoch=2)
 
-    desk.lead(epoch=3)
+    node.lead(epoch=3)
 
-    assert codes(desk.ask(creating("b"), principal="User:alice").topics) == [ErrorCode.none]
+    assert codes(node.call(creating("b"), principal="User:alice").topics) == [ErrorCode.none]

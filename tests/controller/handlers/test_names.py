@@ -20,7 +20,7 @@ from quorate.metadata.protocol.credentials import AlterUserScramCredentialsReque
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.table import decode_request, encode_request
-from tests.controller.desk import create, running_desk
+from tests.controller.stepped_controller import controller_with_broker, create
 
 NAMES: Final = [
     *(f"a{chr(byte)}b" for byte in range(256)),
@@ -75,14 +75,14 @@ def feature(name: str) -> Any:
     "asking", [create, quota, acl, user, config_of_group, config_key, feature], ids=lambda f: f.__name__
 )
 def test_every_name_is_answered_and_what_is_written_can_be_read(asking: Callable[[str], Any]) -> None:
-    desk = running_desk()
+    node = controller_with_broker()
     version = {create: 7, user: 0}.get(asking, 1)
     for name in NAMES:
         # As it would come over the wire.
         request = decode_request(encode_request(asking(name), version, 1, None)[4:]).body
-        desk.ask(request, api_version=version)
-    assert desk.controller.counters.faults == 0
-    image = desk.controller.committed_image
+        node.call(request, api_version=version)
+    assert node.controller.counters.faults == 0
+    image = node.controller.committed_image
     delta = MetadataDelta(MetadataImage.EMPTY)
     for record in image_records(image):
         delta.replay(record)
@@ -91,8 +91,8 @@ def test_every_name_is_answered_and_what_is_written_can_be_read(asking: Callable
 
 
 def test_of_topics_only_kafkas_names_are_made() -> None:
-    desk = running_desk()
-    made = {name for name in NAMES if desk.ask(create(name)).topics[0].error_code is ErrorCode.none}
+    node = controller_with_broker()
+    made = {name for name in NAMES if node.call(create(name)).topics[0].error_code is ErrorCode.none}
 
     legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
     # a.b and a_b would be one metric's name: the second of them is refused.

@@ -11,7 +11,7 @@ from quorate.controller.handlers.partition_change import Election, Target, chang
 from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.image.topics import merge
 from quorate.metadata.records import NO_LEADER, RECOVERED, RECOVERING, UNCHANGED, PartitionChangeRecord
-from tests.controller.world import directory
+from tests.controller.cluster_state import directory
 
 TOPIC = uuid.UUID(int=1000)
 

@@ -36,7 +36,14 @@ from quorate.metadata.records import (
     Voter,
 )
 from quorate.metadata.records.features import format_records
-from tests.controller.world import CLUSTER_ID, SESSION_MS, World, directory, incarnation, refused
+from tests.controller.cluster_state import (
+    CLUSTER_ID,
+    SESSION_MS,
+    ClusterState,
+    directory,
+    incarnation,
+    rejection_code,
+)
 
 LISTENER = Listener(name="PLAINTEXT", host="h", port=9092, security_protocol=0)
 
@@ -59,48 +66,48 @@ def registration(broker_id: int = 1, **fields: Any) -> BrokerRegistrationRequest
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def cluster() -> ClusterState:
+    return ClusterState()
 
 
-def test_a_new_broker_is_fenced_and_its_epoch_is_its_records_offset(world: World) -> None:
-    offset = world.next_offset
+def test_a_new_broker_is_fenced_and_its_epoch_is_its_records_offset(cluster: ClusterState) -> None:
+    offset = cluster.next_offset
 
-    response = world.run(register_broker, registration(rack="r"))
+    response = cluster.run(register_broker, registration(rack="r"))
 
-    assert response.broker_epoch == offset == world.broker(1).epoch
-    broker = world.broker(1)
+    assert response.broker_epoch == offset == cluster.broker(1).epoch
+    broker = cluster.broker(1)
     assert (broker.fenced, broker.in_controlled_shutdown, broker.rack) == (True, False, "r")
     assert broker.incarnation_id == incarnation(1)
     assert broker.log_dirs == (directory(1),)
     assert broker.listeners[0].port == 9092
 
 
-def test_the_same_process_keeps_epoch_and_flags(world: World) -> None:
-    epoch = world.run(register_broker, registration()).broker_epoch
-    world.set_broker(1, fenced=False)
+def test_the_same_process_keeps_epoch_and_flags(cluster: ClusterState) -> None:
+    epoch = cluster.run(register_broker, registration()).broker_epoch
+    cluster.set_broker(1, fenced=False)
 
-    again = world.run(register_broker, registration(rack="elsewhere"))
+    again = cluster.run(register_broker, registration(rack="elsewhere"))
 
     assert again.broker_epoch == epoch
-    assert (world.broker(1).fenced, world.broker(1).rack) == (False, "elsewhere")
+    assert (cluster.broker(1).fenced, cluster.broker(1).rack) == (False, "elsewhere")
 
 
 # --- checks, in order
 
 
-def test_another_cluster(world: World) -> None:
-    world.add_broker(1)
+def test_another_cluster(cluster: ClusterState) -> None:
+    cluster.add_broker(1)
     wrong = registration(cluster_id="other", incarnation_id=incarnation(1, 1), log_dirs=())
 
-    assert refused(world, register_broker, wrong) is ErrorCode.inconsistent_cluster_id
+    assert rejection_code(cluster, register_broker, wrong) is ErrorCode.inconsistent_cluster_id
 
 
-def test_another_process_while_the_first_is_alive(world: World) -> None:
-    world.add_broker(1)
+def test_another_process_while_the_first_is_alive(cluster: ClusterState) -> None:
+    cluster.add_broker(1)
     second = registration(incarnation_id=incarnation(1, 1), log_dirs=())
 
-    assert refused(world, register_broker, second) is ErrorCode.duplicate_broker_registration
+    assert rejection_code(cluster, register_broker, second) is ErrorCode.duplicate_broker_registration
 
 
 @pytest.mark.parametrize(
@@ -108,19 +115,19 @@ def test_another_process_while_the_first_is_alive(world: World) -> None:
     [(True, False, False), (True, True, True), (False, False, True)],
 )
 def test_who_must_wait_for_the_end_of_a_session(
-    world: World, same_directories: bool, connected: bool, waits: bool
+    cluster: ClusterState, same_directories: bool, connected: bool, waits: bool
 ) -> None:
     """Not a killed broker that is started again; Kafka lets it wait too (KAFKA-19047)."""
-    first = world.add_broker(1)
-    world.sessions.touch(1, first.epoch, 0, world.now_ms, lambda: connected)
+    first = cluster.add_broker(1)
+    cluster.sessions.touch(1, first.epoch, 0, cluster.now_ms, lambda: connected)
     directories = first.log_dirs if same_directories else (directory(1, 7),)
     again = registration(incarnation_id=incarnation(1, 1), log_dirs=directories)
 
     if waits:
-        assert refused(world, register_broker, again) is ErrorCode.duplicate_broker_registration
-        world.now_ms += SESSION_MS
-    assert world.run(register_broker, again).broker_epoch > first.epoch
-    assert world.broker(1).fenced
+        assert rejection_code(cluster, register_broker, again) is ErrorCode.duplicate_broker_registration
+        cluster.now_ms += SESSION_MS
+    assert cluster.run(register_broker, again).broker_epoch > first.epoch
+    assert cluster.broker(1).fenced
 
 
 # --- one space of ids for controllers and brokers
@@ -154,128 +161,144 @@ def controller(controller_id: int) -> ControllerRegistrationRequest:
 )
 @pytest.mark.parametrize("known", [None, "lightweight", "with data"])
 def test_a_broker_with_the_id_of_a_controller(
-    world: World, votes: bool, registered: bool, follows: uuid.UUID | None, conflict: bool, known: str | None
+    cluster: ClusterState,
+    votes: bool,
+    registered: bool,
+    follows: uuid.UUID | None,
+    conflict: bool,
+    known: str | None,
 ) -> None:
     if registered:
-        world.run(register_controller, controller(1))
+        cluster.run(register_controller, controller(1))
     if known is not None:
-        world.add_broker(1, fenced=True, lightweight=known == "lightweight")
-    world.voters = VOTERS if votes else NO_VOTERS
-    world.observers = () if follows is None else (ReplicaKey(NodeId(1), follows),)
+        cluster.add_broker(1, fenced=True, lightweight=known == "lightweight")
+    cluster.voters = VOTERS if votes else NO_VOTERS
+    cluster.observers = () if follows is None else (ReplicaKey(NodeId(1), follows),)
     request = registration(incarnation_id=incarnation(1, 1))
 
     if conflict and known != "with data":
-        assert refused(world, register_broker, request) is ErrorCode.duplicate_broker_registration
+        assert rejection_code(cluster, register_broker, request) is ErrorCode.duplicate_broker_registration
         return
-    warning = world.decide(register_broker, request).warning
+    warning = cluster.decide(register_broker, request).warning
     assert (warning is not None) == conflict
     assert warning is None or "give the controller another one" in warning
 
 
-def test_a_lightweight_broker_that_is_registered_may_say_so_again(world: World) -> None:
-    world.add_broker(1, lightweight=True)
-    world.voters = VOTERS
+def test_a_lightweight_broker_that_is_registered_may_say_so_again(cluster: ClusterState) -> None:
+    cluster.add_broker(1, lightweight=True)
+    cluster.voters = VOTERS
 
-    assert world.decide(register_broker, registration()).warning is not None
+    assert cluster.decide(register_broker, registration()).warning is not None
 
 
 @pytest.mark.parametrize(
     ("votes", "fenced", "ok"), [(False, False, False), (True, False, True), (False, True, True)]
 )
-def test_a_controller_with_the_id_of_a_broker(world: World, votes: bool, fenced: bool, ok: bool) -> None:
+def test_a_controller_with_the_id_of_a_broker(
+    cluster: ClusterState, votes: bool, fenced: bool, ok: bool
+) -> None:
     """One that votes is never refused, and a broker that is gone is in nobody's way."""
-    world.add_broker(1, fenced=fenced)
-    world.voters = VOTERS if votes else NO_VOTERS
+    cluster.add_broker(1, fenced=fenced)
+    cluster.voters = VOTERS if votes else NO_VOTERS
 
     if ok:
-        world.run(register_controller, controller(1))
-        assert 1 in world.image.cluster.controllers
+        cluster.run(register_controller, controller(1))
+        assert 1 in cluster.image.cluster.controllers
     else:
-        assert refused(world, register_controller, controller(1)) is ErrorCode.duplicate_broker_registration
+        assert (
+            rejection_code(cluster, register_controller, controller(1))
+            is ErrorCode.duplicate_broker_registration
+        )
 
 
-def test_a_migrating_broker(world: World) -> None:
+def test_a_migrating_broker(cluster: ClusterState) -> None:
     wrong = registration(is_migrating_zk_broker=True, log_dirs=())
 
-    assert refused(world, register_broker, wrong) is ErrorCode.broker_id_not_registered
+    assert rejection_code(cluster, register_broker, wrong) is ErrorCode.broker_id_not_registered
 
 
 @pytest.mark.parametrize(
     "directories",
     [(), (uuid.UUID(int=0),), (uuid.UUID(int=99),), (directory(1), directory(1)), (directory(2),)],
 )
-def test_directories(world: World, directories: tuple[uuid.UUID, ...]) -> None:
-    world.add_broker(2)
+def test_directories(cluster: ClusterState, directories: tuple[uuid.UUID, ...]) -> None:
+    cluster.add_broker(2)
     wrong = registration(log_dirs=directories, features={})
 
-    assert refused(world, register_broker, wrong) is ErrorCode.invalid_registration
+    assert rejection_code(cluster, register_broker, wrong) is ErrorCode.invalid_registration
 
 
 @pytest.mark.parametrize("features", [{}, {"x": (1, 99)}])
-def test_a_broker_that_names_no_metadata_version(world: World, features: dict[str, tuple[int, int]]) -> None:
+def test_a_broker_that_names_no_metadata_version(
+    cluster: ClusterState, features: dict[str, tuple[int, int]]
+) -> None:
     wrong = registration(features=features)
 
-    assert refused(world, register_broker, wrong) is ErrorCode.invalid_registration
+    assert rejection_code(cluster, register_broker, wrong) is ErrorCode.invalid_registration
 
 
 @pytest.mark.parametrize("features", [{"metadata.version": (1, 20)}, {"metadata.version": (22, 25)}])
-def test_features_that_do_not_fit(world: World, features: dict[str, tuple[int, int]]) -> None:
+def test_features_that_do_not_fit(cluster: ClusterState, features: dict[str, tuple[int, int]]) -> None:
     wrong = registration(features=features)
 
-    assert refused(world, register_broker, wrong) is ErrorCode.unsupported_version
+    assert rejection_code(cluster, register_broker, wrong) is ErrorCode.unsupported_version
 
 
-def test_a_finalized_feature_that_the_broker_does_not_list(world: World) -> None:
-    world.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
+def test_a_finalized_feature_that_the_broker_does_not_list(cluster: ClusterState) -> None:
+    cluster.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
 
-    assert refused(world, register_broker, registration()) is ErrorCode.unsupported_version
+    assert rejection_code(cluster, register_broker, registration()) is ErrorCode.unsupported_version
     listed = registration(features={"metadata.version": (1, 25), "group.version": (0, 1)})
-    world.run(register_broker, listed)
+    cluster.run(register_broker, listed)
 
 
 # --- a process that comes back
 
 
-def test_a_new_process_takes_over_when_the_session_is_over(world: World) -> None:
-    old = world.add_broker(1)
-    world.now_ms += SESSION_MS
+def test_a_new_process_takes_over_when_the_session_is_over(cluster: ClusterState) -> None:
+    old = cluster.add_broker(1)
+    cluster.now_ms += SESSION_MS
 
-    epoch = world.run(register_broker, registration(incarnation_id=incarnation(1, 1))).broker_epoch
+    epoch = cluster.run(register_broker, registration(incarnation_id=incarnation(1, 1))).broker_epoch
 
     assert epoch > old.epoch
-    assert world.broker(1).fenced
+    assert cluster.broker(1).fenced
 
 
 @pytest.mark.parametrize("state", [{"fenced": True}, {"in_controlled_shutdown": True}])
-def test_who_was_fenced_or_shutting_down_may_come_back_at_once(world: World, state: dict[str, bool]) -> None:
-    world.add_broker(1)
-    world.set_broker(1, **state)
+def test_who_was_fenced_or_shutting_down_may_come_back_at_once(
+    cluster: ClusterState, state: dict[str, bool]
+) -> None:
+    cluster.add_broker(1)
+    cluster.set_broker(1, **state)
 
-    world.run(register_broker, registration(incarnation_id=incarnation(1, 1)))
+    cluster.run(register_broker, registration(incarnation_id=incarnation(1, 1)))
 
-    assert world.broker(1).incarnation_id == incarnation(1, 1)
-    assert not world.broker(1).in_controlled_shutdown
+    assert cluster.broker(1).incarnation_id == incarnation(1, 1)
+    assert not cluster.broker(1).in_controlled_shutdown
 
 
 @pytest.mark.parametrize("state", [{}, {"in_controlled_shutdown": True}])
-def test_what_the_old_process_still_led_goes_to_others_first(world: World, state: dict[str, bool]) -> None:
+def test_what_the_old_process_still_led_goes_to_others_first(
+    cluster: ClusterState, state: dict[str, bool]
+) -> None:
     # Its session is over, and the task that would have fenced it has not had its turn.
-    world.add_broker(1)
-    world.add_broker(2)
-    world.add_topic("t", (1, 2), (1,))
+    cluster.add_broker(1)
+    cluster.add_broker(2)
+    cluster.add_topic("t", (1, 2), (1,))
     if state:
-        world.set_broker(1, **state)
-    world.now_ms += SESSION_MS
+        cluster.set_broker(1, **state)
+    cluster.now_ms += SESSION_MS
 
-    epoch = world.run(register_broker, registration(incarnation_id=incarnation(1, 1))).broker_epoch
+    epoch = cluster.run(register_broker, registration(incarnation_id=incarnation(1, 1))).broker_epoch
 
-    assert (world.partition("t", 0).leader, world.partition("t", 0).isr) == (2, (2,))
-    assert (world.partition("t", 1).leader, world.partition("t", 1).isr) == (NO_LEADER, (1,))
-    assert epoch == world.next_offset - 1 == world.broker(1).epoch
+    assert (cluster.partition("t", 0).leader, cluster.partition("t", 0).isr) == (2, (2,))
+    assert (cluster.partition("t", 1).leader, cluster.partition("t", 1).isr) == (NO_LEADER, (1,))
+    assert epoch == cluster.next_offset - 1 == cluster.broker(1).epoch
 
 
-def at_level(level: int) -> World:
-    made = World()
+def at_level(level: int) -> ClusterState:
+    made = ClusterState()
     made.replay(format_records(level))
     return made
 
@@ -287,28 +310,28 @@ def at_level(level: int) -> World:
 def test_a_broker_that_cannot_say_that_it_stopped_cleanly_leaves_its_isrs(
     level: int, clean: bool, removed: bool
 ) -> None:
-    world = at_level(level)
-    old = world.add_broker(1, fenced=True)
-    world.add_broker(2)
-    world.add_topic("t", (1, 2), (1,), leader=NO_LEADER)
+    cluster = at_level(level)
+    old = cluster.add_broker(1, fenced=True)
+    cluster.add_broker(2)
+    cluster.add_topic("t", (1, 2), (1,), leader=NO_LEADER)
     request = registration(incarnation_id=incarnation(1, 1), previous_broker_epoch=old.epoch if clean else -1)
 
-    result = world.decide(register_broker, request)
+    result = cluster.decide(register_broker, request)
 
     assert not result.atomic
     assert isinstance(result.records[-1], RegisterBrokerRecord)
-    offset_of_record = world.next_offset + len(result.records) - 1
+    offset_of_record = cluster.next_offset + len(result.records) - 1
     assert result.response.broker_epoch == result.records[-1].broker_epoch == offset_of_record
     changes = [r for r in result.records if isinstance(r, PartitionChangeRecord)]
     assert [r.isr for r in changes] == ([(2,)] if removed else [])
 
 
 def test_a_lightweight_broker_has_nothing_to_lose() -> None:
-    world = at_level(23)
-    world.add_broker(1, fenced=True, lightweight=True)
-    world.add_topic("t", (1, 2))
+    cluster = at_level(23)
+    cluster.add_broker(1, fenced=True, lightweight=True)
+    cluster.add_topic("t", (1, 2))
 
-    result = world.decide(register_broker, registration(incarnation_id=incarnation(1, 1)))
+    result = cluster.decide(register_broker, registration(incarnation_id=incarnation(1, 1)))
 
     assert [type(r) for r in result.records] == [RegisterBrokerRecord]
 
@@ -316,27 +339,27 @@ def test_a_lightweight_broker_has_nothing_to_lose() -> None:
 # --- unregistering
 
 
-def test_unregistering(world: World) -> None:
-    world.add_broker(1)
-    world.add_broker(2)
-    world.add_topic("t", (1, 2))
+def test_unregistering(cluster: ClusterState) -> None:
+    cluster.add_broker(1)
+    cluster.add_broker(2)
+    cluster.add_topic("t", (1, 2))
 
-    world.run(unregister_broker, UnregisterBrokerRequest(broker_id=1))
+    cluster.run(unregister_broker, UnregisterBrokerRequest(broker_id=1))
 
-    assert world.image.cluster.broker(1) is None
-    assert (world.partition("t").leader, world.partition("t").isr) == (2, (2,))
+    assert cluster.image.cluster.broker(1) is None
+    assert (cluster.partition("t").leader, cluster.partition("t").isr) == (2, (2,))
 
 
-def test_unregistering_who_is_not_registered(world: World) -> None:
+def test_unregistering_who_is_not_registered(cluster: ClusterState) -> None:
     wrong = UnregisterBrokerRequest(broker_id=1)
 
-    assert refused(world, unregister_broker, wrong) is ErrorCode.broker_id_not_registered
+    assert rejection_code(cluster, unregister_broker, wrong) is ErrorCode.broker_id_not_registered
 
 
 # --- controllers
 
 
-def test_a_controller_registers_and_registers_again(world: World) -> None:
+def test_a_controller_registers_and_registers_again(cluster: ClusterState) -> None:
     request = ControllerRegistrationRequest(
         controller_id=3001,
         incarnation_id=incarnation(3001),
@@ -345,36 +368,36 @@ def test_a_controller_registers_and_registers_again(world: World) -> None:
     )
 
     for _ in range(2):
-        before = world.next_offset
-        world.run(register_controller, request)
-        assert world.next_offset == before + 1
+        before = cluster.next_offset
+        cluster.run(register_controller, request)
+        assert cluster.next_offset == before + 1
 
-    registered = [*world.image.cluster.controllers.values()]
+    registered = [*cluster.image.cluster.controllers.values()]
     assert [(c.id, c.incarnation_id) for c in registered] == [(3001, incarnation(3001))]
     assert registered[0].features["metadata.version"].max_supported_version == 25
 
 
-def with_controllers(level: int) -> World:
+def with_controllers(level: int) -> ClusterState:
     """The active controller, and another one."""
-    world = at_level(level)
+    cluster = at_level(level)
     for controller_id in (3000, 3001):
         request = ControllerRegistrationRequest(
             controller_id=controller_id, incarnation_id=incarnation(controller_id)
         )
-        world.run(register_controller, request)
-    return world
+        cluster.run(register_controller, request)
+    return cluster
 
 
 def test_a_controller_is_unregistered_by_one_record() -> None:
-    world = with_controllers(33)
+    cluster = with_controllers(33)
     request = UnregisterControllerRequest(controller_id=3001)
 
-    assert world.decide(unregister_controller, request).records == [
+    assert cluster.decide(unregister_controller, request).records == [
         UnregisterControllerRecord(controller_id=NodeId(3001))
     ]
-    assert world.run(unregister_controller, request).error_code is ErrorCode.none
-    assert [*world.image.cluster.controllers] == [3000]
-    assert refused(world, unregister_controller, request) is ErrorCode.controller_id_not_registered
+    assert cluster.run(unregister_controller, request).error_code is ErrorCode.none
+    assert [*cluster.image.cluster.controllers] == [3000]
+    assert rejection_code(cluster, unregister_controller, request) is ErrorCode.controller_id_not_registered
 
 
 @pytest.mark.parametrize(
@@ -390,17 +413,17 @@ def test_who_is_not_unregistered_in_kafkas_order(level: int, controller_id: int,
     """The active controller itself, then one that is not registered, whose code depends on the level."""
     request = UnregisterControllerRequest(controller_id=controller_id)
 
-    assert refused(with_controllers(level), unregister_controller, request) is code
+    assert rejection_code(with_controllers(level), unregister_controller, request) is code
 
 
 # --- producer ids
 
 
-def test_blocks_follow_each_other(world: World) -> None:
-    epoch = world.add_broker(1).epoch
+def test_blocks_follow_each_other(cluster: ClusterState) -> None:
+    epoch = cluster.add_broker(1).epoch
     request = AllocateProducerIdsRequest(broker_id=1, broker_epoch=epoch)
 
-    blocks = [world.run(allocate_producer_ids, request) for _ in range(3)]
+    blocks = [cluster.run(allocate_producer_ids, request) for _ in range(3)]
 
     assert [(b.producer_id_start, b.producer_id_len) for b in blocks] == [
         (0, BLOCK_SIZE),
@@ -410,38 +433,40 @@ def test_blocks_follow_each_other(world: World) -> None:
 
 
 @pytest.mark.parametrize(("broker_id", "epoch"), [(2, 1), (1, 10_000)])
-def test_only_registered_brokers_get_ids(world: World, broker_id: int, epoch: int) -> None:
-    world.add_broker(1)
+def test_only_registered_brokers_get_ids(cluster: ClusterState, broker_id: int, epoch: int) -> None:
+    cluster.add_broker(1)
     request = AllocateProducerIdsRequest(broker_id=broker_id, broker_epoch=epoch)
 
-    assert refused(world, allocate_producer_ids, request) is ErrorCode.stale_broker_epoch
+    assert rejection_code(cluster, allocate_producer_ids, request) is ErrorCode.stale_broker_epoch
 
 
-def test_the_last_ids(world: World) -> None:
-    epoch = world.add_broker(1).epoch
+def test_the_last_ids(cluster: ClusterState) -> None:
+    epoch = cluster.add_broker(1).epoch
     request = AllocateProducerIdsRequest(broker_id=1, broker_epoch=epoch)
     last = 2**63 - 1 - BLOCK_SIZE
-    world.replay([ProducerIdsRecord(broker_id=world.broker(1).id, broker_epoch=epoch, next_producer_id=last)])
+    cluster.replay(
+        [ProducerIdsRecord(broker_id=cluster.broker(1).id, broker_epoch=epoch, next_producer_id=last)]
+    )
 
-    assert world.run(allocate_producer_ids, request).producer_id_start == last
-    assert refused(world, allocate_producer_ids, request) is ErrorCode.unknown_server_error
+    assert cluster.run(allocate_producer_ids, request).producer_id_start == last
+    assert rejection_code(cluster, allocate_producer_ids, request) is ErrorCode.unknown_server_error
 
 
-def test_a_single_id_comes_between_blocks_and_is_never_given_again(world: World) -> None:
-    block = AllocateProducerIdsRequest(broker_id=1, broker_epoch=world.add_broker(1).epoch)
+def test_a_single_id_comes_between_blocks_and_is_never_given_again(cluster: ClusterState) -> None:
+    block = AllocateProducerIdsRequest(broker_id=1, broker_epoch=cluster.add_broker(1).epoch)
     had_one = InitProducerIdRequest(producer_id=5, producer_epoch=3)
 
     ids = [
-        world.run(init_producer_id, InitProducerIdRequest()).producer_id,
-        world.run(allocate_producer_ids, block).producer_id_start,
-        world.run(init_producer_id, had_one).producer_id,
+        cluster.run(init_producer_id, InitProducerIdRequest()).producer_id,
+        cluster.run(allocate_producer_ids, block).producer_id_start,
+        cluster.run(init_producer_id, had_one).producer_id,
     ]
 
     assert ids == [0, 1, 1 + BLOCK_SIZE]
-    assert world.run(init_producer_id, had_one).producer_epoch == 0
+    assert cluster.run(init_producer_id, had_one).producer_epoch == 0
 
 
-def test_a_transactional_producer_is_sent_to_its_coordinator(world: World) -> None:
+def test_a_transactional_producer_is_sent_to_its_coordinator(cluster: ClusterState) -> None:
     request = InitProducerIdRequest(transactional_id="t")
 
-    assert refused(world, init_producer_id, request) is ErrorCode.not_coordinator
+    assert rejection_code(cluster, init_producer_id, request) is ErrorCode.not_coordinator

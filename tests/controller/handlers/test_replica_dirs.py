@@ -15,15 +15,15 @@ from quorate.metadata.protocol.brokers import (
     AssignReplicasToDirsRequestTopicData,
 )
 from quorate.metadata.records import UNCHANGED, FeatureLevelRecord, PartitionChangeRecord
-from tests.controller.world import World, directory, refused
+from tests.controller.cluster_state import ClusterState, directory, rejection_code
 
 UNKNOWN = uuid.UUID(int=(9 << 100))
 
 
 @pytest.fixture
-def world() -> World:
+def cluster() -> ClusterState:
     """Broker 1 has two directories and has not said where it keeps t-0 and t-1, which it leads."""
-    made = World()
+    made = ClusterState()
     made.add_broker(1, directories=2)
     for broker_id in (2, 3):
         made.add_broker(broker_id)
@@ -33,12 +33,12 @@ def world() -> World:
 
 
 def request(
-    world: World, *said: tuple[uuid.UUID, uuid.UUID, int], sender: int = 1
+    cluster: ClusterState, *said: tuple[uuid.UUID, uuid.UUID, int], sender: int = 1
 ) -> AssignReplicasToDirsRequest:
     """(directory, topic id, partition)."""
     return AssignReplicasToDirsRequest(
         broker_id=sender,
-        broker_epoch=world.broker(sender).epoch,
+        broker_epoch=cluster.broker(sender).epoch,
         directories=tuple(
             AssignReplicasToDirsRequestDirectoryData(
                 id=where,
@@ -54,53 +54,57 @@ def request(
     )
 
 
-def assign(world: World, *said: tuple[uuid.UUID, uuid.UUID, int], sender: int = 1) -> list[ErrorCode]:
-    response = world.run(assign_replicas_to_dirs, request(world, *said, sender=sender))
+def assign(
+    cluster: ClusterState, *said: tuple[uuid.UUID, uuid.UUID, int], sender: int = 1
+) -> list[ErrorCode]:
+    response = cluster.run(assign_replicas_to_dirs, request(cluster, *said, sender=sender))
     assert [(d.id, t.topic_id) for d in response.directories for t in d.topics] == [s[:2] for s in said]
     return [p.error_code for d in response.directories for t in d.topics for p in t.partitions]
 
 
-def test_a_broker_says_where_it_keeps_its_replicas(world: World) -> None:
-    topic = world.topic("t").id
-    assert assign(world, (directory(1, 0), topic, 0), (directory(1, 1), topic, 1)) == [ErrorCode.none] * 2
+def test_a_broker_says_where_it_keeps_its_replicas(cluster: ClusterState) -> None:
+    topic = cluster.topic("t").id
+    assert assign(cluster, (directory(1, 0), topic, 0), (directory(1, 1), topic, 1)) == [ErrorCode.none] * 2
 
-    assert world.partition("t", 0).directories == (directory(1, 0), directory(2))
-    assert world.partition("t", 1).directories[0] == directory(1, 1)
-    assert (world.partition("t", 0).leader, world.partition("t", 0).leader_epoch) == (1, 0)
+    assert cluster.partition("t", 0).directories == (directory(1, 0), directory(2))
+    assert cluster.partition("t", 1).directories[0] == directory(1, 1)
+    assert (cluster.partition("t", 0).leader, cluster.partition("t", 0).leader_epoch) == (1, 0)
 
 
-def test_what_is_so_already_is_written_no_more(world: World) -> None:
-    said = (directory(1, 0), world.topic("t").id, 0)
-    assign(world, said)
-    before = world.next_offset
-    assert assign(world, said) == [ErrorCode.none]
-    assert world.next_offset == before
+def test_what_is_so_already_is_written_no_more(cluster: ClusterState) -> None:
+    said = (directory(1, 0), cluster.topic("t").id, 0)
+    assign(cluster, said)
+    before = cluster.next_offset
+    assert assign(cluster, said) == [ErrorCode.none]
+    assert cluster.next_offset == before
 
 
 @pytest.mark.parametrize("where", [LOST_DIRECTORY, UNKNOWN])
-def test_a_replica_in_a_directory_that_is_not_online_leads_no_more(world: World, where: uuid.UUID) -> None:
-    assert assign(world, (where, world.topic("t").id, 0)) == [ErrorCode.none]
+def test_a_replica_in_a_directory_that_is_not_online_leads_no_more(
+    cluster: ClusterState, where: uuid.UUID
+) -> None:
+    assert assign(cluster, (where, cluster.topic("t").id, 0)) == [ErrorCode.none]
 
-    after = world.partition("t", 0)
+    after = cluster.partition("t", 0)
     assert (after.leader, after.isr, after.directories[0]) == (2, (2,), where)
     assert after.leader_epoch == 1
 
 
-def test_who_leads_nothing_there_changes_the_directory_only(world: World) -> None:
-    assign(world, (directory(2), world.topic("t").id, 0), sender=2)
-    assign(world, (directory(1, 1), world.topic("t").id, 0))
-    (record,) = [r for r in world.records if isinstance(r, PartitionChangeRecord)][-1:]
+def test_who_leads_nothing_there_changes_the_directory_only(cluster: ClusterState) -> None:
+    assign(cluster, (directory(2), cluster.topic("t").id, 0), sender=2)
+    assign(cluster, (directory(1, 1), cluster.topic("t").id, 0))
+    (record,) = [r for r in cluster.records if isinstance(r, PartitionChangeRecord)][-1:]
     assert (record.isr, record.leader, record.replicas) == (UNCHANGED, UNCHANGED, UNCHANGED)
 
 
-def test_what_is_refused_partition_by_partition(world: World) -> None:
-    topic = world.topic("t").id
+def test_what_is_refused_partition_by_partition(cluster: ClusterState) -> None:
+    topic = cluster.topic("t").id
     here = directory(1, 0)
     assert assign(
-        world,
+        cluster,
         (here, UNKNOWN, 0),
         (here, topic, 7),
-        (here, world.topic("other").id, 0),
+        (here, cluster.topic("other").id, 0),
         (here, topic, 0),
         (directory(1, 1), topic, 0),
     ) == [
@@ -110,18 +114,18 @@ def test_what_is_refused_partition_by_partition(world: World) -> None:
         ErrorCode.none,
         ErrorCode.invalid_request,
     ]
-    assert world.partition("t", 0).directories[0] == here
+    assert cluster.partition("t", 0).directories[0] == here
 
 
-def test_a_broker_of_another_life_is_refused(world: World) -> None:
-    asked = attrs.evolve(request(world), broker_epoch=world.broker(1).epoch - 1)
-    assert refused(world, assign_replicas_to_dirs, asked) is ErrorCode.stale_broker_epoch
+def test_a_broker_of_another_life_is_refused(cluster: ClusterState) -> None:
+    asked = attrs.evolve(request(cluster), broker_epoch=cluster.broker(1).epoch - 1)
+    assert rejection_code(cluster, assign_replicas_to_dirs, asked) is ErrorCode.stale_broker_epoch
     assert (
-        refused(world, assign_replicas_to_dirs, attrs.evolve(asked, broker_id=9))
+        rejection_code(cluster, assign_replicas_to_dirs, attrs.evolve(asked, broker_id=9))
         is ErrorCode.stale_broker_epoch
     )
 
 
-def test_before_there_were_directories(world: World) -> None:
-    world.replay([FeatureLevelRecord(name="metadata.version", feature_level=16)])
-    assert refused(world, assign_replicas_to_dirs, request(world)) is ErrorCode.unsupported_version
+def test_before_there_were_directories(cluster: ClusterState) -> None:
+    cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=16)])
+    assert rejection_code(cluster, assign_replicas_to_dirs, request(cluster)) is ErrorCode.unsupported_version

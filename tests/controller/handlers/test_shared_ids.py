@@ -12,8 +12,8 @@ from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
+from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.test_server import CLUSTER, Behind, Sent, leads, serving
-from tests.controller.world import World, directory, incarnation
 from tests.metadata.raft.kafka_brokers.test_fetch import asking
 from tests.paper.rig import KEYS
 
@@ -35,9 +35,9 @@ def test_a_controller_with_a_living_brokers_id_does_not_become_a_voter(
     leading: bool, fenced: bool, added: bool
 ) -> None:
     """Where this node does not lead, the core says who does."""
-    behind, world = Behind(), World()
-    world.add_broker(CANDIDATE, fenced=fenced)
-    behind.image = world.image
+    behind, cluster = Behind(), ClusterState()
+    cluster.add_broker(CANDIDATE, fenced=fenced)
+    behind.image = cluster.image
     if leading:
         leads(behind)
     sent = Sent(ADD)
@@ -52,9 +52,9 @@ def test_a_controller_with_a_living_brokers_id_does_not_become_a_voter(
 
 def test_a_voter_comes_back_with_another_disk_whatever_brokers_there_are() -> None:
     """`replace-controller` removes it first."""
-    behind, world = Behind(), World()
-    world.add_broker(2)
-    behind.image = world.image
+    behind, cluster = Behind(), ClusterState()
+    cluster.add_broker(2)
+    behind.image = cluster.image
     log = leads(behind).core.log
     left = VoterSet.of(one for one in log.voters.last.voters.values() if one.voter_id != 2)
     log.voters = attrs.evolve(log.voters, sets=(*log.voters.sets, (log.end.offset, left)))
@@ -87,10 +87,10 @@ def test_who_follows_the_quorum_and_may_be_a_spare_controller() -> None:
 
 @pytest.mark.parametrize("leading", [True, False])
 def test_the_active_controller_tells_who_shares_an_id_and_whom_it_refuses(leading: bool) -> None:
-    behind, world = Behind(), World()
-    world.add_broker(2)
-    world.add_broker(9)
-    behind.image = world.image
+    behind, cluster = Behind(), ClusterState()
+    cluster.add_broker(2)
+    cluster.add_broker(9)
+    behind.image = cluster.image
     stands: Any = behind
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
     stands.active = SimpleNamespace(refused_brokers={9: "why"})

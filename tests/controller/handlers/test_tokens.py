@@ -7,7 +7,7 @@ import pytest
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.table import HANDLERS
-from quorate.controller.handlers.tokens import MOST_REMOVED_AT_ONCE, remove_expired_tokens
+from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.acls.permissions import Operation, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
@@ -20,7 +20,7 @@ from quorate.metadata.protocol.tokens import (
     TokenPrincipal,
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
-from tests.controller.world import World, config, permit_only
+from tests.controller.cluster_state import ClusterState, config, permit_only
 
 ALICE, BOB, CAROL = "User:alice", "User:bob", "User:carol"
 SECRET = "shared by all nodes"
@@ -29,36 +29,36 @@ NOW_MS = 1_700_000_000_000
 
 
 @pytest.fixture
-def world() -> World:
-    return World(config=config(delegation_token_secret_key=SECRET))
+def cluster() -> ClusterState:
+    return ClusterState(config=config(delegation_token_secret_key=SECRET))
 
 
-def context(world: World, principal: str = ALICE, **changes: Any) -> Context:
-    return world.context(**{"principal": principal, "wall_ms": NOW_MS, **changes})
+def context(cluster: ClusterState, principal: str = ALICE, **changes: Any) -> Context:
+    return cluster.context(**{"principal": principal, "wall_ms": NOW_MS, **changes})
 
 
-def ask(world: World, request: Any, principal: str = ALICE, **changes: Any) -> Any:
-    result = HANDLERS[type(request)](context(world, principal, **changes), request)
-    world.replay(result.records)
+def ask(cluster: ClusterState, request: Any, principal: str = ALICE, **changes: Any) -> Any:
+    result = HANDLERS[type(request)](context(cluster, principal, **changes), request)
+    cluster.replay(result.records)
     return result.response
 
 
-def refusal(world: World, request: Any, principal: str = ALICE, **changes: Any) -> ErrorCode:
+def refusal(cluster: ClusterState, request: Any, principal: str = ALICE, **changes: Any) -> ErrorCode:
     with pytest.raises(RequestRejected) as refused:
-        HANDLERS[type(request)](context(world, principal, **changes), request)
+        HANDLERS[type(request)](context(cluster, principal, **changes), request)
     return refused.value.code
 
 
-def made(world: World, **fields: Any) -> Any:
-    return ask(world, CreateDelegationTokenRequest(**fields))
+def made(cluster: ClusterState, **fields: Any) -> Any:
+    return ask(cluster, CreateDelegationTokenRequest(**fields))
 
 
 def renewer(name: str, kind: str = "User") -> TokenPrincipal:
     return TokenPrincipal(principal_type=kind, principal_name=name)
 
 
-def token(world: World) -> DelegationToken:
-    (found,) = world.image.tokens.by_id.values()
+def token(cluster: ClusterState) -> DelegationToken:
+    (found,) = cluster.image.tokens.by_id.values()
     return found
 
 
@@ -73,12 +73,12 @@ def requests(hmac: bytes = b"x") -> list[Any]:
 # --- create
 
 
-def test_a_token_for_oneself(world: World) -> None:
-    response = made(world, renewers=(renewer("bob"),))
+def test_a_token_for_oneself(cluster: ClusterState) -> None:
+    response = made(cluster, renewers=(renewer("bob"),))
 
     assert (response.principal_type, response.principal_name) == ("User", "alice")
     assert response.hmac == token_hmac(response.token_id, SECRET)
-    assert token(world) == DelegationToken(
+    assert token(cluster) == DelegationToken(
         owner=ALICE,
         requester=ALICE,
         renewers=(BOB,),
@@ -91,7 +91,7 @@ def test_a_token_for_oneself(world: World) -> None:
         NOW_MS + DAY_MS,
         NOW_MS + 7 * DAY_MS,
     )
-    assert response.hmac not in repr(world.records[-1]).encode()
+    assert response.hmac not in repr(cluster.records[-1]).encode()
 
 
 @pytest.mark.parametrize(
@@ -105,8 +105,8 @@ def test_a_token_for_oneself(world: World) -> None:
         (2**63 - 1, 7 * DAY_MS, DAY_MS),
     ],
 )
-def test_how_long_it_lives(world: World, asked_ms: int, lives_ms: int, expires_ms: int) -> None:
-    response = made(world, max_lifetime_ms=asked_ms)
+def test_how_long_it_lives(cluster: ClusterState, asked_ms: int, lives_ms: int, expires_ms: int) -> None:
+    response = made(cluster, max_lifetime_ms=asked_ms)
 
     assert response.max_timestamp_ms == NOW_MS + lives_ms
     assert response.expiry_timestamp_ms == NOW_MS + expires_ms
@@ -114,7 +114,7 @@ def test_how_long_it_lives(world: World, asked_ms: int, lives_ms: int, expires_m
 
 def test_a_life_that_is_as_long_as_can_be_said() -> None:
     longest = 2**63 - 1
-    for_ever = World(
+    for_ever = ClusterState(
         config=config(
             delegation_token_secret_key=SECRET,
             delegation_token_max_lifetime_ms=longest,
@@ -129,21 +129,21 @@ def test_a_life_that_is_as_long_as_can_be_said() -> None:
     )
 
 
-def test_a_token_for_somebody_else_needs_a_right_on_that_user(world: World) -> None:
+def test_a_token_for_somebody_else_needs_a_right_on_that_user(cluster: ClusterState) -> None:
     request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name="bob")
     on_bob = permit_only((Operation.CREATE_TOKENS, Resource.USER, BOB))
     on_carol = permit_only((Operation.CREATE_TOKENS, Resource.USER, CAROL))
 
-    assert refusal(world, request, permits=on_carol) is ErrorCode.delegation_token_authorization_failed
-    response = ask(world, request, permits=on_bob)
+    assert refusal(cluster, request, permits=on_carol) is ErrorCode.delegation_token_authorization_failed
+    response = ask(cluster, request, permits=on_bob)
     assert (response.principal_name, response.token_requester_principal_name) == ("bob", "alice")
-    assert (token(world).owner, token(world).requester) == (BOB, ALICE)
+    assert (token(cluster).owner, token(cluster).requester) == (BOB, ALICE)
 
 
-def test_for_oneself_by_name_no_right_is_needed(world: World) -> None:
+def test_for_oneself_by_name_no_right_is_needed(cluster: ClusterState) -> None:
     request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name="alice")
 
-    assert ask(world, request, permits=permit_only()).error_code is ErrorCode.none
+    assert ask(cluster, request, permits=permit_only()).error_code is ErrorCode.none
 
 
 @pytest.mark.parametrize(
@@ -154,8 +154,8 @@ def test_for_oneself_by_name_no_right_is_needed(world: World) -> None:
         {"owner_principal_name": "bob"},
     ],
 )
-def test_principals_have_a_type(world: World, fields: dict[str, Any]) -> None:
-    assert refusal(world, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_principal_type
+def test_principals_have_a_type(cluster: ClusterState, fields: dict[str, Any]) -> None:
+    assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_principal_type
 
 
 @pytest.mark.parametrize(
@@ -166,100 +166,104 @@ def test_principals_have_a_type(world: World, fields: dict[str, Any]) -> None:
         {"owner_principal_type": "T" * 16_384, "owner_principal_name": "n" * 16_384},
     ],
 )
-def test_what_no_record_can_hold_is_refused(world: World, fields: dict[str, Any]) -> None:
-    assert refusal(world, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_request
+def test_what_no_record_can_hold_is_refused(cluster: ClusterState, fields: dict[str, Any]) -> None:
+    assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_request
 
 
 # --- who may ask at all
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_a_token_gets_no_token_and_nobody_neither(world: World, number: int) -> None:
-    request = requests(made(world).hmac)[number]
+def test_a_token_gets_no_token_and_nobody_neither(cluster: ClusterState, number: int) -> None:
+    request = requests(made(cluster).hmac)[number]
 
     not_allowed = ErrorCode.delegation_token_request_not_allowed
-    assert refusal(world, request, by_token=True) is not_allowed
-    assert refusal(world, request, "User:ANONYMOUS") is not_allowed
+    assert refusal(cluster, request, by_token=True) is not_allowed
+    assert refusal(cluster, request, "User:ANONYMOUS") is not_allowed
 
 
 @pytest.mark.parametrize("number", range(3))
 def test_without_a_secret_there_are_none(number: int) -> None:
-    assert refusal(World(), requests()[number]) is ErrorCode.delegation_token_auth_disabled
+    assert refusal(ClusterState(), requests()[number]) is ErrorCode.delegation_token_auth_disabled
 
 
 # --- renew and expire
 
 
 @pytest.mark.parametrize("number", [1, 2])
-def test_a_token_that_is_unknown_or_somebody_elses_or_over(world: World, number: int) -> None:
-    hmac = made(world, renewers=(renewer("bob"),)).hmac
+def test_a_token_that_is_unknown_or_somebody_elses_or_over(cluster: ClusterState, number: int) -> None:
+    hmac = made(cluster, renewers=(renewer("bob"),)).hmac
 
-    assert refusal(world, requests(hmac[:-1])[number]) is ErrorCode.delegation_token_not_found
-    assert refusal(world, requests(b"")[number]) is ErrorCode.delegation_token_not_found
-    assert refusal(world, requests(hmac)[number], CAROL) is ErrorCode.delegation_token_owner_mismatch
+    assert refusal(cluster, requests(hmac[:-1])[number]) is ErrorCode.delegation_token_not_found
+    assert refusal(cluster, requests(b"")[number]) is ErrorCode.delegation_token_not_found
+    assert refusal(cluster, requests(hmac)[number], CAROL) is ErrorCode.delegation_token_owner_mismatch
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
-    assert refusal(world, requests(hmac)[number], BOB, **late) is ErrorCode.delegation_token_expired
-    assert ask(world, requests(hmac)[number], BOB, wall_ms=NOW_MS + DAY_MS).error_code is ErrorCode.none
+    assert refusal(cluster, requests(hmac)[number], BOB, **late) is ErrorCode.delegation_token_expired
+    assert ask(cluster, requests(hmac)[number], BOB, wall_ms=NOW_MS + DAY_MS).error_code is ErrorCode.none
 
 
-def test_an_unauthorized_change_of_an_expired_token_gets_errors_in_kafkas_order(world: World) -> None:
-    _, renew, expire = requests(made(world).hmac)
-    late = {"wall_ms": NOW_MS + DAY_MS + 1}
-
-    assert refusal(world, renew, CAROL, **late) is ErrorCode.delegation_token_expired
-    assert refusal(world, expire, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
-
-
-def test_an_expired_token_can_be_removed(world: World) -> None:
-    request = ExpireDelegationTokenRequest(hmac=made(world).hmac, expiry_time_period_ms=-1)
+def test_an_unauthorized_change_of_an_expired_token_gets_errors_in_kafkas_order(
+    cluster: ClusterState,
+) -> None:
+    _, renew, expire = requests(made(cluster).hmac)
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
 
-    assert refusal(world, request, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
-    assert ask(world, request, **late).error_code is ErrorCode.none
-    assert dict(world.image.tokens.by_id) == {}
+    assert refusal(cluster, renew, CAROL, **late) is ErrorCode.delegation_token_expired
+    assert refusal(cluster, expire, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
+
+
+def test_an_expired_token_can_be_removed(cluster: ClusterState) -> None:
+    request = ExpireDelegationTokenRequest(hmac=made(cluster).hmac, expiry_time_period_ms=-1)
+    late = {"wall_ms": NOW_MS + DAY_MS + 1}
+
+    assert refusal(cluster, request, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
+    assert ask(cluster, request, **late).error_code is ErrorCode.none
+    assert dict(cluster.image.tokens.by_id) == {}
 
 
 @pytest.mark.parametrize(
     ("asked_ms", "expires_ms"),
     [(-1, DAY_MS), (0, DAY_MS), (5, 5), (3 * DAY_MS, DAY_MS), (2**63 - 1, DAY_MS)],
 )
-def test_renewing(world: World, asked_ms: int, expires_ms: int) -> None:
-    hmac = made(world, max_lifetime_ms=2 * DAY_MS).hmac
+def test_renewing(cluster: ClusterState, asked_ms: int, expires_ms: int) -> None:
+    hmac = made(cluster, max_lifetime_ms=2 * DAY_MS).hmac
     later_ms = NOW_MS + DAY_MS // 2
-    before = token(world)
+    before = token(cluster)
 
-    response = ask(world, RenewDelegationTokenRequest(hmac=hmac, renew_period_ms=asked_ms), wall_ms=later_ms)
+    response = ask(
+        cluster, RenewDelegationTokenRequest(hmac=hmac, renew_period_ms=asked_ms), wall_ms=later_ms
+    )
 
     assert response.expiry_timestamp_ms == later_ms + expires_ms
-    assert token(world) == attrs.evolve(before, expiration_timestamp=later_ms + expires_ms)
+    assert token(cluster) == attrs.evolve(before, expiration_timestamp=later_ms + expires_ms)
 
 
-def test_renewing_does_not_go_beyond_its_end(world: World) -> None:
-    hmac = made(world, max_lifetime_ms=DAY_MS + 5).hmac
+def test_renewing_does_not_go_beyond_its_end(cluster: ClusterState) -> None:
+    hmac = made(cluster, max_lifetime_ms=DAY_MS + 5).hmac
 
-    response = ask(world, RenewDelegationTokenRequest(hmac=hmac), wall_ms=NOW_MS + 10)
+    response = ask(cluster, RenewDelegationTokenRequest(hmac=hmac), wall_ms=NOW_MS + 10)
 
     assert response.expiry_timestamp_ms == NOW_MS + DAY_MS + 5
 
 
-def test_expiring_at_once_removes_it(world: World) -> None:
-    hmac = made(world).hmac
+def test_expiring_at_once_removes_it(cluster: ClusterState) -> None:
+    hmac = made(cluster).hmac
 
-    response = ask(world, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1))
+    response = ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1))
 
     assert response.expiry_timestamp_ms == NOW_MS
-    assert dict(world.image.tokens.by_id) == {}
+    assert dict(cluster.image.tokens.by_id) == {}
 
 
 @pytest.mark.parametrize(
     ("period_ms", "expires_ms"), [(0, 0), (7, 7), (3 * DAY_MS, 3 * DAY_MS), (2**63 - 1, 7 * DAY_MS)]
 )
-def test_expiring_later(world: World, period_ms: int, expires_ms: int) -> None:
-    hmac = made(world).hmac
+def test_expiring_later(cluster: ClusterState, period_ms: int, expires_ms: int) -> None:
+    hmac = made(cluster).hmac
 
-    response = ask(world, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=period_ms))
+    response = ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=period_ms))
 
-    assert response.expiry_timestamp_ms == token(world).expiration_timestamp == NOW_MS + expires_ms
+    assert response.expiry_timestamp_ms == token(cluster).expiration_timestamp == NOW_MS + expires_ms
 
 
 # --- the sweep
@@ -277,20 +281,20 @@ def _record(number: int, expires_ms: int, ends_ms: int = NOW_MS + DAY_MS) -> Del
     )
 
 
-def test_only_what_has_expired_is_removed(world: World) -> None:
-    world.replay(
+def test_only_what_has_expired_is_removed(cluster: ClusterState) -> None:
+    cluster.replay(
         [_record(1, NOW_MS - 1), _record(2, NOW_MS), _record(3, NOW_MS + 1), _record(4, NOW_MS, NOW_MS - 1)]
     )
 
-    result = remove_expired_tokens(context(world))
+    result = remove_expired_tokens(context(cluster))
 
     assert result.records == [RemoveDelegationTokenRecord(token_id=f"t0000{number}") for number in (1, 4)]
 
 
-def test_very_many_are_removed_in_parts(world: World) -> None:
-    world.replay([_record(number, 0) for number in range(MOST_REMOVED_AT_ONCE + 1)])
+def test_very_many_are_removed_in_parts(cluster: ClusterState) -> None:
+    cluster.replay([_record(number, 0) for number in range(MAX_REMOVED_AT_ONCE + 1)])
 
-    world.replay(remove_expired_tokens(context(world)).records)
-    assert len(world.image.tokens.by_id) == 1
-    world.replay(remove_expired_tokens(context(world)).records)
-    assert len(world.image.tokens.by_id) == 0
+    cluster.replay(remove_expired_tokens(context(cluster)).records)
+    assert len(cluster.image.tokens.by_id) == 1
+    cluster.replay(remove_expired_tokens(context(cluster)).records)
+    assert len(cluster.image.tokens.by_id) == 0

@@ -36,8 +36,8 @@ from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 from tests import ROOT
-from tests.controller.desk import Desk
-from tests.controller.world import CLUSTER_ID, config, directory, incarnation
+from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
+from tests.controller.stepped_controller import SteppedController
 from tests.metadata.zookeeper.kafka_znodes.trees import with_lightweight_brokers
 
 ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
@@ -83,14 +83,14 @@ class Quorum:
     node_id: int = 3000
     attempt: uuid.UUID = ATTEMPT
     """Of all its orders."""
-    desk: Desk = attrs.field(init=False)
+    node: SteppedController = attrs.field(init=False)
     resigned: list[str] = attrs.Factory(list)
     _news: trio.Event = attrs.Factory(trio.Event)
 
     def __attrs_post_init__(self) -> None:
-        self.desk = Desk(config=self._config())
-        self.desk.lead()
-        self.desk.ask(
+        self.node = SteppedController(config=self._config())
+        self.node.lead()
+        self.node.call(
             ControllerRegistrationRequest(
                 controller_id=3000, incarnation_id=incarnation(3000), zk_migration_ready=True
             )
@@ -103,11 +103,11 @@ class Quorum:
 
     @property
     def epoch(self) -> Epoch | None:
-        return self.desk.controller.active_epoch
+        return self.node.controller.active_epoch
 
     @property
     def image(self) -> MetadataImage:
-        return self.desk.controller.committed_image
+        return self.node.controller.committed_image
 
     @property
     def voters(self) -> Iterable[int]:
@@ -143,7 +143,7 @@ class Quorum:
 
     def ask(self, request: Any) -> Any:
         """A request, seen through."""
-        answer = self.desk.ask(request)
+        answer = self.node.call(request)
         self.notify()
         return answer
 
@@ -182,12 +182,12 @@ class Quorum:
     ) -> None:
         for broker_id in broker_ids:
             if broker_id in self.image.cluster.brokers:  # its former self leaves in order
-                self.ask(self.desk.beat(broker_id, want_shut_down=True))
+                self.ask(self.node.heartbeat(broker_id, want_shut_down=True))
             answer = self.ask(
                 self.registration(broker_id, migrating=migrating, life=life, lightweight=lightweight)
             )
             assert answer.error_code.value == 0, answer
-            self.ask(self.desk.beat(broker_id))
+            self.ask(self.node.heartbeat(broker_id))
 
     def lacks_flag(self) -> None:
         """This controller was restarted without the migration's key."""
@@ -195,11 +195,11 @@ class Quorum:
 
     def fail_over(self) -> None:
         """The leader is gone; another one has the committed log, in a later epoch."""
-        log = self.desk.log[: self.desk.committed]
+        log = self.node.log[: self.node.committed]
         epoch = max(batch.epoch for batch in log)
-        self.desk = Desk(config=self._config(), log=log, now_ms=self.desk.now_ms)
-        self.desk.commit()
-        self.desk.lead(epoch + 1)
+        self.node = SteppedController(config=self._config(), log=log, now_ms=self.node.now_ms)
+        self.node.commit()
+        self.node.lead(epoch + 1)
         self.notify()
 
 

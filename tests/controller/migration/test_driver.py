@@ -21,8 +21,8 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, decode
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import SetData, Tree
-from tests.controller.desk import create, set_config
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
+from tests.controller.stepped_controller import create, set_config
 
 S = DriverState
 SMALL = real_tree("small.jsonl")
@@ -207,7 +207,7 @@ async def test_records_that_zookeeper_has_no_place_for_are_not_written(autojump_
     async with made.running():
         before = made.driver.status.writes, made.znodes()["/migration"].stat.version
         offset = made.quorum.image.offset
-        made.quorum.desk.pass_time(5_000)
+        made.quorum.node.pass_time(5_000)
         made.quorum.notify()
         await trio.sleep(1)
         assert made.quorum.image.offset > offset

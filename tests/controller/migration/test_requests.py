@@ -26,8 +26,8 @@ from quorate.metadata.protocol.migration import (
 )
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_migration
-from tests.controller.desk import create
 from tests.controller.migration.rig import ATTEMPT, Migration, real_tree
+from tests.controller.stepped_controller import create
 
 S = DriverState
 SMALL = real_tree("small.jsonl")
@@ -326,7 +326,7 @@ async def test_orders_that_wait_are_carried_out_by_the_next_leader(autojump_cloc
     made.quorum.register(1, migrating=False, life=1)
 
     def it_stops() -> None:
-        made.quorum.ask(made.quorum.desk.beat(1, want_fence=True))
+        made.quorum.ask(made.quorum.node.heartbeat(1, want_fence=True))
 
     await outlives_its_leader(ROLL_BACK, S.DUAL_WRITE, S.ROLLED_BACK, it_stops)
 

@@ -9,13 +9,13 @@ import pytest
 
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.migration import operations
+from quorate.controller.migration.ownership import ClaimZnodes
 from quorate.controller.migration.states import DriverState
-from quorate.controller.migration.verdict import Found
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from tests.controller.desk import create
 from tests.controller.migration.rig import Crashes, Migration
 from tests.controller.migration.test_driver import back, both_sides_are_equal, copied, forth, migration
+from tests.controller.stepped_controller import create
 
 S = DriverState
 WAIT, RUN = MigrationOrder.WAIT, MigrationOrder.RUN
@@ -103,7 +103,7 @@ async def test_killed_at_any_moment_of_the_way_back_it_is_given_back_once(autoju
 async def replaced_by(first: Migration, *, run: bool = True) -> Migration:
     """An operator takes the first quorum for lost."""
     other = second(first)
-    other.quorum.order(RUN, replaces=Found.of(first.znodes()).name)
+    other.quorum.order(RUN, replaces=ClaimZnodes.of(first.znodes()).name)
     if run:
         await other.until(S.DUAL_WRITE)
     return other
@@ -147,7 +147,7 @@ async def test_a_living_quorum_stops_when_it_is_replaced_and_can_take_the_cluste
     assert "what others have written there since is lost" in told["what_to_do"]
 
     made.quorum.attempt = uuid.UUID(int=0xCAFE << 64)
-    made.quorum.order(RUN, replaces=Found.of(made.znodes()).name)
+    made.quorum.order(RUN, replaces=ClaimZnodes.of(made.znodes()).name)
     await made.until(S.DUAL_WRITE)
     both_sides_are_equal(made)
     other.replace_driver()
@@ -172,7 +172,7 @@ async def test_who_lost_the_cluster_can_give_it_up(autojump_clock: object) -> No
 async def test_an_order_to_replace_what_moved_on_since_replaces_nothing(autojump_clock: object) -> None:
     made = await copied()
     other = second(made)
-    other.quorum.order(RUN, replaces=Found.of(made.znodes()).name)
+    other.quorum.order(RUN, replaces=ClaimZnodes.of(made.znodes()).name)
     made.quorum.ask(create("alive"))
     await made.level()
     before = touched(made)

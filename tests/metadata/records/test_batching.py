@@ -19,7 +19,7 @@ from quorate.metadata.records.batching import (
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_format import encode_record
-from tests.controller.world import directory
+from tests.controller.cluster_state import directory
 from tests.properties.strategies import records
 
 _RECORD_HEADER_BYTES = 20

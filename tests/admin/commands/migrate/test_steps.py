@@ -21,7 +21,7 @@ from quorate.admin.clusters.cluster_files import Wanted, lay_out
 from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
-from quorate.controller.migration.verdict import Found
+from quorate.controller.migration.ownership import ClaimZnodes
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
@@ -341,7 +341,7 @@ def test_what_a_former_attempt_has_left_is_reported_by_every_command_with_one_wa
     dump = tmp_path / "tree.jsonl"
     tree = {node.path: node for node in all_znodes(place.server.state.tree)}
     dump.write_text("".join(f"{line}\n" for line in dump_lines(tree)))
-    command = f"`quorate migrate run --replace {uuid_to_text(Found.of(tree).name)}`"
+    command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)}`"
 
     given = ("--dump", str(dump), "--zookeeper-config", config)
     told = {

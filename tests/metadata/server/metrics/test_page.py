@@ -22,7 +22,7 @@ from quorate.metadata.server.metrics.declared import (
 from quorate.metadata.server.metrics.image_metrics import BROKERS, PARTITIONS, TOPICS, image_samples
 from quorate.metadata.server.metrics.page import registry_of, render
 from quorate.metadata.server.metrics.process_metrics import LoopLag, ProcessMetrics
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 from tests.metadata.server.metrics.page import PAGE, families, page
 
 
@@ -115,15 +115,15 @@ async def test_a_loop_that_comes_late_is_measured(
 
 
 def test_what_an_image_tells() -> None:
-    world = World()
+    cluster = ClusterState()
     for broker_id in (1, 2, 3):
-        world.add_broker(broker_id)
-    world.set_broker(2, fenced=1)
-    world.set_broker(3, in_controlled_shutdown=1)
-    world.add_topic("t", [1, 2], [2, 1])
-    world.add_topic("u", [1])
+        cluster.add_broker(broker_id)
+    cluster.set_broker(2, fenced=1)
+    cluster.set_broker(3, in_controlled_shutdown=1)
+    cluster.add_topic("t", [1, 2], [2, 1])
+    cluster.add_topic("u", [1])
 
-    found = {(s.family, *s.labels): s.value for s in image_samples(world.image)}
+    found = {(s.family, *s.labels): s.value for s in image_samples(cluster.image)}
 
     assert (found[TOPICS,], found[PARTITIONS,]) == (2, 3)
     assert [found[BROKERS, state] for state in ("active", "fenced", "controlled_shutdown")] == [1, 1, 1]

@@ -8,12 +8,12 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
 from quorate.metadata.server.queries.service import SAME_EVERYWHERE
-from tests.controller.world import World
+from tests.controller.cluster_state import ClusterState
 
 
 @pytest.fixture
-def world() -> World:
-    made = World()
+def cluster() -> ClusterState:
+    made = ClusterState()
     for broker_id in (1, 2, 3):
         made.add_broker(broker_id)
     made.add_topic("still", (1, 2))
@@ -22,40 +22,40 @@ def world() -> World:
     return made
 
 
-def asked(world: World, *wanted: tuple[str, tuple[int, ...]] | None) -> list[tuple[str, list[int]]]:
+def asked(cluster: ClusterState, *wanted: tuple[str, tuple[int, ...]] | None) -> list[tuple[str, list[int]]]:
     """(topic, numbers) of the answer; None asks for all."""
     topics = tuple(
         ListPartitionReassignmentsTopics(name=one[0], partition_indexes=one[1]) for one in wanted if one
     )
     request = ListPartitionReassignmentsRequest(topics=None if wanted == (None,) else topics)
-    found = answer_partition_reassignments(world.image, request).topics
+    found = answer_partition_reassignments(cluster.image, request).topics
     return [(topic.name, [one.partition_index for one in topic.partitions]) for topic in found]
 
 
-def test_all_that_move(world: World) -> None:
-    assert asked(world, None) == [("a", [0]), ("b", [0, 1])]
+def test_all_that_move(cluster: ClusterState) -> None:
+    assert asked(cluster, None) == [("a", [0]), ("b", [0, 1])]
 
 
-def test_partitions_with_hundreds_of_replicas_have_rows_of_another_form(world: World) -> None:
+def test_partitions_with_hundreds_of_replicas_have_rows_of_another_form(cluster: ClusterState) -> None:
     many = tuple(range(300))
-    world.add_topic("c", many)
-    world.add_topic("d", many, many, removing_replicas=(299,))
-    world.add_topic("e", many, adding_replicas=many[1:])
+    cluster.add_topic("c", many)
+    cluster.add_topic("d", many, many, removing_replicas=(299,))
+    cluster.add_topic("e", many, adding_replicas=many[1:])
 
-    assert asked(world, None)[2:] == [("d", [0, 1]), ("e", [0])]
-
-
-def test_those_that_are_named(world: World) -> None:
-    assert asked(world, ("b", (1, 7)), ("still", (0,)), ("nowhere", (0,))) == [("b", [1])]
-    assert asked(world) == []
+    assert asked(cluster, None)[2:] == [("d", [0, 1]), ("e", [0])]
 
 
-def test_each_with_its_lists(world: World) -> None:
+def test_those_that_are_named(cluster: ClusterState) -> None:
+    assert asked(cluster, ("b", (1, 7)), ("still", (0,)), ("nowhere", (0,))) == [("b", [1])]
+    assert asked(cluster) == []
+
+
+def test_each_with_its_lists(cluster: ClusterState) -> None:
     request = ListPartitionReassignmentsRequest()
-    added, removed = (topic.partitions[0] for topic in reversed(answer_of(world, request)))
+    added, removed = (topic.partitions[0] for topic in reversed(answer_of(cluster, request)))
     assert (added.replicas, added.adding_replicas, added.removing_replicas) == ((3, 1), (3,), ())
     assert (removed.replicas, removed.adding_replicas, removed.removing_replicas) == ((1, 2), (), (2,))
 
 
-def answer_of(world: World, request: ListPartitionReassignmentsRequest):
-    return SAME_EVERYWHERE[type(request)](world.image, request).topics
+def answer_of(cluster: ClusterState, request: ListPartitionReassignmentsRequest):
+    return SAME_EVERYWHERE[type(request)](cluster.image, request).topics

@@ -10,7 +10,7 @@ from quorate.metadata.network.security.credentials import token_hmac
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest, TokenPrincipal
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.server.queries.tokens import answer_describe_tokens
-from tests.controller.world import permit_only
+from tests.controller.cluster_state import permit_only
 
 SECRET = "secret"
 TOKENS = {"1": ("User:alice", ()), "2": ("User:bob", ("User:alice",)), "3": ("User:carol", ("User:bob",))}

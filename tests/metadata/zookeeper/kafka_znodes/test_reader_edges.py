@@ -278,7 +278,7 @@ def test_leftovers_of_an_earlier_attempt() -> None:
 
 @pytest.mark.parametrize("data", [None, "", '{"version":1}'])
 def test_a_migration_znode_that_means_nothing(data: str | None) -> None:
-    """KAFKA-19480: null data there made Kafka's driver loop for ever. `migration.verdict` minds the others."""
+    """KAFKA-19480: null data there made Kafka's driver loop for ever. `migration.ownership` minds the others."""
     reading = read_with({"/migration": data})
     assert reading.migration is None
     assert found(reading) == []

@@ -23,7 +23,7 @@ _READ_S: Final = 0.00005
 
 
 @attrs.frozen(kw_only=True)
-class Look:
+class Measurement:
     """The measured times for all znodes, on the machine that makes the estimate."""
 
     znodes: int
@@ -36,17 +36,17 @@ class Look:
 
 
 @attrs.frozen(kw_only=True)
-class Standstill:
+class Downtime:
     """Seconds without metadata writes, if the controllers are as fast and as idle as the measuring machine."""
 
     copy_s: float
     rollback_s: float
 
 
-def standstill(look: Look) -> Standstill:
+def estimate_downtime(look: Measurement) -> Downtime:
     """For `run` and `rollback`."""
     reading_s = look.znodes * _READ_S if look.reading_s is None else look.reading_s
-    return Standstill(
+    return Downtime(
         copy_s=_READINGS_OF_A_COPY * reading_s
         + _DECODINGS_OF_A_COPY * look.decoding_s
         + _COMMIT_S * look.batches,

@@ -23,7 +23,7 @@ class _Refusal:
     last_ms: int
 
 
-class RefusedBrokers:
+class RejectedBrokers:
     """The reasons by id and address: several processes may try to register the same id."""
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class RefusedBrokers:
         """Removes the reasons for a broker id that was registered."""
         self._refusals = {key: one for key, one in self._refusals.items() if key[0] != broker_id}
 
-    def lately(self, now_ms: int) -> dict[int, str]:
+    def recent(self, now_ms: int) -> dict[int, str]:
         """The reasons by id, for brokers that still retry."""
         found: dict[int, str] = {}
         for (broker_id, _), refusal in self._refusals.items():

@@ -61,7 +61,7 @@ def incarnation(broker_id: int, life: int = 0) -> uuid.UUID:
 
 
 @attrs.define
-class World:
+class ClusterState:
     """An image that grows; `run` decides and replays."""
 
     config: ControllerConfig = attrs.Factory(config)
@@ -207,10 +207,10 @@ class World:
         return found
 
 
-def refused(world: World, handler: Callable[[Context, Any], Any], request: Any) -> ErrorCode:
+def rejection_code(cluster: ClusterState, handler: Callable[[Context, Any], Any], request: Any) -> ErrorCode:
     """The code with which a whole call is refused."""
     with pytest.raises(RequestRejected) as refusal:
-        handler(world.context(), request)
+        handler(cluster.context(), request)
     assert refusal.value.message
     return refusal.value.code
 

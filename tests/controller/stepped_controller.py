@@ -37,7 +37,7 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import AnyDataRecord, LeaderChangeRecord
 from quorate.metadata.records.batch import RecordBatch
-from tests.controller.world import CLUSTER_ID, config, directory, incarnation
+from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 
 NODE = NodeId(3000)
 OTHER = NodeId(3001)
@@ -56,7 +56,7 @@ def data_batch(base_offset: int, epoch: int, records: Sequence[AnyDataRecord]) -
 
 
 @attrs.define
-class Desk:
+class SteppedController:
     """The controller under test, its log, and everything it said."""
 
     config: ControllerConfig = attrs.Factory(config)
@@ -65,7 +65,7 @@ class Desk:
     log: list[RecordBatch] = attrs.Factory(list)
     committed: int = 0
     """How many batches of the log."""
-    answers: dict[Any, Any] = attrs.Factory(dict)
+    responses: dict[Any, Any] = attrs.Factory(dict)
     """token -> response; each token is answered once."""
     effects: list[ControllerEffects] = attrs.Factory(list)
     controller: ActiveController = attrs.field(init=False)
@@ -85,19 +85,19 @@ class Desk:
     def step(self, event: ControllerEvent) -> ControllerEffects:
         effects = self.controller.step(event, self.now_ms)
         for answer in effects.answers:
-            assert answer.token not in self.answers, "answered twice"
-            self.answers[answer.token] = answer.response
+            assert answer.token not in self.responses, "answered twice"
+            self.responses[answer.token] = answer.response
         for batch in effects.append:
             assert batch.base_offset == self.log_end
             self.log.append(batch)
         self.effects.append(effects)
         return effects
 
-    def lead(self, epoch: int = 1) -> "Desk":
+    def lead(self, epoch: int = 1) -> "SteppedController":
         """Elected, its LeaderChange committed, the leadership claimed and the first turn taken."""
         self.elect(epoch)
         self.commit()
-        self.claim()
+        self.activate()
         self.turn()
         self.commit()
         return self
@@ -106,7 +106,7 @@ class Desk:
         self.step(LeaderChanged(LeaderAndEpoch(Epoch(epoch), leader)))
         self.log.append(control_batch(self.log_end, epoch, leader))
 
-    def claim(self) -> ControllerEffects:
+    def activate(self) -> ControllerEffects:
         return self.step(Claimed(self.log[-1].epoch, self.log_end))
 
     def turn(self) -> ControllerEffects:
@@ -119,7 +119,7 @@ class Desk:
         self.committed = end
         return self.step(Committed(batches))
 
-    def lose(self, epoch: int = 2, leader: NodeId | None = OTHER) -> ControllerEffects:
+    def lose_leadership(self, epoch: int = 2, leader: NodeId | None = OTHER) -> ControllerEffects:
         """Another node leads."""
         return self.step(LeaderChanged(LeaderAndEpoch(Epoch(epoch), leader)))
 
@@ -175,21 +175,21 @@ class Desk:
         self.step(Submitted(pending))
         return self._last_token
 
-    def ask(self, request: Any, **how: Any) -> Any:
+    def call(self, request: Any, **how: Any) -> Any:
         """Sends a request and sees it through."""
         token = self.submit(request, **how)
         self.turn()
         self.commit()
-        return self.answers[token]
+        return self.responses[token]
 
     def broker(self, broker_id: int = 1, *, running: bool = True) -> int:
         """Registers a broker and lets it run; its epoch."""
-        epoch: int = self.ask(registration(broker_id)).broker_epoch
+        epoch: int = self.call(registration(broker_id)).broker_epoch
         if running:
-            assert not self.ask(self.beat(broker_id)).is_fenced
+            assert not self.call(self.heartbeat(broker_id)).is_fenced
         return epoch
 
-    def beat(self, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
+    def heartbeat(self, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
         """A heartbeat of a broker that has read everything committed."""
         broker = self.controller.newest_image.cluster.broker(broker_id)
         values: dict[str, Any] = {
@@ -230,11 +230,11 @@ def set_config(topic: str, key: str, value: str) -> IncrementalAlterConfigsReque
     return IncrementalAlterConfigsRequest(resources=(resource,))
 
 
-def running_desk() -> Desk:
+def controller_with_broker() -> SteppedController:
     """An active controller with one running broker."""
-    desk = Desk().lead()
-    desk.broker(1)
-    return desk
+    node = SteppedController().lead()
+    node.broker(1)
+    return node
 
 
 def codes(response: Any) -> list[ErrorCode]:

@@ -5,7 +5,7 @@ import uuid
 import attrs
 import pytest
 
-from quorate.controller.migration.verdict import Found, Known, Standing, judge
+from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, OwnershipState, ownership_of
 from quorate.metadata.ids import uuid_from_text, uuid_to_text
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import (
 )
 from quorate.metadata.zookeeper.znodes import Stat, Znode
 
-S = Standing
+S = OwnershipState
 OURS, THEIRS = uuid.UUID(int=1 << 64), uuid.UUID(int=2 << 64)
 
 
@@ -35,8 +35,8 @@ def note(offset: int, attempt: uuid.UUID | None = None, **extra: str) -> bytes:
     return encode_migration(written)
 
 
-def found(controller: bytes | None, migration: bytes | None, epoch: bytes = b"7") -> Found:
-    return Found(
+def found(controller: bytes | None, migration: bytes | None, epoch: bytes = b"7") -> ClaimZnodes:
+    return ClaimZnodes(
         epoch=node("/controller_epoch", epoch),
         controller=None if controller is None else node("/controller", controller),
         migration=None if migration is None else node("/migration", migration),
@@ -44,8 +44,8 @@ def found(controller: bytes | None, migration: bytes | None, epoch: bytes = b"7"
 
 
 BROKER, QUORUM = seat(-1, 1), seat(6)
-COPIED = Known(own=frozenset({OURS}), has_claimed=True, is_copied=True)
-CLAIMED = Known(own=frozenset({OURS}), has_claimed=True)
+COPIED = LoggedClaims(own=frozenset({OURS}), has_claimed=True, is_copied=True)
+CLAIMED = LoggedClaims(own=frozenset({OURS}), has_claimed=True)
 
 
 @pytest.mark.parametrize(
@@ -71,17 +71,17 @@ CLAIMED = Known(own=frozenset({OURS}), has_claimed=True)
     ],
 )
 def test_each_former_attempt_has_one_way_on_with_its_cost(
-    what: str, there: Found, standing: Standing, cost: str
+    what: str, there: ClaimZnodes, standing: OwnershipState, cost: str
 ) -> None:
     """For a quorum that has claimed nothing yet, and where none is asked."""
-    for known in (Known(), Known(own=frozenset({OURS}))):
-        verdict = judge(there, known)
-        assert verdict.standing is standing, what
-        assert verdict.may_claim is (standing is S.FREE)
-        assert bool(verdict.issues) is not verdict.may_claim
-        assert cost in verdict.way_on
-        if not verdict.may_claim:
-            assert f"`quorate migrate run --replace {uuid_to_text(there.name)}`" in verdict.way_on
+    for known in (LoggedClaims(), LoggedClaims(own=frozenset({OURS}))):
+        ownership = ownership_of(there, known)
+        assert ownership.standing is standing, what
+        assert ownership.may_claim is (standing is S.FREE)
+        assert bool(ownership.issues) is not ownership.may_claim
+        assert cost in ownership.way_on
+        if not ownership.may_claim:
+            assert f"`quorate migrate run --replace {uuid_to_text(there.name)}`" in ownership.way_on
 
 
 @pytest.mark.parametrize(
@@ -95,34 +95,38 @@ def test_each_former_attempt_has_one_way_on_with_its_cost(
         (found(QUORUM, note(812)), COPIED, S.HELD),
     ],
 )
-def test_a_quorum_goes_on_only_where_its_signature_is(there: Found, known: Known, standing: Standing) -> None:
-    verdict = judge(there, known)
-    assert verdict.standing is standing
-    assert verdict.may_claim is (standing is S.OURS)
-    if known.is_copied and not verdict.may_claim:
-        assert "equal to this quorum's log" in verdict.way_on
+def test_a_quorum_goes_on_only_where_its_signature_is(
+    there: ClaimZnodes, known: LoggedClaims, standing: OwnershipState
+) -> None:
+    ownership = ownership_of(there, known)
+    assert ownership.standing is standing
+    assert ownership.may_claim is (standing is S.OURS)
+    if known.is_copied and not ownership.may_claim:
+        assert "equal to this quorum's log" in ownership.way_on
 
 
 def test_an_order_to_replace_is_good_for_what_was_seen_and_for_nothing_later() -> None:
     there = found(QUORUM, note(812, THEIRS))
     allowed = attrs.evolve(COPIED, own=frozenset({OURS, there.name}))
-    assert judge(there, allowed).may_claim
+    assert ownership_of(there, allowed).may_claim
 
     for later in (
         found(QUORUM, note(813, THEIRS)),  # it lives
         found(seat(7, 3001), note(812, THEIRS)),
         found(QUORUM, note(812, THEIRS), epoch=b"8"),
     ):
-        assert not judge(later, allowed).may_claim
+        assert not ownership_of(later, allowed).may_claim
 
 
 def test_a_seat_that_an_earlier_release_took_and_had_not_signed_yet_is_ours() -> None:
     """It signed in a second step, and noted nothing in the log."""
-    known = Known(own=frozenset({OURS}), voters=frozenset({3000}), unnoted_since_ms=40)
-    assert judge(found(QUORUM, None), known).standing is S.OURS
-    assert judge(found(seat(6, at_ms=39), None), known).standing is S.HALF_DONE, "from before the order"
-    assert judge(found(seat(6, 3007), None), known).standing is S.HALF_DONE, "no voter of this quorum"
-    assert judge(found(QUORUM, note(-1, THEIRS)), known).standing is S.HALF_DONE
+    known = LoggedClaims(own=frozenset({OURS}), voters=frozenset({3000}), unnoted_since_ms=40)
+    assert ownership_of(found(QUORUM, None), known).standing is S.OURS
+    assert ownership_of(found(seat(6, at_ms=39), None), known).standing is S.HALF_DONE, (
+        "from before the order"
+    )
+    assert ownership_of(found(seat(6, 3007), None), known).standing is S.HALF_DONE, "no voter of this quorum"
+    assert ownership_of(found(QUORUM, note(-1, THEIRS)), known).standing is S.HALF_DONE
 
 
 def test_a_name_can_be_given_on_a_command_line() -> None:

@@ -7,11 +7,11 @@ from contextlib import AbstractAsyncContextManager
 import trio
 
 from quorate.controller.migration.controller_access import ControllerAccess
+from quorate.controller.migration.downtime import Measurement, estimate_downtime
 from quorate.controller.migration.operations import gathered, order_of
+from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, ownership_of
 from quorate.controller.migration.readiness import blockers
-from quorate.controller.migration.sides import Sides
-from quorate.controller.migration.standstill import Look, standstill
-from quorate.controller.migration.verdict import Found, Known, judge
+from quorate.controller.migration.reconciler import Reconciler
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.client import CannotConnect
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -20,24 +20,24 @@ from quorate.metadata.zookeeper.live_tree import read_tree
 from quorate.metadata.zookeeper.znodes import Tree, ZooKeeperError
 
 
-class Foresight:
-    """`ask` may be called at any time; `run` does the work and updates the status."""
+class DryRun:
+    """`request` may be called at any time; `run` does the work and updates the status."""
 
     def __init__(
         self,
         controller: ControllerAccess,
-        sides: Sides,
+        reconciler: Reconciler,
         connect: Callable[[], AbstractAsyncContextManager[ZooKeeper]],
         batch_records: int,
     ) -> None:
         self._controller = controller
-        self._sides = sides
+        self._reconciler = reconciler
         self._connect = connect
         self._batch_records = batch_records
         self._asked = trio.Event()
 
-    def ask(self) -> None:
-        self._sides.status.standstill = None
+    def request(self) -> None:
+        self._reconciler.status.downtime = None
         self._asked.set()
 
     async def run(self) -> None:
@@ -52,32 +52,32 @@ class Foresight:
                     copying, rolling_back = await self._looked(zk)
             except (CannotConnect, ZooKeeperError) as error:
                 why = str(error)
-            self._sides.status.standstill = {
+            self._reconciler.status.downtime = {
                 "copying": copying,
                 "rolling_back": rolling_back,
-                "ms": self._sides.wall_ms(),
+                "ms": self._reconciler.wall_ms(),
                 "why": why,
             }
 
     async def _looked(self, zk: ZooKeeper) -> tuple[float, float]:
-        now_ms = self._sides.now_ms
+        now_ms = self._reconciler.now_ms
         began_ms = now_ms()
         tree = await read_tree(zk)
         read_ms = now_ms()
-        _, reading = await self._sides.meant(tree, self._controller.image.features.metadata_version)
-        look = Look(
+        _, reading = await self._reconciler.meant(tree, self._controller.image.features.metadata_version)
+        look = Measurement(
             znodes=len(tree),
             batches=sum(1 for _ in gathered(reading.batches, self._batch_records)),
             reading_s=(read_ms - began_ms) / 1000,
             decoding_s=(now_ms() - read_ms) / 1000,
         )
         self._update_blockers(tree, reading)
-        estimate = standstill(look)
+        estimate = estimate_downtime(look)
         return round(estimate.copy_s, 1), round(estimate.rollback_s, 1)
 
     def _update_blockers(self, tree: Tree, reading: Reading) -> None:
         """Updates the blockers of a copy; after an order the driver does that."""
-        image, status = self._controller.image, self._sides.status
-        status.verdict = judge(Found.of(tree), Known.of(image, self._controller.voters))
+        image, status = self._controller.image, self._reconciler.status
+        status.ownership = ownership_of(ClaimZnodes.of(tree), LoggedClaims.of(image, self._controller.voters))
         if image.migration is MigrationState.PRE_MIGRATION and order_of(image) is MigrationOrder.WAIT:
-            status.blockers = blockers(reading, self._sides.cluster_id, status.verdict.issues)
+            status.blockers = blockers(reading, self._reconciler.cluster_id, status.ownership.issues)

@@ -7,8 +7,8 @@ from typing import Any, Final
 import attrs
 
 from quorate.controller.migration.checks import Facts
+from quorate.controller.migration.ownership import CLAIM_PATHS
 from quorate.controller.migration.status import MigrationStatus
-from quorate.controller.migration.verdict import ZNODES
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions, verify
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -30,12 +30,12 @@ _FEW_TOPICS: Final = 10
 """So many topics may always be deleted, whatever their share is."""
 
 
-class Stopped(Exception):
+class StepBlocked(Exception):
     """The step cannot continue; the text says why. The driver retries it."""
 
 
 @attrs.define(kw_only=True)
-class Sides:
+class Reconciler:
     """Reads and compares both sides; the results go to the status."""
 
     status: MigrationStatus
@@ -60,10 +60,10 @@ class Sides:
         other controllers, but not the writers of ACLs and tokens.
 
         Raises:
-            Stopped: the znodes change in every reading.
+            StepBlocked: the znodes change in every reading.
         """
         tree: Tree = await read_tree(zk, progress=self._progress)
-        if {*differences(before, tree)} <= {*ZNODES}:
+        if {*differences(before, tree)} <= {*CLAIM_PATHS}:
             return tree, meant
         return await self.meant(await self._held_still(zk, tree), level)
 
@@ -81,7 +81,7 @@ class Sides:
             if not differences(tree, again):
                 return tree
             tree = again
-        raise Stopped(f"znodes change whenever everything is read, {_READINGS} times so far")
+        raise StepBlocked(f"znodes change whenever everything is read, {_READINGS} times so far")
 
     def _progress(self, category: Category, done: int, total: int) -> None:
         progress = self.status.begin(f"reading {category}", 0, self.now_ms())
@@ -91,7 +91,7 @@ class Sides:
         """Checks that the log has most of ZooKeeper's topics: otherwise it is probably the wrong log.
 
         Raises:
-            Stopped
+            StepBlocked
         """
         there = {
             paths.name(path) for path in tree if path.startswith(f"{paths.TOPICS}/") and path.count("/") == 3
@@ -99,7 +99,7 @@ class Sides:
         doomed = {name for name in there if image.topics.by_name(name) is None}
         doomed -= {paths.name(path) for path in tree if path.startswith(f"{paths.DELETE_TOPICS}/")}
         if len(doomed) > _FEW_TOPICS and len(doomed) * 100 > len(there) * self.max_deleted_percent:
-            raise Stopped(
+            raise StepBlocked(
                 f"Making ZooKeeper equal to the log would delete {len(doomed)} of its {len(there)} topics. Nothing was "
                 "written. If that is right, raise quorate.migration.max.deleted.percent on the controllers."
             )

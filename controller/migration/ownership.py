@@ -1,13 +1,13 @@
 """Finds out which quorum has claimed a cluster in ZooKeeper, and whether this one may claim it (pure).
 
 Earlier attempts leave znodes behind: Kafka's own migration, incomplete, aborted or finished, or a quorum that is lost.
-The driver calls `judge` before each claim, and so do `plan`, `rehearse`, `run` and `status`. It derives the verdict
-from the znodes (`Found`) and from this quorum's log (`Known`).
+The driver calls `ownership_of` before each claim, and so do `plan`, `rehearse`, `run` and `status`. It compares the
+znodes (`ClaimZnodes`) with this quorum's log (`LoggedClaims`).
 
 Without an explicit order a quorum claims only a cluster that no quorum has claimed, once for each order to run, and one
 that it has signed itself. To replace any other claim it needs an order with the name of exactly that state
-(`Found.name`). Each claim raises /controller_epoch, and a working quorum updates /migration. So such an order is valid
-for one claim only, and never replaces the claim of a working quorum.
+(`ClaimZnodes.name`). Each claim raises /controller_epoch, and a working quorum updates /migration. So such an order is
+valid for one claim only, and never replaces the claim of a working quorum.
 """
 
 import enum
@@ -35,13 +35,13 @@ from quorate.metadata.zookeeper.znodes import Znode
 
 T = TypeVar("T")
 
-ZNODES: Final = (paths.CONTROLLER_EPOCH, paths.CONTROLLER, paths.MIGRATION)
+CLAIM_PATHS: Final = (paths.CONTROLLER_EPOCH, paths.CONTROLLER, paths.MIGRATION)
 """The znodes of a claim."""
 _FIRST_BIT: Final = 1 << 127
 
 
 @attrs.frozen(kw_only=True)
-class Found:
+class ClaimZnodes:
     """The three znodes of one reading; None: the znode does not exist."""
 
     epoch: Znode | None
@@ -49,9 +49,9 @@ class Found:
     migration: Znode | None
 
     @classmethod
-    def of(cls, tree: Mapping[str, Znode]) -> "Found":
+    def of(cls, tree: Mapping[str, Znode]) -> "ClaimZnodes":
         """From a whole tree."""
-        epoch, controller, migration = (tree.get(path) for path in ZNODES)
+        epoch, controller, migration = (tree.get(path) for path in CLAIM_PATHS)
         return cls(epoch=epoch, controller=controller, migration=migration)
 
     @property
@@ -114,7 +114,7 @@ def _read(node: Znode | None, decode: Callable[[bytes | None], T]) -> T | None:
 
 
 @attrs.frozen(kw_only=True)
-class Known:
+class LoggedClaims:
     """The claims in a quorum's log."""
 
     own: frozenset[uuid.UUID] = frozenset()
@@ -128,7 +128,7 @@ class Known:
     only after they had claimed /controller."""
 
     @classmethod
-    def of(cls, image: MetadataImage, voters: Iterable[int]) -> "Known":
+    def of(cls, image: MetadataImage, voters: Iterable[int]) -> "LoggedClaims":
         """From the committed image."""
         order, claims = image.migration_order, image.migration_claims
         current = ZERO_UUID if order is None else order.attempt
@@ -143,7 +143,7 @@ class Known:
         )
 
 
-class Standing(enum.StrEnum):
+class OwnershipState(enum.StrEnum):
     """The claim on the cluster, from this quorum's view."""
 
     FREE = "free"
@@ -164,10 +164,10 @@ class Standing(enum.StrEnum):
 
 
 @attrs.frozen(kw_only=True)
-class Verdict:
-    """The result of `judge`."""
+class Ownership:
+    """The result of `ownership_of`."""
 
-    standing: Standing
+    standing: OwnershipState
     words: str
     """Describes the claim."""
     cost: str = ""
@@ -181,7 +181,7 @@ class Verdict:
     @property
     def may_claim(self) -> bool:
         """Whether this quorum may claim the cluster without another order."""
-        return self.standing in (Standing.FREE, Standing.OURS)
+        return self.standing in (OwnershipState.FREE, OwnershipState.OURS)
 
     @property
     def way_on(self) -> str:
@@ -191,7 +191,7 @@ class Verdict:
         if not self.cost:
             return "Run `quorate migrate run` again"
         command = f"`quorate migrate run --replace {uuid_to_text(self.name)}`"
-        if self.standing is Standing.GONE:
+        if self.standing is OwnershipState.GONE:
             return f"To claim it again, run {command}; to give it up, run `quorate migrate rollback`. {self.cost}"
         return (
             f"If that quorum works, use it instead of this one. If it is lost, stop it permanently and run {command}. "
@@ -224,30 +224,32 @@ class Verdict:
         }
 
 
-def judge(found: Found, known: Known = Known()) -> Verdict:
+def ownership_of(found: ClaimZnodes, known: LoggedClaims = LoggedClaims()) -> Ownership:
     """Evaluates the claim. `known`: empty without a quorum."""
     name = found.name
     is_signed = found.signature in known.own or _was_not_signed_yet(found, known)
     if is_signed or name in known.own:
         words = "This quorum has claimed the cluster" if is_signed else "This quorum may claim the cluster"
-        return Verdict(standing=Standing.OURS, words=words, name=name, is_signed=is_signed)
+        return Ownership(standing=OwnershipState.OURS, words=words, name=name, is_signed=is_signed)
     if not found.is_held and not found.is_copied:
         if not known.has_claimed:
-            return Verdict(standing=Standing.FREE, words="No quorum has claimed the cluster", name=name)
+            return Ownership(
+                standing=OwnershipState.FREE, words="No quorum has claimed the cluster", name=name
+            )
         words = "This quorum's claim was taken out of ZooKeeper"
         cost = _OF_RECLAIMING if known.is_copied else ""
-        return Verdict(standing=Standing.GONE, words=words, cost=cost, name=name)
+        return Ownership(standing=OwnershipState.GONE, words=words, cost=cost, name=name)
     standing = _of_another(found)
-    return Verdict(
+    return Ownership(
         standing=standing,
         words=_what_is_there(found, standing),
         cost=_OF_RECLAIMING if known.is_copied else _cost(found, standing),
         name=name,
-        path=paths.CONTROLLER if standing is Standing.HALF_DONE else paths.MIGRATION,
+        path=paths.CONTROLLER if standing is OwnershipState.HALF_DONE else paths.MIGRATION,
     )
 
 
-def _was_not_signed_yet(found: Found, known: Known) -> bool:
+def _was_not_signed_yet(found: ClaimZnodes, known: LoggedClaims) -> bool:
     seat = found.seat
     return (
         known.unnoted_since_ms is not None
@@ -261,26 +263,26 @@ def _was_not_signed_yet(found: Found, known: Known) -> bool:
     )
 
 
-def _of_another(found: Found) -> Standing:
+def _of_another(found: ClaimZnodes) -> OwnershipState:
     if found.finished is not None:
-        return Standing.FINISHED
+        return OwnershipState.FINISHED
     if not found.is_copied:
-        return Standing.HALF_DONE
-    return Standing.HELD if found.is_held else Standing.GIVEN_UP
+        return OwnershipState.HALF_DONE
+    return OwnershipState.HELD if found.is_held else OwnershipState.GIVEN_UP
 
 
-def _what_is_there(found: Found, standing: Standing) -> str:
+def _what_is_there(found: ClaimZnodes, standing: OwnershipState) -> str:
     seat, note = found.seat, found.note
     who = "unknown controller" if seat is None else f"controller {seat.broker_id} (epoch {seat.kraft_epoch})"
-    if standing is Standing.HALF_DONE:
+    if standing is OwnershipState.HALF_DONE:
         return f"Another quorum's {who} holds /controller, and has copied nothing"
     copied = "/migration cannot be read"
     if note is not None:
         copied = f"controller {note.controller_id} of another quorum has copied the cluster, up to offset {note.offset}"
     match standing:
-        case Standing.FINISHED:
+        case OwnershipState.FINISHED:
             return f"{copied}, and keeps it: {found.finished}"
-        case Standing.GIVEN_UP:
+        case OwnershipState.GIVEN_UP:
             return f"{copied}; no quorum holds /controller any more"
         case _:
             return f"{copied}; {who} holds /controller"
@@ -291,15 +293,15 @@ _OF_RECLAIMING: Final = (
 )
 
 
-def _cost(found: Found, standing: Standing) -> str:
+def _cost(found: ClaimZnodes, standing: OwnershipState) -> str:
     note = found.note
     after = "" if note is None else f" after offset {note.offset}"
     match standing:
-        case Standing.HALF_DONE:
+        case OwnershipState.HALF_DONE:
             return "It costs nothing: ZooKeeper has everything."
-        case Standing.GIVEN_UP:
+        case OwnershipState.GIVEN_UP:
             return f"ZooKeeper's metadata counts: what only that quorum's log has{after} is lost."
-        case Standing.FINISHED:
+        case OwnershipState.FINISHED:
             return "ZooKeeper's metadata is of that moment: everything that was changed since is lost."
         case _:
             return (
