@@ -1,4 +1,4 @@
-"""The three kinds of wrong, and `check`, which guards what cannot happen.
+"""The three kinds of wrong, and `check`, which guards what cannot happen (pure).
 
 - `RequestRejected`: a normal answer. The caller asked for something that is refused, with Kafka's code.
 - `RemoteProtocolError`: the peer broke the protocol. It costs that peer its connection, never more.

@@ -1,4 +1,4 @@
-"""The small values that every part speaks in: ids, epochs, offsets, replica keys, endpoints.
+"""The small values that every part speaks in: ids, epochs, offsets, replica keys, endpoints (pure).
 
 Words are KRaft's (KIP-595, KIP-853). Nothing here knows about files, sockets or time.
 """

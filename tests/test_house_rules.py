@@ -6,7 +6,7 @@ import pathlib
 import re
 import subprocess
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 import pytest
@@ -19,6 +19,27 @@ LINES_OF_A_FILE: Final = 660
 FILES_OF_A_FOLDER: Final = 30
 LONGER: Final = {"admin/commands/topics/change.py create_topics": 61}
 """Functions that were longer when the rule came, or are mostly the options of a command. This list only shrinks."""
+
+PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
+"""In a module's docstring: `(pure)`, `(pure; KIP-595)`, or a paragraph that begins with `Pure:`."""
+ALWAYS_PURE: Final = (
+    "quorate.controller.engine",
+    "quorate.controller.handlers",
+    "quorate.metadata.image",
+    "quorate.metadata.protocol",
+    "quorate.metadata.raft.core",
+    "quorate.metadata.records",
+)
+IMPURE_LIBRARIES: Final = (
+    *("asyncio", "concurrent", "multiprocessing", "signal", "subprocess", "threading", "trio"),
+    *("logging", "os", "pathlib", "select", "selectors", "shutil", "socket", "structlog", "tempfile", "time"),
+)
+SHELL_MODULES: Final = (
+    "quorate.metadata.clock",
+    "quorate.metadata.network.cluster_client",
+    "quorate.metadata.network.listener",
+    "quorate.metadata.raft.node",
+)
 
 _MACHINE: Final = (
     re.compile(r"(?<![\w.{}])/(?:work|opt/venv|home/\w+|root|Users)/"),
@@ -63,20 +84,12 @@ ALL: Final = [
 ]
 
 
-def test_the_package_list_is_the_tree() -> None:
-    """A package that is missing there is missing from every installation, and no test would notice."""
-    setuptools = _project()["tool"]["setuptools"]
-    found = {path.parent.relative_to(ROOT).as_posix() for path in OURS}
-
-    folders = {f"quorate.{folder.replace('/', '.')}": folder for folder in found}
-    assert {"quorate": "tools/package"} | folders == setuptools["package-dir"]
-    assert setuptools["package-dir"].keys() == set(setuptools["packages"])
-    assert [folder for folder in found if not (ROOT / folder / "__init__.py").exists()] == []
+def test_every_source_folder_is_a_package() -> None:
+    assert {_name(path.parent) for path in OURS if not path.with_name("__init__.py").exists()} == set()
 
 
-def test_package_data_is_all_that_is_no_code() -> None:
-    declared = _project()["tool"]["setuptools"]["package-data"]
-    globs = {package.removeprefix("quorate.").replace(".", "/"): names for package, names in declared.items()}
+def test_package_data_patterns_cover_every_data_file() -> None:
+    patterns = _project()["tool"]["setuptools"]["package-data"]["*"]
     data = [
         path
         for top in PACKAGES
@@ -85,12 +98,7 @@ def test_package_data_is_all_that_is_no_code() -> None:
     ]
 
     assert data
-    undeclared = [
-        _name(path)
-        for path in data
-        if not any(path.match(name) for name in globs.get(path.parent.relative_to(ROOT).as_posix(), ()))
-    ]
-    assert undeclared == []
+    assert [_name(path) for path in data if not any(map(path.match, patterns))] == []
 
 
 def test_every_module_says_what_lives_in_it() -> None:
@@ -121,23 +129,50 @@ def test_files_answer_one_question() -> None:
     assert {name: length for name, length in lengths.items() if length > LINES_OF_A_FILE} == {}
 
 
+def _module(path: pathlib.Path) -> str:
+    return ".".join(("quorate", *path.relative_to(ROOT).with_suffix("").parts)).removesuffix(".__init__")
+
+
+def _imports(node: ast.AST) -> Iterator[str]:
+    """The dotted names that the code imports; `from a import b` gives `a.b`."""
+    for child in ast.walk(node):
+        if isinstance(child, ast.Import):
+            yield from (alias.name for alias in child.names)
+        elif isinstance(child, ast.ImportFrom):
+            yield from (f"{child.module}.{alias.name}" for alias in child.names)
+
+
+def _is_within(name: str, packages: Iterable[str]) -> bool:
+    return any(f"{name}.".startswith(f"{package}.") for package in packages)
+
+
 def _pure() -> list[pathlib.Path]:
-    """The files of the modules that pyproject.toml calls pure."""
-    contracts = _project()["tool"]["importlinter"]["contracts"]
-    (pure,) = [contract for contract in contracts if contract["name"].startswith("Pure code")]
-    found = []
-    for module in pure["source_modules"]:
-        path = ROOT / module.removeprefix("quorate.").replace(".", "/")
-        found += sorted(path.rglob("*.py")) if path.is_dir() else [path.with_suffix(".py")]
-    return found
+    """The modules whose docstring has the mark, and all modules of a package that has it."""
+    marked = [_module(path) for path in OURS if PURE_MARK.search(ast.get_docstring(_tree(path)) or "")]
+    return [path for path in OURS if _is_within(_module(path), marked)]
 
 
-def test_pure_code_never_waits() -> None:
+def test_the_cores_are_marked_pure() -> None:
     pure = _pure()
 
     assert len(pure) > len(OURS) // 3
+    assert set(ALWAYS_PURE) <= {_module(path) for path in pure}
+
+
+def test_pure_code_imports_no_task_clock_socket_file_or_log() -> None:
+    assert set(SHELL_MODULES) <= {_module(path) for path in OURS}, "update the name of a renamed module"
+    assert [
+        f"{_name(path)} imports {name}"
+        for path in _pure()
+        for name in _imports(_tree(path))
+        if _is_within(name, (*IMPURE_LIBRARIES, *SHELL_MODULES))
+    ] == []
+
+
+def test_pure_code_never_waits() -> None:
     waiting = (ast.AsyncFunctionDef, ast.Await, ast.AsyncFor, ast.AsyncWith)
-    assert [_name(path) for path in pure if any(isinstance(n, waiting) for n in ast.walk(_tree(path)))] == []
+
+    assert [_name(p) for p in _pure() if any(isinstance(n, waiting) for n in ast.walk(_tree(p)))] == []
 
 
 def _identifiers(tree: ast.Module) -> Iterator[str]:
@@ -241,6 +276,7 @@ def test_every_tool_looks_at_every_package() -> None:
         "benchmarks",
         "tests",
     }
+    assert sorted(tool["setuptools"]["package-dir"]) == sorted(["quorate", *names])
     assert sorted(tool["mypy"]["packages"]) == sorted(names)
     assert sorted(tool["pyright"]["include"]) == sorted(f"tools/{name.replace('.', '/')}" for name in names)
     assert sorted(tool["importlinter"]["root_packages"]) == sorted(names)

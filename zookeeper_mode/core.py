@@ -1,4 +1,5 @@
-"""The controller's state machine in ZooKeeper mode: the handlers of a KRaft controller, on an image read from znodes.
+"""The controller's state machine in ZooKeeper mode: the handlers of a KRaft controller, on an image read from
+znodes (pure).
 
     submitted ─▶ queue ──turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ steps ─▶ writes to znodes
                                                      response ─▶ waits ──written──▶ answer

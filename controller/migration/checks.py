@@ -1,4 +1,4 @@
-"""The single checks of a verification, each with its own outcome.
+"""The single checks of a verification, each with its own outcome (pure).
 
 Most of them filter the differences between both sides. Some check what is in no row: the controller, the state of the
 migration, whether all brokers with replicas are registered. A check without its input is reported as not checked.

@@ -1,4 +1,4 @@
-"""One difference between ZooKeeper and the log, as a value."""
+"""One difference between ZooKeeper and the log, as a value (pure)."""
 
 import enum
 

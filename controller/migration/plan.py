@@ -1,4 +1,4 @@
-"""Plans a migration: its size, its duration and its issues. Nothing is written.
+"""Plans a migration: its size, its duration and its issues. Nothing is written (pure).
 
 The plan simulates the copy and the first synchronization: the same reader decodes the znodes, an `UncommittedState`
 replays the records, and the resulting image is compared with the znodes.

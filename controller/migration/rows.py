@@ -1,4 +1,4 @@
-"""A common form of metadata, to compare ZooKeeper and the log row by row.
+"""A common form of metadata, to compare ZooKeeper and the log row by row (pure).
 
 Two independent decoders make the rows: one from znodes, without the reader that the migration copies with, so that its
 bugs become visible; the other from the image. They share only the rows and the cipher of passwords.

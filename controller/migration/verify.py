@@ -1,4 +1,4 @@
-"""Compares ZooKeeper with the log: every difference with its znode and both values, and digests of both sides.
+"""Compares ZooKeeper with the log: every difference with its znode and both values, and digests of both sides (pure).
 
 All differences are reported. Expected ones (`EXPECTED`) are listed separately, and the evidence names what is not
 compared.

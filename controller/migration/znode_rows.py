@@ -1,4 +1,4 @@
-"""ZooKeeper's side of a comparison: decodes znodes into rows.
+"""ZooKeeper's side of a comparison: decodes znodes into rows (pure).
 
 This is on purpose a second decoder besides the migration's reader: short, with the standard library, and sharing only
 the cipher of passwords. If the two disagree, the comparison shows a difference.

@@ -1,4 +1,4 @@
-"""Every record of the metadata log, each declared once: KRaft's names, numbers, versions and fields.
+"""Every record of the metadata log, each declared once: KRaft's names, numbers, versions and fields (pure).
 
 The modules by subject: `topics`, `nodes`, `settings`, `security`,
 `flow`, `migration`, `recovery`, `control`; `declare` holds the language they are written in. No bytes (see `codec`,

@@ -1,4 +1,4 @@
-"""Rejects texts in configurations that are obviously no paths of this host (pure).
+"""Rejects texts in configurations that are obviously no paths of this host.
 
 Almost any text is a valid file name, so no later check would fail: `~/kafka` or `$HOME/kafka` would become a directory
 named `~` or `$HOME` in the working directory of the node.

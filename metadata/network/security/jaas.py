@@ -1,4 +1,4 @@
-"""Parses Kafka's login entries in Java's format (JAAS): a module, a flag, options.
+"""Parses Kafka's login entries in Java's format (JAAS): a module, a flag, options (pure).
 
 org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
 """

@@ -1,4 +1,4 @@
-"""Principals of clients with a certificate: its distinguished name, and `ssl.principal.mapping.rules` (KIP-371).
+"""Principals of clients with a certificate: its distinguished name, and `ssl.principal.mapping.rules` (pure; KIP-371).
 
 A name is written as in Java (RFC 2253): the most specific part first, `CN=alice,OU=Ops,O=Example`.
 """

@@ -1,4 +1,5 @@
-"""Converts Fetch and FetchSnapshot for Kafka's own brokers: the core's responses in Kafka's format, at equal offsets.
+"""Converts Fetch and FetchSnapshot for Kafka's own brokers: the core's responses in Kafka's format, at equal
+offsets (pure).
 
 A broker fetches topic id `AAAAAAAAAAAAAAAAAAAAAQ` (Fetch) or topic `__cluster_metadata` (FetchSnapshot). Its request
 becomes the same flat message that Quorate's observers send, so the core needs no changes; only the response differs.

@@ -1,4 +1,4 @@
-"""Authorization as in Kafka's StandardAuthorizer: super users, then ACLs (KIP-11, KIP-290, KIP-801).
+"""Authorization as in Kafka's StandardAuthorizer: super users, then ACLs (pure; KIP-11, KIP-290, KIP-801).
 
 Until a node has loaded the metadata, it authorizes super users only: ACLs may be missing, or already deleted.
 """

@@ -1,4 +1,4 @@
-"""The answer to DescribeAcls (KIP-140): the ACLs that a filter means, by the resource that they are about."""
+"""The answer to DescribeAcls (pure; KIP-140): the ACLs that a filter means, by the resource that they are about."""
 
 from collections import defaultdict
 

@@ -1,4 +1,4 @@
-"""The answer to ApiVersions (KIP-35, KIP-511, KIP-584): what works here, and which features are finalized.
+"""The answer to ApiVersions (pure; KIP-35, KIP-511, KIP-584): what works here, and which features are finalized.
 
 A broker shows of each API that it only forwards the versions that the active controller speaks too; what that one
 lacks is hidden. Before a controller has been reached it shows its own.

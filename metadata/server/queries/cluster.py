@@ -1,4 +1,4 @@
-"""Answers DescribeCluster (KIP-700, KIP-919, KIP-1073): the nodes of one kind, and the controller.
+"""Answers DescribeCluster (pure; KIP-700, KIP-919, KIP-1073): the nodes of one kind, and the controller.
 
 A client that asks a controller for brokers gets the same nodes as from Metadata there, including the active controller:
 only here controllers are listed as brokers.

@@ -1,4 +1,4 @@
-"""The answer to ListConfigResources (KIP-714, KIP-1142): the things that have configs, or could have some."""
+"""The answer to ListConfigResources (pure; KIP-714, KIP-1142): the things that have configs, or could have some."""
 
 from collections.abc import Iterable
 

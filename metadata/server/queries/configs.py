@@ -1,4 +1,5 @@
-"""The answer to DescribeConfigs (KIP-133, KIP-226): every config of a resource, its value and where that comes from.
+"""The answer to DescribeConfigs (pure; KIP-133, KIP-226): every config of a resource, its value and where that
+comes from.
 
 What a topic inherits comes from the answering node's own file and dynamic configs; so does all of the resource
 BROKER, which only the node itself can describe. Controllers answer for themselves in the same way (KIP-919).

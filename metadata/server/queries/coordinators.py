@@ -1,4 +1,4 @@
-"""The answer to FindCoordinator: the leader of the partition that a key falls on (KIP-98, KIP-699, KIP-932).
+"""The answer to FindCoordinator: the leader of the partition that a key falls on (pure; KIP-98, KIP-699, KIP-932).
 
 A broker that stores no topic data coordinates nothing, yet clients ask whichever broker they find first. Once those
 with data have made their internal topics, the image says who leads them. Before that the answer is one of them: it

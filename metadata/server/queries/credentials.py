@@ -1,4 +1,4 @@
-"""The answer to DescribeUserScramCredentials (KIP-554): mechanisms and iterations, never a key."""
+"""The answer to DescribeUserScramCredentials (pure; KIP-554): mechanisms and iterations, never a key."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""The answer to Metadata: the nodes, and the topics that were asked for or all of them.
+"""The answer to Metadata: the nodes, and the topics that were asked for or all of them (pure).
 
 Facts are those of Kafka's metadata cache: a partition whose leader the client cannot reach has an error and no
 leader, and yet its epoch, replicas and ISR. A topic that is asked for twice is answered once.

@@ -1,4 +1,4 @@
-"""What a client may do with a resource, as the bits of `authorized_operations` (KIP-430).
+"""What a client may do with a resource, as the bits of `authorized_operations` (pure; KIP-430).
 
 Without an authorizer everybody may do everything that Kafka knows of that resource.
 """

@@ -1,4 +1,4 @@
-"""The client's view of a partition: its leader and its offline replicas.
+"""The client's view of a partition: its leader and its offline replicas (pure).
 
 Created once per response: the state of a broker or a log directory is looked up once for all partitions of the
 response, and a cluster has far fewer of those than partitions.

@@ -1,4 +1,4 @@
-"""Answers DescribeQuorum (KIP-595, KIP-836, KIP-853) from the leader's state of its replicas.
+"""Answers DescribeQuorum (pure; KIP-595, KIP-836, KIP-853) from the leader's state of its replicas.
 
 Other controllers return an error, as in Kafka, but with the voters, the epoch, and the leader if known. Without a
 leader that is the only way to find missing voters.

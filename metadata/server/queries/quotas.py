@@ -1,4 +1,4 @@
-"""The answer to DescribeClientQuotas (KIP-546)."""
+"""The answer to DescribeClientQuotas (pure; KIP-546)."""
 
 import enum
 from typing import Final

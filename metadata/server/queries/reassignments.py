@@ -1,4 +1,4 @@
-"""The answer to ListPartitionReassignments (KIP-455): the partitions that are on their way to other brokers."""
+"""The answer to ListPartitionReassignments (pure; KIP-455): the partitions that are on their way to other brokers."""
 
 from collections.abc import Iterable, Iterator
 

@@ -1,4 +1,4 @@
-"""The answer to DescribeDelegationToken (KIP-48, KIP-373), the HMACs included: who may see a token may use it."""
+"""The answer to DescribeDelegationToken (pure; KIP-48, KIP-373), the HMACs included: who may see a token may use it."""
 
 from quorate.metadata.acls.permissions import Permits
 from quorate.metadata.errors import ErrorCode, RequestRejected

@@ -1,4 +1,4 @@
-"""The answer to DescribeTopicPartitions (KIP-966): topics in the order of their names, in pages of bounded size.
+"""The answer to DescribeTopicPartitions (pure; KIP-966): topics in the order of their names, in pages of bounded size.
 
 A page ends at a limit of partitions, and its cursor says where the next one begins. The image may have changed in
 between: a cursor is a place in the order of names, not a promise that something is there.

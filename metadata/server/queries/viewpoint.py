@@ -1,4 +1,4 @@
-"""The client's view of the cluster: its nodes, and their endpoints.
+"""The client's view of the cluster: its nodes, and their endpoints (pure).
 
 A client has connected to one listener and must be able to reach every returned node through the listener of the same
 name. At a broker it sees the unfenced brokers with that listener (Kafka's rule), and the responding broker as the
