@@ -13,7 +13,7 @@ import attrs
 
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import Watcher, ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     NO_KRAFT_EPOCH,
     ControllerZnode,
@@ -107,7 +107,7 @@ async def _holder(zookeeper: ZooKeeper, watch: Watcher) -> Znode | None:
 def _words(holder: Znode) -> str:
     try:
         seat = decode_controller(holder.data)
-    except FormError as error:
+    except ZnodeFormatError as error:
         return f"{CONTROLLER} cannot be parsed ({error}); remove it if no controller is active"
     if seat.kraft_epoch != NO_KRAFT_EPOCH:
         return f"controller {seat.broker_id} of a quorum is active, in epoch {seat.kraft_epoch}"

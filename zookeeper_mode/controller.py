@@ -41,7 +41,7 @@ from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.live_tree import read_tree
@@ -242,7 +242,7 @@ class ZooKeeperController:
         while True:
             try:
                 ok = await self._claim_and_lead()
-            except (ZooKeeperError, FormError, ReplayError) as error:
+            except (ZooKeeperError, ZnodeFormatError, ReplayError) as error:
                 _log.warning("cannot serve as the controller", why=str(error))
                 ok = False
             except Exception as error:  # noqa: BLE001  the next attempt loads everything from ZooKeeper again

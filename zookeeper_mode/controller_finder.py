@@ -15,7 +15,7 @@ from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import NO_KRAFT_EPOCH, decode_broker, decode_controller
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, Znode, ZooKeeperError
 from quorate.zookeeper_mode.migrating_broker import QuorumFollower
@@ -93,7 +93,7 @@ class ControllerFinder:
             broker_id = found.broker_id
             node = await self._zookeeper.get(f"{paths.BROKER_IDS}/{broker_id}")
             broker = decode_broker(node.data)
-        except FormError as error:
+        except ZnodeFormatError as error:
             _log.warning("cannot parse /controller", why=str(error))
             return LeaderAndEpoch(epoch)
         except ZooKeeperError as error:

@@ -49,7 +49,7 @@ from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.features import UpdateFeaturesRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records import AnyDataRecord, RegisterBrokerRecord
-from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, refuse_unwritable
+from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 
 MAX_OPERATIONS_PER_TURN: Final = 128
@@ -168,7 +168,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         self.image = image
         """The last image that is written to ZooKeeper."""
         self.limits = ZnodeLimits(config.password_encoder_secret, config.jute_maxbuffer)
-        self._validate = partial(refuse_unwritable, limits=self.limits, when="In ZooKeeper mode")
+        self._validate = partial(reject_unwritable, limits=self.limits, when="In ZooKeeper mode")
         self._live: Mapping[NodeId, RegisterBrokerRecord] | None = None
         self._alone = RequestQueue()
         self._turn: Turn | None = None

@@ -31,9 +31,9 @@ from quorate.metadata.records import (
     features,
 )
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerZnode
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -190,7 +190,7 @@ def _topic_ids(tree: dict[str, Znode], rng: random.Random) -> Iterator[tuple[tup
         node = tree[path]
         try:
             topic = decode_topic(node.data)
-        except FormError:
+        except ZnodeFormatError:
             continue  # the reader reports it
         if topic.topic_id is None:
             data = encode_topic(attrs.evolve(topic, topic_id=random_uuid(rng)))

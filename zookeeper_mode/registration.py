@@ -17,7 +17,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     BrokerListener,
     BrokerZnode,
@@ -76,7 +76,7 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, named: str |
     node = await zookeeper.get(paths.CLUSTER_ID)
     try:
         found = decode_cluster_id(node.data)
-    except FormError as error:
+    except ZnodeFormatError as error:
         raise CannotRegister(
             f"{paths.CLUSTER_ID} holds no cluster id: {error}\n"
             "  what to do: see that zookeeper.connect names the right path behind its hosts"

@@ -17,7 +17,7 @@ from quorate.metadata.records import RegisterBrokerRecord
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import BrokerNode
 from quorate.metadata.zookeeper.znodes import ErrorCode, Result, ZooKeeperError
@@ -157,7 +157,7 @@ class Watcher:
                     continue
                 try:
                     znode = decode_broker(node.data)
-                except FormError as error:
+                except ZnodeFormatError as error:
                     _log.warning("cannot parse a broker's znode", path=node.path, why=str(error))
                     continue
                 brokers[broker_id] = BrokerNode(id=broker_id, epoch=node.stat.czxid, znode=znode)

@@ -22,7 +22,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, partition_state
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_state
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Write
+from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Write
 from quorate.metadata.zookeeper.znodes import (
     MAX_ZNODE_BYTES,
     Check,
@@ -87,7 +87,7 @@ class KnownZnodes:
     def around(self, write: Write) -> Tree:
         """The part of the tree that `Write.resolved` needs."""
         found: dict[str, Znode] = {}
-        announced = [step.prefix for step in write.steps if isinstance(step, Announce)]
+        announced = [step.prefix for step in write.steps if isinstance(step, Notify)]
         for path in (*write.paths, *announced):
             while path != "/" and path not in found:
                 if path in self._names:

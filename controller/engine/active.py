@@ -62,7 +62,7 @@ from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.server.shared_ids import first_address, shared_ids
-from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, refuse_unwritable
+from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
 
 MAX_OPERATIONS_PER_TURN: Final = 128
 MAX_RECORDS_PER_TURN: Final = 2_500
@@ -118,7 +118,7 @@ class _Leadership(Operations[UncommittedState]):
         if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
             limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
             for one in groups:
-                refuse_unwritable(
+                reject_unwritable(
                     one.delta.image, one.image, one.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
                 )
         return groups

@@ -17,7 +17,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import METADATA_VERSION
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     decode_cluster_id,
@@ -367,5 +367,5 @@ def _decoded(tree: Tree, path: str, decode: Any) -> Any:
         return None
     try:
         return decode(node.data)
-    except FormError:
+    except ZnodeFormatError:
         return None

@@ -21,7 +21,7 @@ from quorate.metadata.ids import Epoch, uuid_to_text
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
@@ -212,7 +212,7 @@ async def claim(
         )
     try:
         zk_epoch = decode_controller_epoch(found.epoch.data)
-    except FormError as error:
+    except ZnodeFormatError as error:
         raise ClaimRefused(
             f"{paths.CONTROLLER_EPOCH} cannot be read: {error}. Nothing was written."
         ) from None

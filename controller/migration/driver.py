@@ -44,7 +44,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, Reading
 from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import MOST_BYTES, MOST_OPS, Write
+from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS, Write
 from quorate.metadata.zookeeper.znodes import Op, Tree, ZooKeeperError
 
 _S = DriverState
@@ -482,8 +482,8 @@ class MigrationDriver:
         size = 0
         for write in changes:
             progress = self.status.begin(write.category.value, 1, self._now_ms())
-            bulk = write.bulk
-            if gathered and (len(gathered) + len(write.ops) > MOST_OPS or size + bulk > MOST_BYTES):
+            bulk = write.size_bytes
+            if gathered and (len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + bulk > MAX_WRITE_BYTES):
                 await self._transact(held, gathered)
                 gathered, size = [], 0
             gathered += write.ops

@@ -22,7 +22,7 @@ from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     NO_KRAFT_EPOCH,
@@ -109,7 +109,7 @@ def _data(node: Znode | None) -> bytes:
 def _read(node: Znode | None, decode: Callable[[bytes | None], T]) -> T | None:
     try:
         return decode(node.data) if node is not None and node.data else None
-    except FormError:
+    except ZnodeFormatError:
         return None
 
 

@@ -8,7 +8,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
@@ -92,7 +92,7 @@ def _is_kafkas(znode: Znode) -> bool:
         return False  # loaded from a dump: no process has a session
     try:
         return LIGHTWEIGHT not in decode_broker(znode.data).features
-    except FormError:
+    except ZnodeFormatError:
         return False  # the reader reports it
 
 

@@ -72,7 +72,7 @@ class Reconciler:
         options = ReadOptions(metadata_version=level, secrets=self.secrets)
         reading: Reading = await self.apart(partial(read, tree, options))
         self._kept = reading.kept
-        self.status.kept = tuple({"path": one.path, "words": one.words} for one in reading.left_there())
+        self.status.kept = tuple({"path": one.path, "words": one.words} for one in reading.kept_issues())
         return tree, reading
 
     async def _held_still(self, zk: ZooKeeper, tree: Tree) -> Tree:

@@ -20,7 +20,7 @@ from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.kafka_znodes.layout import has_place, quota_settings
+from quorate.metadata.zookeeper.kafka_znodes.layout import is_storable, quota_settings
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.security import acl_node, why_no_acl_node
 
@@ -236,11 +236,11 @@ def keys_without_form(image: MetadataImage, with_secret: bool) -> frozenset[tupl
 
 def _without_form(image: MetadataImage, with_secret: bool) -> Iterator[tuple[Category, str]]:
     for entity, quotas in image.quotas.entities():
-        writable = quota_settings(entity, quotas) if has_place(entity) else {}
+        writable = quota_settings(entity, quotas) if is_storable(entity) else {}
         for key in quotas.keys() - writable.keys():
             yield Category.QUOTAS, f"{entity_key(dict(entity))} {key}"
     for user, mechanism in image.credentials.by_user:
-        if not has_place((("user", user),)):
+        if not is_storable((("user", user),)):
             yield Category.CREDENTIALS, credential_key(user, mechanism)
     for acl in image.acls.by_id.values():
         if why_no_acl_node(acl_node(acl)) is not None:

@@ -23,9 +23,9 @@ from quorate.controller.migration.rows import (
 )
 from quorate.controller.migration.znode_rows import model_of_tree
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
-from quorate.metadata.zookeeper.kafka_znodes.places import category_of
 from quorate.metadata.zookeeper.znodes import Tree
 
 

@@ -25,7 +25,7 @@ from quorate.controller.migration.rows import (
     ids,
     partition_key,
 )
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret
@@ -90,7 +90,7 @@ class _TreeModel:
             node = self.tree[f"{folder}/{name}"]
             try:
                 look(name, node)
-            except (ValueError, KeyError, TypeError, AttributeError, FormError) as error:
+            except (ValueError, KeyError, TypeError, AttributeError, ZnodeFormatError) as error:
                 self.made.unreadable.append((node.path, _reason(error)))
 
     def _put(self, category: Category, key: str, node: Znode, **fields: Any) -> None:
@@ -165,7 +165,7 @@ class _TreeModel:
                 owner = f"{broker_key('' if name == '<default>' else name)} {key}"
                 try:
                     shown = self._shown(owner, key, value)
-                except FormError as error:
+                except ZnodeFormatError as error:
                     self.made.unreadable.append((node.path, f"{key}: {error}"))
                 else:
                     self._put(Category.BROKER_CONFIGS, owner, node, value=shown)
@@ -176,11 +176,11 @@ class _TreeModel:
     def _shown(self, owner: str, key: str, value: str) -> str:
         if "encryptedPassword:" not in value:
             return self.hide(owner, value) if is_password(key) else value
-        problem = FormError("no-secret", "it is encrypted, and no secret was given")
+        problem = ZnodeFormatError("no-secret", "it is encrypted, and no secret was given")
         for secret in self.secrets:
             try:
                 return self.hide(owner, decode_secret(value, secret))
-            except FormError as error:
+            except ZnodeFormatError as error:
                 problem = error
         raise problem
 
@@ -326,4 +326,6 @@ def _hidden(text: str) -> str:
 
 def _reason(error: Exception) -> str:
     """The error without the value, which may be a secret."""
-    return str(error) if isinstance(error, FormError) else f"it cannot be read ({type(error).__name__})"
+    return (
+        str(error) if isinstance(error, ZnodeFormatError) else f"it cannot be read ({type(error).__name__})"
+    )

@@ -327,8 +327,8 @@ class KazooZooKeeper:
     def state(self) -> SessionState:
         return self._state
 
-    def on_state(self, tell: Callable[[SessionState], None]) -> None:
-        self._listeners.append(tell)
+    def on_state(self, listener: Callable[[SessionState], None]) -> None:
+        self._listeners.append(listener)
 
     async def get(self, path: str, watch: Watcher | None = None) -> Znode:
         data, stat = await self._call(path, self._client.get_async, path, self._watcher(watch))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes.guards import KafkaAcls
+from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
 _SASL: Final = ("mechanism", "username", "password")
 _SASL_PREFIX: Final = "quorate.zookeeper.sasl."

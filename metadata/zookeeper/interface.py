@@ -58,8 +58,8 @@ class ZooKeeper(Protocol):
     @property
     def state(self) -> SessionState: ...
 
-    def on_state(self, tell: Callable[[SessionState], None]) -> None:
-        """`tell` is called in the event loop's thread at each change of `state`."""
+    def on_state(self, listener: Callable[[SessionState], None]) -> None:
+        """`listener` is called in the event loop's thread at each change of `state`."""
         ...
 
     async def get(self, path: str, watch: Watcher | None = None) -> Znode:

@@ -11,8 +11,8 @@ import attrs
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.kafka_znodes.places import category_of
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 
 T = TypeVar("T")

@@ -39,7 +39,7 @@ from quorate.metadata.zookeeper.frames import Frames
 from quorate.metadata.zookeeper.journal import Journal, Recovered, open_journal
 from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, read_connect
 from quorate.metadata.zookeeper.service import Client, ZooKeeperService
-from quorate.metadata.zookeeper.snapshot import SnapshotDrawing
+from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import TICK_MS, ServerState
 
 _CONNECT_S: Final = 10.0
@@ -374,7 +374,7 @@ class ZooKeeperServer:
 
     async def _write_snapshot_file(self) -> None:
         file = self.journal.open_snapshot()
-        drawing = SnapshotDrawing(self.service.state)
+        drawing = SnapshotEncoder(self.service.state)
         began = trio.current_time()
         try:
             position = 0

@@ -14,7 +14,7 @@ from quorate.metadata.zookeeper.records import write_node, write_session
 from quorate.metadata.zookeeper.state import ServerState
 
 
-class SnapshotDrawing:
+class SnapshotEncoder:
     """Active until `next_frame` returns None, or `give_up`."""
 
     def __init__(self, state: ServerState[Any]) -> None:

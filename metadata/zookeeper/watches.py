@@ -46,15 +46,6 @@ class WatchTable(Generic[W]):
         for watcher in [watcher for watcher in self._paths if meant(watcher)]:
             self.forget(watcher)
 
-    def take_from(self, other: "WatchTable[W]") -> None:
-        """Adds the watches of another table after its own."""
-        for path, waiting in other._data.items():
-            for watcher in waiting:
-                self.watch_data(path, watcher)
-        for path, waiting in other._child.items():
-            for watcher in waiting:
-                self.watch_children(path, watcher)
-
     def count(self) -> int:
         return sum(map(len, self._data.values())) + sum(map(len, self._child.values()))
 

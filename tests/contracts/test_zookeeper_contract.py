@@ -14,7 +14,7 @@ import trio
 
 from quorate.metadata.zookeeper.client import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes.guards import KafkaAcls
+from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 from quorate.metadata.zookeeper.znodes import (
     Check,
     Create,

@@ -18,10 +18,10 @@ import trio
 from kazoo.client import KazooClient
 
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from quorate.metadata.zookeeper.server import running_server
 from tests.e2e.java.artifacts import QUICK_START, class_path
+from tests.metadata.zookeeper.faulty import FaultyServer
 
 TICK_MS: Final = 200
 """So that sessions can be awaited: they end within 2 to 20 of them."""
@@ -40,7 +40,7 @@ class Ensemble(Protocol):
 
 class Embedded:
     def __init__(self) -> None:
-        self._server = EmbeddedServer(tick_ms=TICK_MS)
+        self._server = FaultyServer(tick_ms=TICK_MS)
 
     @contextlib.asynccontextmanager
     async def connect(self) -> AsyncIterator[ZooKeeper]:

@@ -11,9 +11,9 @@ from quorate.metadata.protocol import acls, credentials, quotas, tokens, topics
 from quorate.metadata.protocol.table import holds_error
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Writer
+from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Writer
 from tests.controller.migration.test_driver import copied
 from tests.extremes.client import SETTINGS, Client
 from tests.extremes.scenarios import BROKER, CLIENT_METRICS, acl, alter, create, credential, quota
@@ -144,7 +144,7 @@ async def test_a_znode_that_an_earlier_release_accepted_is_named_and_can_shrink(
 
 
 def test_a_notification_stays_in_the_multi_of_a_large_change():
-    steps = [Put("/config/large", bytes(900_000)), Announce("/config/changes/change_", b"large")]
+    steps = [Put("/config/large", bytes(900_000)), Notify("/config/changes/change_", b"large")]
 
     (write,) = Writer(ChildIndex({})).write(Category.BROKER_CONFIGS, steps)
 

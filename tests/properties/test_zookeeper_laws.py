@@ -14,11 +14,11 @@ from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.paths import child_of, parent_of
 from quorate.metadata.zookeeper.pending_write import SetAcl, Write
 from quorate.metadata.zookeeper.records import read_nodes, read_sessions, write_transaction
-from quorate.metadata.zookeeper.snapshot import SnapshotDrawing
+from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import Committed, ServerState
 from quorate.metadata.zookeeper.transactions import Transaction
-from quorate.metadata.zookeeper.tree import copy_of
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, MultiFailed, SetData, ZooKeeperError
+from tests.metadata.zookeeper.faulty import copy_of
 
 SESSIONS_HERE: Final = (1, 2)
 State = ServerState[Any]
@@ -183,7 +183,7 @@ def test_a_snapshot_shows_the_moment_of_its_beginning(
     state = begun()
     play(state, before)
     expected = picture(state)
-    drawing = SnapshotDrawing(state)
+    drawing = SnapshotEncoder(state)
     file = b""
     left = list(during)
     while (part := drawing.next_frame(at_once)) is not None:

@@ -17,10 +17,10 @@ from quorate.metadata.protocol import acls, cluster, configs, log_dirs
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.config.settings import RawSettings
 from quorate.metadata.server.startup import Running
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
+from tests.metadata.zookeeper.faulty import FaultyServer
 
 TIMEOUT_MS = 20_000
 
@@ -29,7 +29,7 @@ TIMEOUT_MS = 20_000
 class Brokers:
     """Started, each with its own session."""
 
-    server: EmbeddedServer
+    server: FaultyServer
     nursery: trio.Nursery
     running: dict[int, Running] = attrs.Factory(dict)
     stops: dict[int, trio.Event] = attrs.Factory(dict)
@@ -74,7 +74,7 @@ class Brokers:
 @pytest.fixture
 async def two(nursery: trio.Nursery) -> Brokers:
     """The first one is the controller."""
-    brokers = Brokers(EmbeddedServer(), nursery)
+    brokers = Brokers(FaultyServer(), nursery)
     for broker_id in (1, 2):
         await brokers.start(broker_id, num_partitions=str(broker_id))
     await both_are_known(brokers)
@@ -170,7 +170,7 @@ async def test_acls_count_at_the_controller_whichever_broker_is_asked(
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
     }
-    brokers = Brokers(EmbeddedServer(), nursery)
+    brokers = Brokers(FaultyServer(), nursery)
     for broker_id in (1, 2):
         await brokers.start(broker_id, **guarded)
     await both_are_known(brokers)

@@ -15,13 +15,13 @@ from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.records import NO_LEADER
-from quorate.metadata.zookeeper.embedded import Call, EmbeddedServer, Fault
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, encode_controller
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from quorate.metadata.zookeeper.znodes import Create, Delete, SetData
 from quorate.zookeeper_mode.claim import Taken, claim_controller
 from quorate.zookeeper_mode.core import CHANGES
+from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.zookeeper_mode.world import SESSION_MS, Broker, Moved, World, same_but_for_ids, until, world
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -112,7 +112,7 @@ async def test_a_controller_that_leaves_in_order_resigns_at_once(autojump_clock:
         first.scope.cancel()
 
         assert (await w.leader(other_than=first)).id == 2
-        assert w.server.lives(first.session.session_id)
+        assert w.server.is_alive(first.session.session_id)
 
 
 async def test_brokers_that_are_not_the_controller_say_so(autojump_clock: MockClock) -> None:
@@ -129,9 +129,9 @@ async def test_after_a_lost_connection_the_same_session_is_elected_again(
     """Its writes of before may be under way still: they must not pass the fence of the new claim."""
     async with world([1]) as w:
         leader = await w.leader()
-        leader.session.hold_back()
+        leader.session.disconnect()
         await until(lambda: not leader.controller.is_active)
-        leader.session.let_in()
+        leader.session.reconnect()
         await w.leader()
 
         assert (w.controller, w.data(paths.CONTROLLER_EPOCH)) == (1, b"2")
@@ -160,7 +160,7 @@ async def test_a_controller_znode_without_a_session_is_reported_and_not_replaced
     autojump_clock: MockClock,
 ) -> None:
     """A tree that was loaded from a dump has one; so might one whose controller is at work elsewhere."""
-    server = EmbeddedServer()
+    server = FaultyServer()
     client = server.connect()
     await client.create(paths.CONTROLLER, encode_controller(ControllerZnode(broker_id=1, timestamp_ms=0)))
     taken = await claim_controller(server.connect(), 2, 0, lambda _: None)
@@ -351,13 +351,13 @@ async def test_a_leader_that_is_cut_off_neither_reads_nor_writes(
     async with world() as w:
         first = await w.leader()
         await first.create("orders")
-        first.session.hold_back()
+        first.session.disconnect()
         with pytest.raises(Moved):
             await first.metadata("orders")
         w.server.advance(3 * SESSION_MS)
         second = await w.leader(other_than=first)
         await second.create("made-meanwhile", replicas=1)
-        first.session.let_in()
+        first.session.reconnect()
 
         with pytest.raises(Moved):
             await first.create("too-late", replicas=1)

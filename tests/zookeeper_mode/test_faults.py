@@ -10,9 +10,9 @@ from trio.testing import MockClock
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.zookeeper.embedded import Call, Fault
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from tests.metadata.zookeeper.faulty import Call, Fault
 from tests.sizes import size
 from tests.zookeeper_mode.test_controller import claim_by_hand
 from tests.zookeeper_mode.world import Moved, World, same_but_for_ids, until, world

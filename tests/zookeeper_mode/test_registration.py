@@ -7,17 +7,17 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
+from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 from tests.zookeeper_mode.world import until
 
 PATH = f"{paths.BROKER_IDS}/3"
 PATIENCE_S = 30.0
 
 
-def registration(session: EmbeddedZooKeeper) -> Registration:
+def registration(session: FaultyZooKeeper) -> Registration:
     return Registration(
         session,
         3,
@@ -33,7 +33,7 @@ def registration(session: EmbeddedZooKeeper) -> Registration:
 
 
 async def test_the_znode_is_version_5_made_without_data_and_then_set(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     broker = registration(session)
@@ -59,7 +59,7 @@ async def test_the_znode_is_version_5_made_without_data_and_then_set(autojump_cl
 
 
 async def test_what_must_be_there_is_made_with_null_data(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     await ensure_paths(session)
@@ -73,7 +73,7 @@ async def test_what_must_be_there_is_made_with_null_data(autojump_clock: MockClo
 async def test_the_first_broker_makes_the_clusters_id_and_the_others_find_it(
     autojump_clock: MockClock,
 ) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     one, other = server.connect(), server.connect()
     made = await find_cluster_id(one, random.Random(1))
 
@@ -82,7 +82,7 @@ async def test_the_first_broker_makes_the_clusters_id_and_the_others_find_it(
 
 
 async def test_a_cluster_id_that_a_file_says_is_made_or_compared(autojump_clock: MockClock) -> None:
-    session = EmbeddedServer().connect()
+    session = FaultyServer().connect()
     named, other = "MkU3OEVBNTcwNTJENDM2Qg", "IcRMzbN5rduY1wqmhU07KQ"
 
     assert await find_cluster_id(session, random.Random(1), named) == named
@@ -93,7 +93,7 @@ async def test_a_cluster_id_that_a_file_says_is_made_or_compared(autojump_clock:
 
 
 async def test_something_else_in_its_place_is_no_cluster_id(autojump_clock: MockClock) -> None:
-    session = EmbeddedServer().connect()
+    session = FaultyServer().connect()
     await session.create("/cluster")
     await session.create(paths.CLUSTER_ID, b"surprise")
 
@@ -102,7 +102,7 @@ async def test_something_else_in_its_place_is_no_cluster_id(autojump_clock: Mock
 
 
 async def test_after_the_end_of_its_session_it_registers_in_the_next_one(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     broker = registration(session)
@@ -121,7 +121,7 @@ async def test_after_the_end_of_its_session_it_registers_in_the_next_one(autojum
 
 async def test_a_znode_of_its_own_former_session_is_replaced_at_once(autojump_clock: MockClock) -> None:
     """The server may learn of the end of a session later than the client."""
-    server = EmbeddedServer()
+    server = FaultyServer()
     session, leftover = server.connect(), server.connect()
     await ensure_paths(session)
     broker = registration(session)
@@ -137,7 +137,7 @@ async def test_a_znode_of_its_own_former_session_is_replaced_at_once(autojump_cl
 
 
 async def test_an_operator_who_removes_the_znode_gets_it_back(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     broker = registration(session)
@@ -153,7 +153,7 @@ async def test_an_operator_who_removes_the_znode_gets_it_back(autojump_clock: Mo
 
 
 async def test_who_holds_the_id_is_waited_for_and_then_it_is_refused(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     other, session = server.connect(), server.connect()
     await ensure_paths(session)
     await other.create(PATH, b"somebody", ephemeral=True)
@@ -166,7 +166,7 @@ async def test_who_holds_the_id_is_waited_for_and_then_it_is_refused(autojump_cl
 
 
 async def test_a_killed_brokers_session_is_waited_for(autojump_clock: MockClock) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     killed, session = server.connect(), server.connect()
     await ensure_paths(session)
     await killed.create(PATH, b"former self", ephemeral=True)
@@ -183,7 +183,7 @@ async def test_a_killed_brokers_session_is_waited_for(autojump_clock: MockClock)
 async def test_who_leaves_in_order_takes_its_znode_away_and_does_not_come_back(
     autojump_clock: MockClock,
 ) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     broker = registration(session)

@@ -5,17 +5,17 @@ import json
 import trio
 from trio.testing import MockClock
 
-from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.registration import ensure_path, ensure_paths
 from quorate.zookeeper_mode.users import UserFollower, needs_users
+from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 from tests.zookeeper_mode.world import until
 
 SCRAM = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
 
 
-async def announced(session: EmbeddedZooKeeper, user: str, config: dict[str, str]) -> None:
+async def announced(session: FaultyZooKeeper, user: str, config: dict[str, str]) -> None:
     """A user's znode, and the notification of its writer."""
     path = paths.user(user)
     data = json.dumps({"version": 1, "config": config}).encode()
@@ -26,8 +26,8 @@ async def announced(session: EmbeddedZooKeeper, user: str, config: dict[str, str
     await session.create(paths.CONFIG_CHANGE_PREFIX, b'{"version":2,"entity_path":"users"}', sequential=True)
 
 
-async def followed(nursery: trio.Nursery) -> tuple[EmbeddedZooKeeper, UserFollower]:
-    server = EmbeddedServer()
+async def followed(nursery: trio.Nursery) -> tuple[FaultyZooKeeper, UserFollower]:
+    server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
     await announced(session, "alice", {"SCRAM-SHA-512": SCRAM, "consumer_byte_rate": "1048576"})
@@ -82,16 +82,16 @@ async def test_tokens_are_followed_where_there_were_none_at_first(
 async def test_news_during_a_lost_connection_are_read_after_it(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     session, its_own = server.connect(), server.connect()
     await ensure_paths(session)
     follower = UserFollower(its_own)
     await nursery.start(follower.run)
-    its_own.hold_back()
+    its_own.disconnect()
     await announced(session, "bob", {"SCRAM-SHA-256": SCRAM})
     await trio.sleep(1)
     assert users(follower) == set()
-    its_own.let_in()
+    its_own.reconnect()
     await until(lambda: users(follower) == {"bob"})
 
 

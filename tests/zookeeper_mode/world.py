@@ -28,7 +28,6 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicState,
 )
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener, decode_controller
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -39,6 +38,7 @@ from quorate.zookeeper_mode.controller import ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.loading import Loaded, load
 from quorate.zookeeper_mode.registration import Registration, ensure_paths, find_cluster_id
+from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 
 SESSION_MS = 6_000
 LISTENER = "PLAINTEXT"
@@ -54,7 +54,7 @@ class Broker:
     """One broker: its session, its controller, and the means to end both."""
 
     id: int
-    session: EmbeddedZooKeeper
+    session: FaultyZooKeeper
     controller: ZooKeeperController
     registration: Registration
     scope: trio.CancelScope
@@ -162,7 +162,7 @@ def _call(sink: Any, frame: bytes) -> Call:
 class World:
     """A ZooKeeper and the brokers on it."""
 
-    def __init__(self, server: EmbeddedServer, nursery: trio.Nursery) -> None:
+    def __init__(self, server: FaultyServer, nursery: trio.Nursery) -> None:
         self.server = server
         self.nursery = nursery
         self.brokers: dict[int, Broker] = {}
@@ -198,7 +198,7 @@ class World:
         await until(lambda: self._queues(session))
         return broker
 
-    def _queues(self, session: EmbeddedZooKeeper) -> bool:
+    def _queues(self, session: FaultyZooKeeper) -> bool:
         owners = {
             node.stat.ephemeral_owner
             for path, node in self.server.znodes().items()
@@ -214,7 +214,7 @@ class World:
 
     def kill(self, broker: Broker) -> None:
         """The process is gone; its session ends at once."""
-        broker.session.hold_back()
+        broker.session.disconnect()
         broker.scope.cancel()
         self.server.expire(broker.session.session_id)
         del self.brokers[broker.id]
@@ -286,7 +286,7 @@ async def world(
 ) -> AsyncIterator[World]:
     """Brokers that were started one after the other, so that the first one leads."""
     async with trio.open_nursery() as nursery:
-        made = World(EmbeddedServer(tree), nursery)
+        made = World(FaultyServer(tree), nursery)
         for broker_id in brokers:
             await made.start(broker_id, **settings)
         await until(made.all_are_served)

@@ -26,7 +26,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_migration
 from quorate.metadata.zookeeper.znodes import Tree
@@ -154,7 +154,7 @@ def _phase(choice: PhaseChoice, tree: Tree) -> Phase:
         return Phase.COPIED
     try:
         migration = decode_migration(node.data)
-    except FormError:
+    except ZnodeFormatError:
         return Phase.COPIED
     return Phase.DUAL_WRITE if migration.is_copied else Phase.COPIED
 

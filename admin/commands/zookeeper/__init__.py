@@ -5,10 +5,10 @@ from quorate.admin.cli.lazy import Entry, lazy_group
 app = lazy_group(
     (
         Entry("start", "Runs a standalone ZooKeeper server.", "zookeeper.start:start"),
-        Entry("dump", "Dumps the whole tree to a file: paths, data, stats.", "zookeeper.look:dump"),
-        Entry("load", "Loads a dump into an empty ensemble or chroot.", "zookeeper.look:load"),
-        Entry("ls", "Lists the children of a znode, with their stats.", "zookeeper.look:ls"),
-        Entry("get", "Prints a znode's data and stat.", "zookeeper.look:get"),
+        Entry("dump", "Dumps the whole tree to a file: paths, data, stats.", "zookeeper.tree:dump"),
+        Entry("load", "Loads a dump into an empty ensemble or chroot.", "zookeeper.tree:load"),
+        Entry("ls", "Lists the children of a znode, with their stats.", "zookeeper.tree:ls"),
+        Entry("get", "Prints a znode's data and stat.", "zookeeper.tree:get"),
     ),
     help="Run a ZooKeeper server; browse, dump and load an ensemble.",
     add_completion=False,

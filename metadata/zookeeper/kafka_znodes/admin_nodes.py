@@ -5,7 +5,7 @@ from typing import Any
 
 import attrs
 
-from quorate.metadata.zookeeper.kafka_znodes.forms import (
+from quorate.metadata.zookeeper.kafka_znodes.formats import (
     brokers,
     decoded,
     integer,
@@ -25,7 +25,7 @@ def decode_reassignment(data: bytes | None) -> dict[TopicPartition, tuple[int, .
     """`/admin/reassign_partitions`: partition -> its target replicas.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version_of(members, 1, 1)
@@ -38,7 +38,7 @@ def decode_partitions(data: bytes | None) -> tuple[TopicPartition, ...]:
     """`/admin/preferred_replica_election`, and children of `/isr_change_notification`.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version_of(members, 1, 1)

@@ -10,9 +10,9 @@ from typing import Final
 import attrs
 
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.configs import client_config, decode_config
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 
 
 @attrs.frozen
@@ -66,7 +66,7 @@ class Clients:
 
     entities: list[Entity] = attrs.Factory(list)
     """Users, clients, (user, client) pairs, IPs: in the order of Kafka's migration, each sorted."""
-    malformed: list[tuple[str, FormError]] = attrs.Factory(list)
+    malformed: list[tuple[str, ZnodeFormatError]] = attrs.Factory(list)
     """Znodes with invalid names."""
     second: dict[str, str] = attrs.Factory(dict)
     """Duplicate znode -> the effective one of the same entity: `a b` -> `a%20b`."""
@@ -95,7 +95,7 @@ def _named(family: ChildIndex, folder: str, found: Clients) -> Iterator[tuple[st
     for node in family.children(folder):
         try:
             nodes.setdefault(paths.entity_name(node), []).append(node)
-        except FormError as error:
+        except ZnodeFormatError as error:
             found.malformed.append((f"{folder}/{node}", error))
     for name, same in nodes.items():
         counts = paths.entity_node(name) if paths.entity_node(name) in same else same[0]
@@ -109,7 +109,7 @@ def kept_in(family: ChildIndex, clients: Clients) -> Kept:
     for entity in clients.entities:
         try:
             there = decode_config(family.data(entity.path))
-        except FormError:
+        except ZnodeFormatError:
             continue
         ignored = client_config(there, entity.quota_type, may_log_in=entity.may_log_in).ignored
         if ignored:

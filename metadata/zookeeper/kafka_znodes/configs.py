@@ -15,10 +15,10 @@ import attrs
 from quorate.metadata.configs.keys import java_double
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
-from quorate.metadata.zookeeper.kafka_znodes.forms import (
+from quorate.metadata.zookeeper.kafka_znodes.formats import (
     INT32_MAX,
     INT64_MAX,
-    FormError,
+    ZnodeFormatError,
     decoded,
     encoded,
     submap,
@@ -53,7 +53,7 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
     """The settings in a znode below `/config`; empty for null data or without a member `config`.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     if data is None:
         return {}
@@ -62,7 +62,7 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
     settings = submap(members, "config")
     for key, value in settings.items():
         if not isinstance(value, str):
-            raise FormError("wrong-type", f"the value of {key!r} is no text: {value!r}")
+            raise ZnodeFormatError("wrong-type", f"the value of {key!r} is no text: {value!r}")
     return settings
 
 
@@ -118,8 +118,8 @@ def client_config(settings: Mapping[str, str], quota_type: str, *, may_log_in: b
             elif may_log_in:
                 credentials[mechanism] = decode_credential(value)
             else:
-                raise FormError("misplaced-credential", f"{key} is only valid for a named user")
-        except FormError as error:
+                raise ZnodeFormatError("misplaced-credential", f"{key} is only valid for a named user")
+        except ZnodeFormatError as error:
             bad.append(BadValue(key, error.code, str(error)))
     return ClientConfig(quotas, credentials, tuple(bad), ignored)
 
@@ -129,7 +129,7 @@ def _why_ignored(quota_type: str, key: str, value: str) -> str | None:
     `Long.parseLong` and `Integer.parseInt`, which reject `10.5`.
 
     Raises:
-        FormError: no number, or no quota.
+        ZnodeFormatError: no number, or no quota.
     """
     keys = QUOTA_KEYS[quota_type]
     if key.upper().startswith("SCRAM-"):
@@ -146,14 +146,14 @@ def quota_value(key: str, value: str) -> float:
     """A quota as Java's Double reads it.
 
     Raises:
-        FormError: no finite number.
+        ZnodeFormatError: no finite number.
     """
     if key.upper().startswith("SCRAM-"):
-        raise FormError("unknown-mechanism", f"{key} is no mechanism that Kafka knows")
+        raise ZnodeFormatError("unknown-mechanism", f"{key} is no mechanism that Kafka knows")
     trimmed = value.strip(_BLANKS)
     number = float(trimmed.rstrip("dDfF")) if _DOUBLE.fullmatch(trimmed) else float("nan")
     if not abs(number) < float("inf"):
-        raise FormError("not-a-number", f"the quota {key} is no finite number: {value!r}")
+        raise ZnodeFormatError("not-a-number", f"the quota {key} is no finite number: {value!r}")
     return number
 
 
@@ -161,18 +161,18 @@ def quota_text(entity_type: str, key: str, value: float) -> str:
     """A quota as Kafka writes it.
 
     Raises:
-        FormError: a key that Kafka's ZooKeeper mode does not have, or a value that it cannot write.
+        ZnodeFormatError: a key that Kafka's ZooKeeper mode does not have, or a value that it cannot write.
     """
     keys = QUOTA_KEYS[entity_type]
     if key not in keys:
-        raise FormError("unknown-quota", f"Kafka has no quota {key} of an entity with {entity_type}")
+        raise ZnodeFormatError("unknown-quota", f"Kafka has no quota {key} of an entity with {entity_type}")
     highest = keys[key]
     if highest is None:
         return java_double(value)
     # Java's conversion stops at the largest number: 2**63 is what a float makes of 2**63 - 1.
     whole = max(min(math.floor(value + _EPSILON), highest), -highest - 1)
     if abs(float(whole) - value) > _EPSILON:
-        raise FormError(
+        raise ZnodeFormatError(
             "not-a-whole-number", f"the quota {key} is {value}, and in ZooKeeper it is a whole number"
         )
     return str(whole)
@@ -182,19 +182,21 @@ def decode_credential(value: str) -> ScramCredential:
     """`salt=…,stored_key=…,server_key=…,iterations=…`, binary parts in base64 (ScramCredentialUtils).
 
     Raises:
-        FormError: anything else; the text does not show the value.
+        ZnodeFormatError: anything else; the text does not show the value.
     """
     parts = {name: part for name, _, part in (one.partition("=") for one in value.split(","))}
     if parts.keys() != {"salt", "stored_key", "server_key", "iterations"} or value.count(",") != 3:
-        raise FormError("bad-credential", "a credential has salt, stored_key, server_key and iterations")
+        raise ZnodeFormatError(
+            "bad-credential", "a credential has salt, stored_key, server_key and iterations"
+        )
     if not _ITERATIONS.fullmatch(parts["iterations"]) or int(parts["iterations"]) > INT32_MAX:
-        raise FormError("bad-credential", "the iterations of a credential are no whole number")
+        raise ZnodeFormatError("bad-credential", "the iterations of a credential are no whole number")
     try:
         salt, stored, server = (
             base64.b64decode(parts[name], validate=True) for name in ("salt", "stored_key", "server_key")
         )
     except (binascii.Error, ValueError):
-        raise FormError("bad-credential", "a part of a credential is no base64") from None
+        raise ZnodeFormatError("bad-credential", "a part of a credential is no base64") from None
     return ScramCredential(
         salt=salt, stored_key=stored, server_key=server, iterations=int(parts["iterations"])
     )

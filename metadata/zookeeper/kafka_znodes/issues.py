@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 
 
 class Category(enum.StrEnum):
@@ -97,7 +97,7 @@ _KNOWN: Final[Mapping[tuple[Category, str], str]] = {
 
 
 def remedy_for(category: Category, code: str) -> str:
-    """`code`: of the `FormError`."""
+    """`code`: of the `ZnodeFormatError`."""
     return _NEWER if code == "unknown-version" else _KNOWN.get((category, code), DAMAGED[category])
 
 
@@ -109,7 +109,7 @@ class IssueCollector:
     found: list[Issue] = attrs.Factory(list)
 
     def undecodable(
-        self, category: Category, path: str, error: FormError, left_out: str = "It is left out"
+        self, category: Category, path: str, error: ZnodeFormatError, left_out: str = "It is left out"
     ) -> None:
         """Adds a blocker, or in a lenient category a warning that names the effect."""
         remedy = remedy_for(category, error.code)

@@ -14,7 +14,7 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_credential, quota_text
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ProducerIdBlock
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
@@ -83,13 +83,13 @@ def client_path(entity: QuotaKey) -> str:
     """The znode of a quota entity.
 
     Raises:
-        FormError: ZooKeeper cannot store it.
+        ZnodeFormatError: ZooKeeper cannot store it.
     """
     parts = dict(entity)
     for name in parts.values():
         why = None if name is None else paths.why_no_node(paths.sanitized(name))
         if why is not None:
-            raise FormError("no-place", f"ZooKeeper takes no node for {why}")
+            raise ZnodeFormatError("no-place", f"ZooKeeper takes no node for {why}")
     match tuple(sorted(parts)):
         case ("user",):
             return paths.user(parts["user"])
@@ -100,14 +100,16 @@ def client_path(entity: QuotaKey) -> str:
         case ("ip",):
             return paths.ip(parts["ip"])
         case kinds:
-            raise FormError("no-place", f"Kafka's ZooKeeper mode has no quotas of {' and '.join(kinds)}")
+            raise ZnodeFormatError(
+                "no-place", f"Kafka's ZooKeeper mode has no quotas of {' and '.join(kinds)}"
+            )
 
 
-def has_place(entity: QuotaKey) -> bool:
+def is_storable(entity: QuotaKey) -> bool:
     """Whether ZooKeeper can store its quotas."""
     try:
         client_path(entity)
-    except FormError:
+    except ZnodeFormatError:
         return False
     return True
 
@@ -119,7 +121,7 @@ def quota_settings(entity: QuotaKey, quotas: Mapping[str, float]) -> dict[str, s
     for key in sorted(quotas):
         try:
             written[key] = quota_text(kind, key, quotas[key])
-        except FormError:
+        except ZnodeFormatError:
             continue
     return written
 
@@ -229,7 +231,7 @@ def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
         about = ", ".join(f"{kind} {'(default)' if name is None else name}" for kind, name in entity)
         try:
             client_path(entity)
-        except FormError as error:
+        except ZnodeFormatError as error:
             yield Unwritable(Category.QUOTAS, about, str(error))
             continue
         quotas = image.quotas.of(entity)
@@ -237,7 +239,7 @@ def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
         for key in sorted(quotas):
             try:
                 quota_text(kind, key, quotas[key])
-            except FormError as error:
+            except ZnodeFormatError as error:
                 yield Unwritable(Category.QUOTAS, about, str(error))
 
 

@@ -20,11 +20,11 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_config, quota_text
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
     client_path,
     client_settings,
-    has_place,
+    is_storable,
     topic_znode,
 )
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
@@ -72,7 +72,7 @@ class ZnodeLimits:
         return max(self.jute_maxbuffer, _KAFKAS_LISTING_BYTES) - REQUEST_OVERHEAD
 
 
-def refuse_unwritable(
+def reject_unwritable(
     before: MetadataImage, after: MetadataImage, changes: Changes, *, limits: ZnodeLimits, when: str
 ) -> None:
     """`when`: begins the message, and says why ZooKeeper matters.
@@ -117,12 +117,12 @@ def _clients(changes: Changes) -> Iterator[str]:
             for key, value in quotas.items():
                 if value is not None:
                     quota_text(kind, key, value)
-        except FormError as error:
+        except ZnodeFormatError as error:
             yield f"a quota ({error})"
     for (user, _), credential in changes.changed_credentials.items():
         try:
             client_path((("user", user),))
-        except FormError as error:
+        except ZnodeFormatError as error:
             if credential is not None:
                 yield f"a credential of {shortened(user)!r} ({error})"
 
@@ -167,7 +167,7 @@ def _changed_znodes(after: MetadataImage, changes: Changes, limit: int) -> Itera
 
 def _changed_entities(changes: Changes) -> Iterator[QuotaKey]:
     users = [(("user", user),) for user, _ in changes.changed_credentials]
-    return filter(has_place, dict.fromkeys([*changes.changed_quotas, *users]))
+    return filter(is_storable, dict.fromkeys([*changes.changed_quotas, *users]))
 
 
 def _nodes_of_new_acls(changes: Changes) -> Iterable[AclNode]:

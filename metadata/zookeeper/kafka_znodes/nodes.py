@@ -5,9 +5,9 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.zookeeper.kafka_znodes.forms import (
+from quorate.metadata.zookeeper.kafka_znodes.formats import (
     INT32_MAX,
-    FormError,
+    ZnodeFormatError,
     decimal,
     decoded,
     encoded,
@@ -31,7 +31,7 @@ _SECURITY_PROTOCOLS: Final = frozenset({"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "S
 def decode_cluster_id(data: bytes | None) -> str:
     """
     Raises:
-        FormError
+        ZnodeFormatError
     """
     return text(decoded(data), "id")
 
@@ -54,7 +54,7 @@ def decode_controller(data: bytes | None) -> ControllerZnode:
     """Versions 1 and 2.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     stamp = members.get("timestamp")
@@ -79,14 +79,16 @@ def encode_controller(controller: ControllerZnode) -> bytes:
 def decode_controller_epoch(data: bytes | None) -> int:
     """
     Raises:
-        FormError
+        ZnodeFormatError
     """
     if data is None:
-        raise FormError("no-data", "it has no data")
+        raise ZnodeFormatError("no-data", "it has no data")
     try:
         return decimal(data.decode("ascii"), "the controller's epoch", INT32_MAX)
     except UnicodeDecodeError:
-        raise FormError("not-a-number", f"the controller's epoch is no whole number: {data!r}") from None
+        raise ZnodeFormatError(
+            "not-a-number", f"the controller's epoch is no whole number: {data!r}"
+        ) from None
 
 
 def encode_controller_epoch(epoch: int) -> bytes:
@@ -119,12 +121,12 @@ def decode_broker(data: bytes | None) -> BrokerZnode:
     """Versions 1 to 5, and compatible newer ones.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version = integer(members, "version")
     if version < 1:
-        raise FormError("unknown-version", f"its version is {version}; the lowest is 1")
+        raise ZnodeFormatError("unknown-version", f"its version is {version}; the lowest is 1")
     stamp = members.get("timestamp")
     rack = members.get("rack")
     if rack is not None and not isinstance(rack, str):
@@ -174,10 +176,10 @@ def _endpoint(endpoint: str, protocols: Mapping[str, Any]) -> BrokerListener:
     name, scheme, address = endpoint.partition("://")
     host, colon, port = address.rpartition(":")
     if not scheme or not colon:
-        raise FormError("wrong-value", f"the endpoint {endpoint!r} is not NAME://HOST:PORT")
+        raise ZnodeFormatError("wrong-value", f"the endpoint {endpoint!r} is not NAME://HOST:PORT")
     protocol = protocols.get(name, name)
     if not isinstance(protocol, str) or protocol not in _SECURITY_PROTOCOLS:
-        raise FormError(
+        raise ZnodeFormatError(
             "wrong-value", f"the endpoint {endpoint!r} has no known security protocol: {protocol!r}"
         )
     number = decimal(port, f"the port of {endpoint!r}", INT32_MAX)
@@ -191,7 +193,7 @@ def _bracketed(host: str) -> str:
 
 def _range(name: str, value: Any) -> tuple[int, int]:
     if not isinstance(value, dict):
-        raise FormError("wrong-type", f"the feature {name!r} has no range of versions")
+        raise ZnodeFormatError("wrong-type", f"the feature {name!r} has no range of versions")
     return integer(value, "min_version"), integer(value, "max_version")
 
 
@@ -223,7 +225,7 @@ def decode_migration(data: bytes | None) -> MigrationZnode:
     """Version 0.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version_of(members, 0, 0)
@@ -259,7 +261,7 @@ def decode_producer_ids(data: bytes | None) -> ProducerIdBlock | None:
     """None: no block was allocated yet (null data).
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     if data is None:
         return None
@@ -268,7 +270,7 @@ def decode_producer_ids(data: bytes | None) -> ProducerIdBlock | None:
     first = decimal(text(members, "block_start"), "block_start")
     last = decimal(text(members, "block_end"), "block_end")
     if not 0 <= first <= last:
-        raise FormError("wrong-value", f"a block from {first} to {last} is none")
+        raise ZnodeFormatError("wrong-value", f"a block from {first} to {last} is none")
     return ProducerIdBlock(broker_id=integer(members, "broker"), first=first, last=last)
 
 

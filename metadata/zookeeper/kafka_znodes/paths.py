@@ -9,7 +9,7 @@ import string
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.paths import FORBIDDEN
 
 DEFAULT_ENTITY: Final = "<default>"
@@ -86,15 +86,15 @@ def desanitized(text: str) -> str:
     """Decodes a name in a path.
 
     Raises:
-        FormError: a `%` without two hexadecimal digits after it, or invalid UTF-8. (Java's decoder replaces the latter
-            by U+FFFD: two names could become one.)
+        ZnodeFormatError: a `%` without two hexadecimal digits after it, or invalid UTF-8. (Java's decoder replaces
+            the latter by U+FFFD: two names could become one.)
     """
     if _MALFORMED.search(text):
-        raise FormError("malformed-name", f"{text!r} has a % without two hexadecimal digits behind it")
+        raise ZnodeFormatError("malformed-name", f"{text!r} has a % without two hexadecimal digits behind it")
     try:
         return unquote_to_bytes(text.replace("+", " ")).decode()
     except UnicodeDecodeError:
-        raise FormError("malformed-name", f"{text!r} does not decode to UTF-8") from None
+        raise ZnodeFormatError("malformed-name", f"{text!r} does not decode to UTF-8") from None
 
 
 def entity_node(name: str | None) -> str:
@@ -106,7 +106,7 @@ def entity_name(node: str) -> str | None:
     """The user, client or IP of a node; None: the default of its type.
 
     Raises:
-        FormError: see `desanitized`.
+        ZnodeFormatError: see `desanitized`.
     """
     return None if node == DEFAULT_ENTITY else desanitized(node)
 

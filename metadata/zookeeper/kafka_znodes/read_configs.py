@@ -17,6 +17,7 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Entity, Kept, find_clients, kept_in
 from quorate.metadata.zookeeper.kafka_znodes.configs import (
     MECHANISM_NUMBERS,
@@ -25,8 +26,7 @@ from quorate.metadata.zookeeper.kafka_znodes.configs import (
     client_config,
     decode_config,
 )
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import INT64_MAX, FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import INT64_MAX, ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, ReadOptions
@@ -45,13 +45,13 @@ def opened(value: str, secrets: Iterable[str]) -> str:
     """Decrypts a value with the first of the secrets that fits.
 
     Raises:
-        FormError: none fits.
+        ZnodeFormatError: none fits.
     """
-    problem = FormError("no-secret", "it is encrypted, and no password.encoder.secret was given")
+    problem = ZnodeFormatError("no-secret", "it is encrypted, and no password.encoder.secret was given")
     for secret in secrets:
         try:
             return decode_secret(value, secret)
-        except FormError as error:
+        except ZnodeFormatError as error:
             problem = error
     raise problem
 
@@ -73,7 +73,7 @@ class ConfigsReader:
         default = [name for name in names if name == paths.DEFAULT_ENTITY]
         for name in sorted(set(names).difference(numbered, default)):
             path = f"{paths.BROKER_CONFIGS}/{name}"
-            error = FormError("malformed-name", f"{name!r} is no broker's id")
+            error = ZnodeFormatError("malformed-name", f"{name!r} is no broker's id")
             self.issues.undecodable(Category.BROKER_CONFIGS, path, error)
         for name in default + numbered:
             records = tuple(self._broker("" if name == paths.DEFAULT_ENTITY else name))
@@ -85,7 +85,7 @@ class ConfigsReader:
         path = paths.broker_config(name)
         try:
             settings = decode_config(self.family.data(path))
-        except FormError as error:
+        except ZnodeFormatError as error:
             self.issues.undecodable(Category.BROKER_CONFIGS, path, error)
             return
         for key in sorted(settings):
@@ -107,8 +107,8 @@ class ConfigsReader:
             self.issues.note(Category.BROKER_CONFIGS, path, "other-cipher", words)
         try:
             return opened(value, self.options.secrets)
-        except FormError as error:
-            named = FormError(error.code, f"{key}: {error}")
+        except ZnodeFormatError as error:
+            named = ZnodeFormatError(error.code, f"{key}: {error}")
             self.issues.undecodable(Category.BROKER_CONFIGS, path, named, "The key is left out")
             return None
 
@@ -130,7 +130,7 @@ class ConfigsReader:
     def _client(self, entity: Entity) -> Iterator[AnyDataRecord]:
         try:
             settings = decode_config(self.family.data(entity.path))
-        except FormError as error:
+        except ZnodeFormatError as error:
             self.issues.undecodable(Category.QUOTAS, entity.path, error)
             return
         config = client_config(settings, entity.quota_type, may_log_in=entity.may_log_in)
@@ -153,7 +153,7 @@ class ConfigsReader:
     def _add_issues(self, entity: Entity, config: ClientConfig) -> None:
         for bad in config.bad:
             category = Category.CREDENTIALS if bad.key in MECHANISM_NUMBERS else Category.QUOTAS
-            self.issues.undecodable(category, entity.path, FormError(bad.code, bad.words))
+            self.issues.undecodable(category, entity.path, ZnodeFormatError(bad.code, bad.words))
         for key, why in config.ignored.items():
             code = "unheeded-quota" if key in QUOTA_KEYS[entity.quota_type] else "unknown-quota"
             words = f"{why}: it has no effect. It is not copied, and stays in ZooKeeper"
@@ -166,8 +166,8 @@ class ConfigsReader:
         try:
             block = decode_producer_ids(self.family.data(path))
             if block is not None and block.last == INT64_MAX:
-                raise FormError("wrong-value", "all producer ids are used up")
-        except FormError as error:
+                raise ZnodeFormatError("wrong-value", "all producer ids are used up")
+        except ZnodeFormatError as error:
             words = "Ids would be allocated twice"
             self.issues.undecodable(Category.PRODUCER_IDS, path, error, words)
             return

@@ -11,8 +11,8 @@ from quorate.metadata.acls.permissions import Acl, Pattern
 from quorate.metadata.image.writer import acl_record
 from quorate.metadata.records import AnyDataRecord, DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
 from quorate.metadata.zookeeper.kafka_znodes.security import (
@@ -75,12 +75,12 @@ class SecurityReader:
     def _of(self, node: AclNode) -> Iterator[Acl]:
         try:
             entries = decode_acls(node, self.family.data(node.path))
-        except FormError as error:
+        except ZnodeFormatError as error:
             self.issues.undecodable(Category.ACLS, node.path, error, "All ACLs of this resource are left out")
             return
         for entry in entries:
             if entry.acl is None:
-                problem = entry.error or FormError("not-json", "an ACL cannot be decoded")
+                problem = entry.error or ZnodeFormatError("not-json", "an ACL cannot be decoded")
                 self.issues.undecodable(Category.ACLS, node.path, problem, "The ACL is left out")
                 continue
             if entry.error is not None:
@@ -102,8 +102,8 @@ class SecurityReader:
             try:
                 token_id, token = decode_token(data)
                 if token_id != name:
-                    raise FormError("wrong-value", f"its tokenId is {token_id!r}")
-            except FormError as error:
+                    raise ZnodeFormatError("wrong-value", f"its tokenId is {token_id!r}")
+            except ZnodeFormatError as error:
                 self.issues.undecodable(Category.TOKENS, path, error, "The token is left out")
                 continue
             record = DelegationTokenRecord(

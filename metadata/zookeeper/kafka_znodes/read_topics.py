@@ -20,9 +20,9 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import record_version
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import INT32_MAX, FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import INT32_MAX, ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.topics import (
@@ -86,7 +86,7 @@ class TopicsReader:
         path = paths.topic(name)
         try:
             topic = decode_topic(self.family.data(path))
-        except FormError as error:
+        except ZnodeFormatError as error:
             self.issues.undecodable(Category.TOPICS, path, error, "The topic is left out")
             return []
         topic_id = self._usable_id(name, topic)
@@ -102,14 +102,14 @@ class TopicsReader:
     def _usable_id(self, name: str, topic: TopicZnode) -> uuid.UUID | None:
         path, topic_id = paths.topic(name), topic.topic_id
         if topic_id is None:
-            error = FormError("no-topic-id", f"the topic {name} has no id")
+            error = ZnodeFormatError("no-topic-id", f"the topic {name} has no id")
             remedy = _START_A_BROKER
         elif topic_id.int < FIRST_FREE_UUID:
-            error = FormError("reserved-topic-id", f"the topic {name} has the reserved id {topic_id}")
+            error = ZnodeFormatError("reserved-topic-id", f"the topic {name} has the reserved id {topic_id}")
             remedy = _COPY_FIRST
         elif topic_id in self._ids:
             words = f"the topic {name} has the id {uuid_to_text(topic_id)}, and so has {self._ids[topic_id]}"
-            error, remedy = FormError("duplicate-topic-id", words), _COPY_FIRST
+            error, remedy = ZnodeFormatError("duplicate-topic-id", words), _COPY_FIRST
         else:
             self._ids[topic_id] = name
             return topic_id
@@ -158,7 +158,7 @@ class TopicsReader:
         path = paths.topic_config(name)
         try:
             settings = decode_config(self.family.data(path))
-        except FormError as error:
+        except ZnodeFormatError as error:
             words = "The topic is copied without configs"
             self.issues.undecodable(Category.TOPIC_CONFIGS, path, error, words)
             return
@@ -173,7 +173,7 @@ class TopicsReader:
             path = paths.topic_config(name)
             try:
                 keys = sorted(decode_config(self.family.data(path)))
-            except FormError as error:
+            except ZnodeFormatError as error:
                 words = "No topic has that name: nothing is lost"
                 self.issues.undecodable(Category.TOPIC_CONFIGS, path, error, words)
                 continue
@@ -212,7 +212,7 @@ class TopicsReader:
         if node is not None and node.data is not None:
             try:
                 return decode_state(node.data), node.stat.version
-            except FormError as error:
+            except ZnodeFormatError as error:
                 words = "The partition is copied as one without a state"
                 self.issues.undecodable(Category.PARTITIONS, path, error, words)
         self.defaulted.append((name, index))

@@ -11,8 +11,8 @@ import attrs
 
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.admin_nodes import decode_partitions, decode_reassignment
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
@@ -104,7 +104,7 @@ class _ClusterReader:
             return None
         try:
             return decode(node.data)
-        except FormError as error:
+        except ZnodeFormatError as error:
             self.issues.block(Category.CLUSTER, path, error.code, str(error), remedy)
             return None
 
@@ -124,7 +124,7 @@ class _ClusterReader:
         node = self.family.get(path)
         try:
             return decode(node.data) if node is not None and node.data else None
-        except FormError:
+        except ZnodeFormatError:
             return None
 
     def controller(self) -> ControllerZnode | None:
@@ -138,13 +138,13 @@ class _ClusterReader:
         for name in self.family.children(paths.BROKER_IDS):
             path = f"{paths.BROKER_IDS}/{name}"
             if not name.isdecimal():
-                error = FormError("malformed-name", f"{name!r} is no broker's id")
+                error = ZnodeFormatError("malformed-name", f"{name!r} is no broker's id")
                 self.issues.undecodable(Category.BROKERS, path, error)
                 continue
             node = self.family.tree[path]
             try:
                 znode = decode_broker(node.data)
-            except FormError as error:
+            except ZnodeFormatError as error:
                 self.issues.undecodable(Category.BROKERS, path, error, "The broker registers by itself")
                 znode = None
             found[int(name)] = BrokerNode(id=int(name), epoch=node.stat.czxid, znode=znode)
@@ -186,7 +186,7 @@ class _ClusterReader:
         try:
             decode(node.data)
             words = f"There are requested {what} that were not started: they are not copied"
-        except FormError as error:
+        except ZnodeFormatError as error:
             words = f"There are requested {what} that cannot be decoded: {error}. They are not copied"
         self.issues.warn(Category.CLUSTER, path, "request-dropped", words, remedy)
 

@@ -70,7 +70,7 @@ class Reading:
     def records(self) -> Iterator[AnyDataRecord]:
         return (record for batch in self.batches for record in batch.records)
 
-    def left_there(self) -> tuple[Issue, ...]:
+    def kept_issues(self) -> tuple[Issue, ...]:
         """The issues of `kept`."""
         return tuple(issue for issue in self.issues if issue.code in _OF_KEPT)
 

@@ -14,10 +14,10 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.clients import find_clients, kept_in
 from quorate.metadata.zookeeper.kafka_znodes.configs import client_config, decode_config, encode_config
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
     WriteOptions,
@@ -26,7 +26,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import (
     client_entities,
     client_path,
     client_settings,
-    has_place,
+    is_storable,
     partition_state,
     topic_znode,
 )
@@ -47,8 +47,8 @@ from quorate.metadata.zookeeper.kafka_znodes.topics import (
     encode_topic,
 )
 from quorate.metadata.zookeeper.kafka_znodes.writer import (
-    announce_config,
     client_steps,
+    config_notification,
     config_steps,
     producer_ids_step,
     removal,
@@ -56,7 +56,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writer import (
     token_steps,
     topic_creation,
 )
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Remove, Step, Write, Writer
+from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Remove, Step, Write, Writer
 from quorate.metadata.zookeeper.znodes import Tree
 
 T = TypeVar("T")
@@ -99,7 +99,7 @@ class _Reconciler:
             return None
         try:
             return decode(node.data)
-        except FormError:
+        except ZnodeFormatError:
             return None
 
     # ---- topics
@@ -167,7 +167,7 @@ class _Reconciler:
             has_topic = self._image.topics.by_name(name) is not None or self._family.exists(paths.topic(name))
             # An empty config without a topic is left as it is.
             if not has_topic and self._has_config(path):
-                yield from self._write(Category.TOPIC_CONFIGS, Remove(path), announce_config(path))
+                yield from self._write(Category.TOPIC_CONFIGS, Remove(path), config_notification(path))
         for topic in self._image.topics:
             path = paths.topic_config(topic.name)
             is_new = not self._family.exists(paths.topic(topic.name)) or self._is_gone(topic.name)
@@ -214,14 +214,14 @@ class _Reconciler:
             return value
         try:
             return decode_secret(value, self._options.secret)
-        except FormError:
+        except ZnodeFormatError:
             return None
 
     # ---- quotas, credentials, producer ids
 
     def _clients(self) -> Iterator[Write]:
         wanted: dict[str, None] = {}
-        for entity in filter(has_place, client_entities(self._image)):
+        for entity in filter(is_storable, client_entities(self._image)):
             path = client_path(entity)
             settings = client_settings(self._image, entity)
             if settings:
@@ -262,7 +262,7 @@ class _Reconciler:
                 yield from self._removed(pair, [pair], wanted)
             if self._is_obsolete(user, wanted):
                 emptied = Put(user, encode_config(self._kept.beside(user, {})))
-                yield from self._write(Category.QUOTAS, emptied, announce_config(user))
+                yield from self._write(Category.QUOTAS, emptied, config_notification(user))
         elif user in wanted:
             yield from self._removed(f"{user}/clients", pairs, wanted)
         else:
@@ -272,7 +272,7 @@ class _Reconciler:
         """Removes `path`, if any of its entities is obsolete."""
         obsolete = [one for one in entities if self._is_obsolete(one, wanted)]
         if obsolete:
-            announced = map(announce_config, obsolete)
+            announced = map(config_notification, obsolete)
             yield from self._write(Category.QUOTAS, removal(path, self._kept), *announced)
 
     def _is_obsolete(self, path: str, wanted: Mapping[str, None]) -> bool:
@@ -290,7 +290,7 @@ class _Reconciler:
                 block = decode_producer_ids(node.data)
                 if (0 if block is None else block.last + 1) == following:
                     return
-            except FormError:
+            except ZnodeFormatError:
                 pass
         elif following == 0:
             return
@@ -306,10 +306,10 @@ class _Reconciler:
                 entries = decode_acls(node, self._family.data(node.path))
                 if {entry.acl for entry in entries} == set(acls):
                     continue
-            except FormError:
+            except ZnodeFormatError:
                 pass
             put: Step = Put(node.path, encode_acls(acls)) if acls else Remove(node.path)
-            steps = [put, Announce(node.change_prefix, node.change)]
+            steps = [put, Notify(node.change_prefix, node.change)]
             yield from self._writer.write(Category.ACLS, steps)
 
     def _acl_nodes(self) -> Iterator[AclNode]:

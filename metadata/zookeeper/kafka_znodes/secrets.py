@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
 
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 
 Entropy = Callable[[int], bytes]
 """(count) -> that many cryptographically random bytes."""
@@ -59,7 +59,7 @@ def decode_secret(value: str, secret: str) -> str:
     """The clear text.
 
     Raises:
-        FormError: not the form of an encrypted value, an unknown cipher, or the wrong secret. No message
+        ZnodeFormatError: not the form of an encrypted value, an unknown cipher, or the wrong secret. No message
             contains the value.
     """
     parts = _parts(value)
@@ -69,11 +69,11 @@ def decode_secret(value: str, secret: str) -> str:
     try:
         clear = _DECIPHER[cipher](key, vector, encrypted, parts)
     except KeyError:
-        raise FormError(
+        raise ZnodeFormatError(
             "unknown-cipher", f"it is encrypted by {cipher!r}; {CBC} and {GCM} are known"
         ) from None
     except (ValueError, InvalidTag):
-        raise FormError("wrong-secret", "password.encoder.secret does not decrypt it") from None
+        raise ZnodeFormatError("wrong-secret", "password.encoder.secret does not decrypt it") from None
     return _checked(clear, parts)
 
 
@@ -111,10 +111,12 @@ def _key(parts: Mapping[str, str], secret: str) -> bytes:
     derivation = _DERIVATION.fullmatch(parts.get("keyFactoryAlgorithm", ""))
     if derivation is None:
         named = parts.get("keyFactoryAlgorithm")
-        raise FormError("unknown-cipher", f"its key is derived by {named!r}; PBKDF2WithHmacSHA… is known")
+        raise ZnodeFormatError(
+            "unknown-cipher", f"its key is derived by {named!r}; PBKDF2WithHmacSHA… is known"
+        )
     bits, iterations = _number(parts, "keyLength"), _number(parts, "iterations")
     if bits not in _KEY_BITS or not 0 < iterations <= _MOST_ITERATIONS:
-        raise FormError(
+        raise ZnodeFormatError(
             "bad-secret", f"{bits} bits or {iterations} iterations are not what AES or PBKDF2 takes"
         )
     salt = _bytes(parts, "salt")
@@ -148,7 +150,7 @@ def _checked(clear: bytes, parts: Mapping[str, str]) -> str:
     except UnicodeDecodeError:
         password = None
     if password is None or _utf16_length(password) != _number(parts, "passwordLength"):
-        raise FormError("wrong-secret", "password.encoder.secret does not decrypt it")
+        raise ZnodeFormatError("wrong-secret", "password.encoder.secret does not decrypt it")
     return password
 
 
@@ -160,7 +162,7 @@ def _utf16_length(text: str) -> int:
 def _number(parts: Mapping[str, str], name: str) -> int:
     value = parts.get(name, "")
     if not value.isdecimal() or len(value) > 9:
-        raise FormError("bad-secret", f"its {name} is no number")
+        raise ZnodeFormatError("bad-secret", f"its {name} is no number")
     return int(value)
 
 
@@ -168,7 +170,7 @@ def _bytes(parts: Mapping[str, str], name: str) -> bytes:
     try:
         return base64.b64decode(parts[name], validate=True)
     except (KeyError, binascii.Error, ValueError):
-        raise FormError("bad-secret", f"its {name} is missing, or no base64") from None
+        raise ZnodeFormatError("bad-secret", f"its {name} is missing, or no base64") from None
 
 
 def _base64(data: bytes) -> str:

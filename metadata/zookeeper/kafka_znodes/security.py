@@ -8,8 +8,8 @@ import attrs
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.image.security import DelegationToken
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import (
-    FormError,
+from quorate.metadata.zookeeper.kafka_znodes.formats import (
+    ZnodeFormatError,
     decoded,
     encoded,
     long,
@@ -84,14 +84,14 @@ class AclEntry:
     """One ACL of a znode, or its error; both if the operation is unknown."""
 
     acl: Acl | None
-    error: FormError | None = attrs.field(default=None, eq=False)
+    error: ZnodeFormatError | None = attrs.field(default=None, eq=False)
 
 
 def decode_acls(node: AclNode, data: bytes | None) -> list[AclEntry]:
     """The ACLs of a resource; null or empty data: none.
 
     Raises:
-        FormError: the znode as a whole is invalid.
+        ZnodeFormatError: the znode as a whole is invalid.
     """
     if not data:
         return []
@@ -104,7 +104,7 @@ def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:
     try:
         permission = text(members, "permissionType")
         if permission.lower() not in _PERMISSIONS:
-            raise FormError("unknown-permission", f"an ACL has the permission {permission!r}")
+            raise ZnodeFormatError("unknown-permission", f"an ACL has the permission {permission!r}")
         operation = text(members, "operation")
         acl = Acl(
             resource_type=node.resource_type,
@@ -116,12 +116,12 @@ def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:
             permission_type=_PERMISSIONS[permission.lower()],
         )
         if not acl.principal.partition(":")[1]:
-            raise FormError("bad-principal", f"the principal {acl.principal!r} is not TYPE:NAME")
-    except FormError as error:
+            raise ZnodeFormatError("bad-principal", f"the principal {acl.principal!r} is not TYPE:NAME")
+    except ZnodeFormatError as error:
         return AclEntry(None, error)
     if acl.operation == UNKNOWN:
         return AclEntry(
-            acl, FormError("unknown-operation", f"an ACL of {acl.principal} is for {operation!r}")
+            acl, ZnodeFormatError("unknown-operation", f"an ACL of {acl.principal} is for {operation!r}")
         )
     return AclEntry(acl)
 
@@ -144,7 +144,7 @@ def decode_token(data: bytes | None) -> tuple[str, DelegationToken]:
     """(id, token); versions 1 to 3. The HMAC is not stored: each node computes it from the id and the shared secret.
 
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version = version_of(members, 1, TOKEN_VERSION)
@@ -179,5 +179,5 @@ def encode_token(token_id: str, token: DelegationToken) -> bytes:
 def _principal(value: str) -> str:
     principal = paths.desanitized(value)
     if not principal.partition(":")[1]:
-        raise FormError("bad-principal", f"the principal {principal!r} is not TYPE:NAME")
+        raise ZnodeFormatError("bad-principal", f"the principal {principal!r} is not TYPE:NAME")
     return principal

@@ -11,8 +11,8 @@ import attrs
 
 from quorate.metadata.ids import uuid_from_text, uuid_to_text
 from quorate.metadata.records import RECOVERED, RECOVERING
-from quorate.metadata.zookeeper.kafka_znodes.forms import (
-    FormError,
+from quorate.metadata.zookeeper.kafka_znodes.formats import (
+    ZnodeFormatError,
     brokers,
     decimal,
     decoded,
@@ -55,7 +55,7 @@ class PartitionState:
 def decode_topic(data: bytes | None) -> TopicZnode:
     """
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     topic_id = members.get("topic_id")
@@ -86,13 +86,13 @@ def encode_topic(topic: TopicZnode) -> bytes:
 def decode_state(data: bytes | None) -> PartitionState:
     """
     Raises:
-        FormError
+        ZnodeFormatError
     """
     members = decoded(data)
     version_of(members, 1, 1)
     recovery = integer(members, "leader_recovery_state", RECOVERED)
     if recovery not in (RECOVERED, RECOVERING):
-        raise FormError("wrong-value", f"its leader_recovery_state is {recovery}; 0 and 1 are known")
+        raise ZnodeFormatError("wrong-value", f"its leader_recovery_state is {recovery}; 0 and 1 are known")
     return PartitionState(
         leader=integer(members, "leader"),
         leader_epoch=integer(members, "leader_epoch"),
@@ -120,7 +120,7 @@ def _uuid(value: str) -> uuid.UUID:
     try:
         return uuid_from_text(value)
     except ValueError as error:
-        raise FormError("wrong-value", f"its topic_id: {error}") from None
+        raise ZnodeFormatError("wrong-value", f"its topic_id: {error}") from None
 
 
 def _replicas(members: Mapping[str, Any], name: str) -> Replicas:
@@ -129,7 +129,7 @@ def _replicas(members: Mapping[str, Any], name: str) -> Replicas:
         for index, value in submap(members, name).items()
     }
     if any(index < 0 for index in found):
-        raise FormError("wrong-value", f"a partition in {name!r} has the negative number {min(found)}")
+        raise ZnodeFormatError("wrong-value", f"a partition in {name!r} has the negative number {min(found)}")
     return dict(sorted(found.items()))
 
 

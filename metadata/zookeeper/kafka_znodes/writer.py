@@ -19,7 +19,7 @@ from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_config, encode_config_change
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
     WriteOptions,
@@ -28,7 +28,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import (
     client_entities,
     client_path,
     client_settings,
-    has_place,
+    is_storable,
     partition_state,
     producer_id_block,
     topic_znode,
@@ -43,7 +43,7 @@ from quorate.metadata.zookeeper.kafka_znodes.security import (
     why_no_acl_node,
 )
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_state, encode_topic
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Remove, Step, Write, Writer
+from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Remove, Step, Write, Writer
 
 
 def writes(
@@ -136,7 +136,7 @@ class ImageWriter:
             if why_no_acl_node(node) is None:
                 acls = every.get(node, [])
                 put: Step = Put(node.path, encode_acls(acls)) if acls else Remove(node.path)
-                steps = [put, Announce(node.change_prefix, node.change)]
+                steps = [put, Notify(node.change_prefix, node.change)]
                 yield from self._writer.write(Category.ACLS, steps)
 
     def _tokens(self, changes: Changes) -> Iterator[Write]:
@@ -188,34 +188,34 @@ def has_another_state(before: PartitionRegistration | None, after: PartitionRegi
 
 def config_steps(path: str, settings: Mapping[str, str]) -> list[Step]:
     """Writes the configs of a topic or broker; an empty znode stays, as in Kafka."""
-    return [Put(path, encode_config(settings)), announce_config(path)]
+    return [Put(path, encode_config(settings)), config_notification(path)]
 
 
-def announce_config(path: str) -> Announce:
+def config_notification(path: str) -> Notify:
     """The notification for a znode below `/config`."""
-    return Announce(paths.CONFIG_CHANGE_PREFIX, encode_config_change(path.removeprefix(f"{paths.CONFIG}/")))
+    return Notify(paths.CONFIG_CHANGE_PREFIX, encode_config_change(path.removeprefix(f"{paths.CONFIG}/")))
 
 
 def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Step]:
     """Writes an entity's znode with all its settings; removes it, and empty parents, if there are none."""
     try:
         path = client_path(entity)
-    except FormError:
+    except ZnodeFormatError:
         return []
     settings = client_settings(after, entity)
     if settings:
-        return [Put(path, encode_config(kept.beside(path, settings))), announce_config(path)]
+        return [Put(path, encode_config(kept.beside(path, settings))), config_notification(path)]
     user, is_pair = dict(entity).get("user"), len(entity) == 2
     if "user" in dict(entity):
         pairs = any(len(one) == 2 and dict(one)["user"] == user for one, _ in after.quotas.entities())
         own = bool(client_settings(after, (("user", user),)))
         if not is_pair and pairs:
-            return [Put(path, encode_config(kept.beside(path, {}))), announce_config(path)]
+            return [Put(path, encode_config(kept.beside(path, {}))), config_notification(path)]
         if is_pair and not pairs:
             above = paths.user(user)
             emptied = f"{above}/clients" if own else above
-            return [removal(path if kept.holds(emptied) else emptied, kept), announce_config(path)]
-    return [removal(path, kept), announce_config(path)]
+            return [removal(path if kept.holds(emptied) else emptied, kept), config_notification(path)]
+    return [removal(path, kept), config_notification(path)]
 
 
 def removal(path: str, kept: Kept) -> Step:
@@ -234,7 +234,7 @@ def token_steps(image: MetadataImage, token_id: str) -> list[Step]:
     token = image.tokens.by_id.get(token_id)
     path = paths.token(token_id)
     put: Step = Remove(path) if token is None else Put(path, encode_token(token_id, token))
-    return [put, Announce(paths.TOKEN_CHANGE_PREFIX, token_id.encode())]
+    return [put, Notify(paths.TOKEN_CHANGE_PREFIX, token_id.encode())]
 
 
 class BelievedTree:
@@ -310,7 +310,7 @@ class BelievedTree:
 
     @cached_property
     def _client_paths(self) -> set[str]:
-        entities = filter(has_place, client_entities(self._image))
+        entities = filter(is_storable, client_entities(self._image))
         stored = (client_path(entity) for entity in entities if client_settings(self._image, entity))
         return set(_with_parents(stored)) - self._always
 

@@ -10,13 +10,13 @@ from typing import Final, Protocol
 
 import attrs
 
-from quorate.metadata.zookeeper.kafka_znodes.family import ChildIndex
+from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, op_bytes
 
-MOST_OPS: Final = 500
+MAX_WRITE_OPS: Final = 500
 """Of one write, which is one request."""
-MOST_BYTES: Final = 500_000
+MAX_WRITE_BYTES: Final = 500_000
 """Of one write; ZooKeeper's default limit of a request is 1 MiB (jute.maxbuffer)."""
 
 
@@ -36,14 +36,14 @@ class Remove:
 
 
 @attrs.frozen
-class Announce:
+class Notify:
     """A sequential znode that notifies brokers in ZooKeeper mode of a change. Duplicates are harmless."""
 
     prefix: str
     data: bytes
 
 
-Step = Put | Remove | Announce
+Step = Put | Remove | Notify
 
 
 class Known(Protocol):
@@ -65,14 +65,14 @@ class Write:
     ops: tuple[Op, ...]
 
     @property
-    def bulk(self) -> int:
+    def size_bytes(self) -> int:
         """Approximate size in a request, in bytes."""
         return sum(map(op_bytes, self.ops))
 
     @property
     def paths(self) -> tuple[str, ...]:
         """The znodes that it puts or removes, without notifications."""
-        return tuple(step.path for step in self.steps if not isinstance(step, Announce))
+        return tuple(step.path for step in self.steps if not isinstance(step, Notify))
 
     @property
     def removes(self) -> tuple[str, ...]:
@@ -105,11 +105,11 @@ class Writer:
         for step in steps:
             more = list(self._plan.ops([step]))
             bulk = sum(map(op_bytes, more))
-            is_full = len(ops) + len(more) > MOST_OPS or size + bulk > MOST_BYTES
-            if ops and is_full and not isinstance(step, Announce):
+            is_full = len(ops) + len(more) > MAX_WRITE_OPS or size + bulk > MAX_WRITE_BYTES
+            if ops and is_full and not isinstance(step, Notify):
                 yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
                 waiting, ops, size = [], [], 0
-            changes = changes or (bool(more) and not isinstance(step, Announce))
+            changes = changes or (bool(more) and not isinstance(step, Notify))
             waiting.append(step)
             ops += more
             size += bulk
@@ -135,7 +135,7 @@ class _Plan:
                     yield from self._put(step)
                 case Remove():
                     yield from self._remove(step.path)
-                case Announce():
+                case Notify():
                     yield from self._ancestors(step.prefix)
                     yield Create(step.prefix, step.data, sequential=True)
 

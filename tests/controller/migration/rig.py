@@ -31,13 +31,13 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.zookeeper.embedded import Call, EmbeddedServer, EmbeddedZooKeeper, Fault
 from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 from tests import ROOT
 from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 from tests.controller.stepped_controller import SteppedController
+from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
 from tests.metadata.zookeeper.kafka_znodes.trees import with_lightweight_brokers
 
 ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
@@ -264,7 +264,7 @@ class Migration:
     """The quorum's cluster id, where it is not ZooKeeper's."""
     beside: "Migration | None" = None
     """Another quorum's, on the same ZooKeeper."""
-    server: EmbeddedServer = attrs.field(init=False)
+    server: FaultyServer = attrs.field(init=False)
     quorum: Quorum = attrs.field(init=False)
     driver: MigrationDriver = attrs.field(init=False)
     seat: Seat = attrs.field(init=False)
@@ -277,7 +277,7 @@ class Migration:
 
     def __attrs_post_init__(self) -> None:
         if self.beside is None:
-            self.server = EmbeddedServer(self.tree, shuffle=random.Random(1), pause=self._pause)
+            self.server = FaultyServer(self.tree, shuffle=random.Random(1), pause=self._pause)
             self.server.fault = self._fault
         else:
             self.server, self.tree = self.beside.server, self.beside.tree
@@ -307,7 +307,7 @@ class Migration:
         return CLUSTER_ID if node is None or node.data is None else str(json.loads(node.data)["id"])
 
     @contextlib.asynccontextmanager
-    async def _connect(self) -> AsyncIterator[EmbeddedZooKeeper]:
+    async def _connect(self) -> AsyncIterator[FaultyZooKeeper]:
         session = self.server.connect()
         try:
             yield session
@@ -441,9 +441,9 @@ class Migration:
         self.replace_driver()
         driver, seat = self.driver, self.seat
         armed: list[bool] = []
-        session_writes = EmbeddedZooKeeper.multi
+        session_writes = FaultyZooKeeper.multi
 
-        async def multi(session: EmbeddedZooKeeper, ops: Any) -> Any:
+        async def multi(session: FaultyZooKeeper, ops: Any) -> Any:
             if armed and not paused.is_set():
                 seat.freeze()
                 paused.set()
@@ -457,7 +457,7 @@ class Migration:
                 await trio.sleep(0.05)
 
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(EmbeddedZooKeeper, "multi", multi)
+            patch.setattr(FaultyZooKeeper, "multi", multi)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(driver.run)
                 with trio.fail_after(300):

@@ -8,7 +8,6 @@ import pytest
 
 from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
 from quorate.metadata.ids import Epoch
-from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper, Fault
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
@@ -17,13 +16,14 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     encode_migration,
 )
 from quorate.metadata.zookeeper.znodes import Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
+from tests.metadata.zookeeper.faulty import Fault, FaultyServer, FaultyZooKeeper
 
 OURS = Owner(node_id=3000, epoch=Epoch(4), cluster_id="cluster", attempt=uuid.UUID(int=7 << 64))
 
 
-async def cluster(epoch: bytes = b"57", server: EmbeddedServer | None = None) -> EmbeddedZooKeeper:
+async def cluster(epoch: bytes = b"57", server: FaultyServer | None = None) -> FaultyZooKeeper:
     """ZooKeeper as brokers leave it: broker 1 leads."""
-    zk = (server or EmbeddedServer()).connect()
+    zk = (server or FaultyServer()).connect()
     await zk.create("/controller_epoch", epoch)
     await zk.create(
         "/controller", encode_controller(ControllerZnode(broker_id=1, timestamp_ms=5)), ephemeral=True
@@ -31,11 +31,11 @@ async def cluster(epoch: bytes = b"57", server: EmbeddedServer | None = None) ->
     return zk
 
 
-async def held(zk: EmbeddedZooKeeper, **owner: Any) -> Claim:
+async def held(zk: FaultyZooKeeper, **owner: Any) -> Claim:
     return await claim(zk, attrs.evolve(OURS, **owner), await look(zk), 9, is_signed=True)
 
 
-async def text(zk: EmbeddedZooKeeper, path: str) -> str:
+async def text(zk: FaultyZooKeeper, path: str) -> str:
     data = (await zk.get(path)).data
     assert data is not None
     return data.decode()
@@ -99,7 +99,7 @@ async def test_an_older_leader_of_the_quorum_is_refused_and_so_is_another_one_of
 
 @pytest.mark.parametrize("fault", [Fault.LOSS_BEFORE, Fault.LOSS_AFTER])
 async def test_a_claim_whose_outcome_nobody_knows_is_made_again(fault: Fault) -> None:
-    server = EmbeddedServer()
+    server = FaultyServer()
     zk = await cluster(server=server)
     faults = [fault]
     server.fault = lambda call: faults.pop() if call.name == "multi" and faults else None
@@ -184,4 +184,4 @@ async def test_what_changed_since_it_was_judged_is_not_claimed(path: str) -> Non
 
 async def test_without_an_epoch_no_controller_ever_ran() -> None:
     with pytest.raises(ClaimRefused, match="chroot"):
-        await held(EmbeddedServer().connect())
+        await held(FaultyServer().connect())

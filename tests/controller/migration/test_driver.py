@@ -15,7 +15,6 @@ from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesR
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.embedded import Call, Fault
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, decode_controller, encode_migration
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -23,6 +22,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import SetData, Tree
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
 from tests.controller.stepped_controller import create, set_config
+from tests.metadata.zookeeper.faulty import Call, Fault
 
 S = DriverState
 SMALL = real_tree("small.jsonl")

@@ -14,7 +14,7 @@ from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import Kind
 from quorate.metadata.zookeeper.records import read_transaction, write_transaction
 from quorate.metadata.zookeeper.service import Client, ZooKeeperService
-from quorate.metadata.zookeeper.snapshot import SnapshotDrawing
+from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.transactions import Transaction
 from tests.fuzz.target import SEPARATOR, Parser, Target
@@ -80,7 +80,7 @@ def _encoded(transaction: Transaction) -> bytes:
 
 
 def _snapshot_frames(state: ServerState) -> list[bytes]:
-    drawing = SnapshotDrawing(state)
+    drawing = SnapshotEncoder(state)
     return [*iter(lambda: drawing.next_frame(100), None)]
 
 

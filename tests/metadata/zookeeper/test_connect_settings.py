@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.zookeeper.connect_settings import KEYS, SECRET, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kafka_znodes.guards import KafkaAcls
+from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
 
 def made(texts: dict[str, str]) -> tuple[ConnectSettings, dict[str, str]]:

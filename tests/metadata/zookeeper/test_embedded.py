@@ -5,7 +5,6 @@ from typing import Final
 
 import pytest
 
-from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper, Fault
 from quorate.metadata.zookeeper.znodes import (
     Create,
     ErrorCode,
@@ -16,13 +15,14 @@ from quorate.metadata.zookeeper.znodes import (
     Znode,
     ZooKeeperError,
 )
+from tests.metadata.zookeeper.faulty import Fault, FaultyServer, FaultyZooKeeper
 
 CONNECTED: Final = SessionState.CONNECTED
 
 
 class Bench:
     def __init__(self) -> None:
-        self.server = EmbeddedServer()
+        self.server = FaultyServer()
         self.zk = self.server.connect()
         self.other = self.server.connect()
         self.told: list[SessionState] = []
@@ -80,7 +80,7 @@ async def test_a_failed_write_whose_reply_is_lost_is_a_lost_connection(bench: Be
 
 async def test_held_back_fails_at_once_and_ends_when_its_time_is_over(bench: Bench) -> None:
     await bench.zk.create("/e", ephemeral=True)
-    bench.zk.hold_back()
+    bench.zk.disconnect()
     with pytest.raises(ZooKeeperError, match="CONNECTION_LOSS /e"):
         await bench.zk.get("/e")
     bench.server.advance(18_000)
@@ -89,7 +89,7 @@ async def test_held_back_fails_at_once_and_ends_when_its_time_is_over(bench: Ben
     assert await bench.other.exists("/e") is None
     assert bench.told == [SessionState.SUSPENDED], "nobody has told it yet"
 
-    bench.zk.let_in()
+    bench.zk.reconnect()
     assert bench.told == [SessionState.SUSPENDED, SessionState.LOST, CONNECTED]
     await bench.zk.create("/e", ephemeral=True)
 
@@ -161,8 +161,8 @@ async def test_a_dump_is_kept_as_it_was() -> None:
         "/a/e": Znode("/a/e", None, child),
         "/a/f": Znode("/a/f", None, child),
     }
-    server = EmbeddedServer(tree)
-    zk: EmbeddedZooKeeper = server.connect()
+    server = FaultyServer(tree)
+    zk: FaultyZooKeeper = server.connect()
 
     assert await zk.get_many(["/a", "/a/e", "/a/f"]) == [tree["/a"], tree["/a/e"], tree["/a/f"]]
     assert set(server.znodes()) == set(tree)
@@ -173,7 +173,7 @@ async def test_a_dump_is_kept_as_it_was() -> None:
 
 
 async def test_children_can_come_in_any_order() -> None:
-    server = EmbeddedServer(shuffle=random.Random(1))
+    server = FaultyServer(shuffle=random.Random(1))
     zk = server.connect()
     await zk.multi([Create(f"/{index}") for index in range(20)])
 

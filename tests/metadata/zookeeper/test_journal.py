@@ -10,7 +10,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLocked
 from quorate.metadata.zookeeper.journal import Journal, JournalRefused, open_journal
 from quorate.metadata.zookeeper.journal_format import frame, frame_at, scan
-from quorate.metadata.zookeeper.snapshot import SnapshotDrawing
+from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData
 
@@ -50,7 +50,7 @@ class Bench:
 
     def snapshot(self) -> None:
         self.journal.roll()
-        drawing = SnapshotDrawing(self.state)
+        drawing = SnapshotEncoder(self.state)
         file = self.journal.open_snapshot()
         write_parts(drawing, file)
         self.journal.finish_snapshot(file, drawing.zxid)
@@ -63,7 +63,7 @@ class Bench:
         return max(self.directory.glob("journal.*"))
 
 
-def write_parts(drawing: SnapshotDrawing, file: Any) -> None:
+def write_parts(drawing: SnapshotEncoder, file: Any) -> None:
     position = 0
     while (part := drawing.next_frame(3)) is not None:
         file.pwritev([part], position)
@@ -190,7 +190,7 @@ class TestSnapshots:
         bench.do(Create("/0/child"), Create("/late"), Create("/late/child", b"old"))
         expected = bench.picture()
         bench.journal.roll()
-        drawing = SnapshotDrawing(bench.state)
+        drawing = SnapshotEncoder(bench.state)
         file = bench.journal.open_snapshot()
         position, index = 0, 0
         while (part := drawing.next_frame(4)) is not None:
@@ -220,7 +220,7 @@ class TestSnapshots:
         bench.do(Create("/a"))
         before = bench.picture()
         bench.journal.roll()
-        drawing = SnapshotDrawing(bench.state)
+        drawing = SnapshotEncoder(bench.state)
         file = bench.journal.open_snapshot()
         first = drawing.next_frame(2)
         assert first is not None

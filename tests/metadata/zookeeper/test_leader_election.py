@@ -9,9 +9,9 @@ import trio
 import trio.testing
 
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.embedded import Call, EmbeddedServer, EmbeddedZooKeeper, Fault
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.znodes import Check, Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
+from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
 
 QUEUE: Final = "/quorate/candidates"
 
@@ -19,9 +19,9 @@ QUEUE: Final = "/quorate/candidates"
 class Member:
     """A candidate and all that it was told."""
 
-    def __init__(self, name: str, server: EmbeddedServer) -> None:
+    def __init__(self, name: str, server: FaultyServer) -> None:
         self.name = name
-        self.zk: EmbeddedZooKeeper = server.connect()
+        self.zk: FaultyZooKeeper = server.connect()
         self.told: list[Leading | None] = []
         self.scope = trio.CancelScope()
         count = iter(range(100))
@@ -39,7 +39,7 @@ class Member:
 class Bench:
     def __init__(self, nursery: trio.Nursery) -> None:
         self.after_call: Callable[[], None] = lambda: None
-        self.server = EmbeddedServer(shuffle=random.Random(5), pause=self._pause)
+        self.server = FaultyServer(shuffle=random.Random(5), pause=self._pause)
         self._nursery = nursery
 
     async def _pause(self) -> None:
@@ -154,12 +154,12 @@ async def test_who_cannot_be_sure_leads_no_longer(bench: Bench) -> None:
     """Suspended: its znode is there, so nobody else leads either."""
     members = a, b = await bench.queue("a", "b")
     token = a.told[0]
-    a.zk.hold_back()
+    a.zk.disconnect()
     assert a.told[1:] == [None]
     await quiet()
     assert leaders(members) == []
 
-    a.zk.let_in()
+    a.zk.reconnect()
     await quiet()
     assert leaders(members) == ["a"]
     assert a.told[-1] == token
@@ -170,31 +170,31 @@ async def test_nobody_leads_who_lost_the_connection_while_it_found_out(bench: Be
     """Between the server's answer and its arrival: what it says was true."""
     seen: list[Call] = []
     bench.server.fault = lambda call: seen.append(call)  # type: ignore[func-returns-value]
-    held: list[EmbeddedZooKeeper] = []
+    held: list[FaultyZooKeeper] = []
 
     def cut() -> None:
         if seen and seen[-1].name == "exists" and not held:
             held.append(bench.server.client_of(seen[-1].session))
-            held[0].hold_back()
+            held[0].disconnect()
 
     bench.after_call = cut
     (a,) = await bench.queue("a")
     assert held == [a.zk]
     assert a.told == []
 
-    a.zk.let_in()
+    a.zk.reconnect()
     await quiet()
     assert a.leads
 
 
 async def test_who_is_away_for_too_long_is_followed(bench: Bench) -> None:
     members = a, _ = await bench.queue("a", "b")
-    a.zk.hold_back()
+    a.zk.disconnect()
     bench.server.advance(60_000)
     await quiet()
     assert leaders(members) == ["b"]
 
-    a.zk.let_in()
+    a.zk.reconnect()
     await quiet()
     assert leaders(members) == ["b"]
     assert bench.names() == ["b0", "a1"]

@@ -28,13 +28,13 @@ from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest, Feature
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
 from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import dump_lines
 from tests.admin import command
 from tests.admin.command import Ran, check_golden
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.metadata.zookeeper.faulty import FaultyServer
 from tests.metadata.zookeeper.kafka_znodes.trees import (
     ARTEFACTS,
     SECRET,
@@ -54,7 +54,7 @@ class Place:
     """A quorum of one, formatted for a tree's cluster, and that tree."""
 
     port: int
-    server: EmbeddedServer
+    server: FaultyServer
     token: trio.lowlevel.TrioToken
 
     def call(self, request):
@@ -148,7 +148,7 @@ def place(tmp_path):
             first_controller_id=3000,
         )
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
-    server = EmbeddedServer(with_lightweight_brokers(real("small")))
+    server = FaultyServer(with_lightweight_brokers(real("small")))
     started, made, stops = threading.Event(), [], []
 
     async def serve():

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 import pytest
 
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.zookeeper.embedded import Call, EmbeddedServer, Fault
+from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.kafka_znodes.places import category_of
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import Announce, Put, Remove, Step, Write
+from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Remove, Step, Write
 from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Delete, Znode, ZooKeeperError
+from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, real_image
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, Content, healthy_and, real
@@ -21,8 +21,8 @@ from tests.metadata.zookeeper.kafka_znodes.trees import REAL, Content, healthy_a
 CONFIG = '{"version":1,"config":{}}'
 
 
-def _server(tree: Mapping[str, Znode]) -> EmbeddedServer:
-    return EmbeddedServer(dict(tree), shuffle=random.Random(1))
+def _server(tree: Mapping[str, Znode]) -> FaultyServer:
+    return FaultyServer(dict(tree), shuffle=random.Random(1))
 
 
 @pytest.mark.parametrize("name", [name for name in REAL if name != "large"])
@@ -127,7 +127,7 @@ async def test_what_a_write_has_to_know() -> None:
         Remove("/brokers/topics/orders"),
         Remove("/brokers/topics/nobody"),
         Put("/config/users/a/clients/b", b"x"),
-        Announce("/config/changes/config_change_", b""),
+        Notify("/config/changes/config_change_", b""),
     )
 
     found = await read_tree(session)

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_the_default_is_nobodys_name() -> None:
 
 @pytest.mark.parametrize("node", ["%", "50%", "%2", "%zz", "%2G", "a%-1", "%FF", "%C3"])
 def test_a_malformed_escape_is_an_error(node: str) -> None:
-    with pytest.raises(FormError):
+    with pytest.raises(ZnodeFormatError):
         paths.desanitized(node)
 
 

@@ -14,7 +14,7 @@ from quorate.metadata.records import (
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with
-from tests.metadata.zookeeper.kafka_znodes.test_forms import GOOD
+from tests.metadata.zookeeper.kafka_znodes.test_formats import GOOD
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import Content
 

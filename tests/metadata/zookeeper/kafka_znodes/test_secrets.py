@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.secrets import (
     CBC,
     GCM,
@@ -48,7 +48,7 @@ def test_what_is_written_is_read(cipher: str, clear: str) -> None:
 
     assert looks_encrypted(value)
     assert decode_secret(value, "s3cret ü") == clear
-    with pytest.raises(FormError) as caught:
+    with pytest.raises(ZnodeFormatError) as caught:
         decode_secret(value, "another")
     assert caught.value.code == "wrong-secret"
     assert "another" not in str(caught.value)
@@ -97,7 +97,7 @@ def test_a_damaged_value_is_an_error_that_says_nothing_of_it(
 ) -> None:
     value = encode_secret("geheim", "s", EncoderSettings(cipher=cipher, iterations=10), entropy())
 
-    with pytest.raises(FormError) as caught:
+    with pytest.raises(ZnodeFormatError) as caught:
         decode_secret(_changed(value, name, part), "s")
 
     assert caught.value.code == code

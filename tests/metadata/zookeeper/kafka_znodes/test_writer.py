@@ -27,7 +27,7 @@ from quorate.metadata.records import (
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, unwritable
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import MOST_OPS, Write
+from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_OPS, Write
 from quorate.metadata.zookeeper.znodes import Create, Delete, ErrorCode, MultiFailed, SetData, Znode
 from tests.metadata.zookeeper.kafka_znodes.applying import announced, carried_out, is_done, multi, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
@@ -208,7 +208,7 @@ def test_a_very_large_topic_is_made_and_taken_away_in_pieces() -> None:
     made = list(writes(MetadataImage.EMPTY, image, OPTIONS))
     gone = list(writes(image, MetadataImage.EMPTY, OPTIONS))
 
-    assert [len(write.ops) <= MOST_OPS for write in made + gone] == [True] * (len(made) + len(gone))
+    assert [len(write.ops) <= MAX_WRITE_OPS for write in made + gone] == [True] * (len(made) + len(gone))
     assert len(made) == len(gone) == 5
     tree = carried_out(carried_out(new_cluster(), made), gone)
     assert [path for path in tree if path.startswith("/brokers/topics/")] == []

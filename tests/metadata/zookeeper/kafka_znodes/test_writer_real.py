@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.kafka_znodes.writes import MOST_BYTES, MOST_OPS
+from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS
 from quorate.metadata.zookeeper.znodes import Tree
 from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_real_bytes import OTHER_ORDER
@@ -118,8 +118,8 @@ def test_a_topic_of_very_many_partitions_takes_several_multis() -> None:
     sizes = [len(write.ops) for write in writes(MetadataImage.EMPTY, image, OPTIONS)]
     back = [len(write.ops) for write in writes(image, MetadataImage.EMPTY, OPTIONS)]
 
-    assert max(sizes + back) <= MOST_OPS
-    assert MOST_BYTES < 2**20
+    assert max(sizes + back) <= MAX_WRITE_OPS
+    assert MAX_WRITE_BYTES < 2**20
 
 
 @pytest.mark.parametrize("name", TREES)

@@ -14,7 +14,7 @@ _DECIMAL = re.compile(r"-?[0-9]{1,19}")
 _NULL: Final[Mapping[str, Any]] = {}
 
 
-class FormError(Exception):
+class ZnodeFormatError(Exception):
     """Invalid data in a znode. `code` is the kind of error."""
 
     def __init__(self, code: str, words: str) -> None:
@@ -26,22 +26,22 @@ def decoded(data: bytes | None) -> Mapping[str, Any]:
     """The JSON object in a znode.
 
     Raises:
-        FormError: null or empty data, no UTF-8, no JSON, no object.
+        ZnodeFormatError: null or empty data, no UTF-8, no JSON, no object.
     """
     if data is None:
-        raise FormError("no-data", "it has no data")
+        raise ZnodeFormatError("no-data", "it has no data")
     try:
         value = json.loads(data.decode(), parse_constant=_no_constant)
     except UnicodeDecodeError:
-        raise FormError("not-json", "its data is not UTF-8") from None
+        raise ZnodeFormatError("not-json", "its data is not UTF-8") from None
     except (ValueError, RecursionError) as error:
-        raise FormError(
+        raise ZnodeFormatError(
             "not-json", f"its data is no JSON ({error})" if data else "its data is empty"
         ) from None
     if not isinstance(value, dict):
-        raise FormError("not-json", f"its data is JSON, but no object: {_shown(value)}")
+        raise ZnodeFormatError("not-json", f"its data is JSON, but no object: {_shown(value)}")
     if b"\\u" in data and _has_lone_surrogate(value):
-        raise FormError("not-json", "a text in its JSON has half a character (a lone surrogate)")
+        raise ZnodeFormatError("not-json", "a text in its JSON has half a character (a lone surrogate)")
     return value
 
 
@@ -62,12 +62,12 @@ def encoded(members: Mapping[str, Any]) -> bytes:
 def version_of(members: Mapping[str, Any], lowest: int, highest: int) -> int:
     """
     Raises:
-        FormError: no version, or one outside the range.
+        ZnodeFormatError: no version, or one outside the range.
     """
     version = integer(members, "version")
     if not lowest <= version <= highest:
         known = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
-        raise FormError("unknown-version", f"its version is {version}; versions {known} are known")
+        raise ZnodeFormatError("unknown-version", f"its version is {version}; versions {known} are known")
     return version
 
 
@@ -75,7 +75,7 @@ def integer(members: Mapping[str, Any], name: str, default: int | None = None) -
     """A member that is a 32-bit number.
 
     Raises:
-        FormError: missing without a default, or something else.
+        ZnodeFormatError: missing without a default, or something else.
     """
     return _integer(members, name, default, INT32_MIN, INT32_MAX)
 
@@ -84,7 +84,7 @@ def long(members: Mapping[str, Any], name: str) -> int:
     """A member that is a 64-bit number.
 
     Raises:
-        FormError: missing, or something else.
+        ZnodeFormatError: missing, or something else.
     """
     return _integer(members, name, None, INT64_MIN, INT64_MAX)
 
@@ -100,7 +100,7 @@ def text(members: Mapping[str, Any], name: str) -> str:
     """A member that is a text.
 
     Raises:
-        FormError: missing, or something else.
+        ZnodeFormatError: missing, or something else.
     """
     value = members.get(name)
     if not isinstance(value, str):
@@ -112,7 +112,7 @@ def texts(members: Mapping[str, Any], name: str) -> tuple[str, ...]:
     """A member that is a list of texts.
 
     Raises:
-        FormError: missing, or something else.
+        ZnodeFormatError: missing, or something else.
     """
     value = members.get(name)
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
@@ -124,7 +124,7 @@ def objects(members: Mapping[str, Any], name: str) -> Sequence[Mapping[str, Any]
     """A member that is a list of objects.
 
     Raises:
-        FormError: missing, or something else.
+        ZnodeFormatError: missing, or something else.
     """
     value = members.get(name)
     if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
@@ -136,7 +136,7 @@ def submap(members: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     """A member that is an object; missing or null: an empty one.
 
     Raises:
-        FormError: something else.
+        ZnodeFormatError: something else.
     """
     value = members.get(name)
     if value is None:
@@ -150,10 +150,10 @@ def brokers(value: Any, where: str) -> tuple[int, ...]:
     """A list of broker ids.
 
     Raises:
-        FormError: something else.
+        ZnodeFormatError: something else.
     """
     if not isinstance(value, list) or not all(type(i) is int and INT32_MIN <= i <= INT32_MAX for i in value):
-        raise FormError("wrong-type", f"{where} is no list of broker ids: {_shown(value)}")
+        raise ZnodeFormatError("wrong-type", f"{where} is no list of broker ids: {_shown(value)}")
     return tuple(value)
 
 
@@ -161,21 +161,21 @@ def decimal(value: str, where: str, high: int = INT64_MAX) -> int:
     """An integer in text form.
 
     Raises:
-        FormError: something else.
+        ZnodeFormatError: something else.
     """
     if not _DECIMAL.fullmatch(value) or not -high - 1 <= int(value) <= high:
-        raise FormError("not-a-number", f"{where} is no whole number: {value!r}")
+        raise ZnodeFormatError("not-a-number", f"{where} is no whole number: {value!r}")
     return int(value)
 
 
 def wrong(name: str, members: Mapping[str, Any], wanted: str) -> NoReturn:
     """
     Raises:
-        FormError: always.
+        ZnodeFormatError: always.
     """
     if name not in members:
-        raise FormError("missing-member", f"it has no member {name!r}, which is {wanted}")
-    raise FormError("wrong-type", f"its member {name!r} is not {wanted}: {_shown(members[name])}")
+        raise ZnodeFormatError("missing-member", f"it has no member {name!r}, which is {wanted}")
+    raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {wanted}: {_shown(members[name])}")
 
 
 def _shown(value: object) -> str:

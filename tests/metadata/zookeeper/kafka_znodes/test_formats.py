@@ -6,7 +6,7 @@ import pytest
 
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.zookeeper.kafka_znodes import admin_nodes, configs, nodes, security, topics
-from quorate.metadata.zookeeper.kafka_znodes.forms import FormError
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.java_order import as_scala_map, string_hash
 
 PLAIN = nodes.BrokerListener(name="PLAINTEXT", host="h", port=9092, security_protocol="PLAINTEXT")
@@ -152,7 +152,7 @@ def test_requests_and_notifications() -> None:
 def test_what_is_no_such_znode(
     decode: Callable[[bytes | None], object], text: bytes | None, code: str
 ) -> None:
-    with pytest.raises(FormError) as caught:
+    with pytest.raises(ZnodeFormatError) as caught:
         decode(text)
     assert caught.value.code == code
 
@@ -173,7 +173,7 @@ def test_quotas_as_java_reads_them(text: str, value: float) -> None:
 
 @pytest.mark.parametrize("text", ["", "x", "NaN", "Infinity", "1e999", "0x1p3", "1_000", "1,5", "٣"])
 def test_what_is_no_quota(text: str) -> None:
-    with pytest.raises(FormError):
+    with pytest.raises(ZnodeFormatError):
         configs.quota_value("producer_byte_rate", text)
 
 
@@ -204,7 +204,7 @@ def test_quotas_as_kafka_writes_them(kind: str, key: str, value: float, text: st
     ],
 )
 def test_quotas_that_zookeeper_cannot_hold(kind: str, key: str, value: float) -> None:
-    with pytest.raises(FormError):
+    with pytest.raises(ZnodeFormatError):
         configs.quota_text(kind, key, value)
 
 
@@ -232,7 +232,7 @@ def test_a_credential() -> None:
     ],
 )
 def test_a_damaged_credential(text: str) -> None:
-    with pytest.raises(FormError) as caught:
+    with pytest.raises(ZnodeFormatError) as caught:
         configs.decode_credential(text)
     assert caught.value.code == "bad-credential"
     assert "c3Y=" not in str(caught.value)
