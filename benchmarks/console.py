@@ -21,7 +21,7 @@ from anyio.from_thread import start_blocking_portal
 from playwright.sync_api import Page, sync_playwright
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.web.server import Served
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers
@@ -63,7 +63,9 @@ def _controller(home: pathlib.Path, kafka: str | None) -> Iterator[tuple[str, st
         with kraft_cluster(home, kafka, brokers=0, settings=settings) as kraft:
             yield kraft.controllers, kraft.cluster_id
     else:
-        with dev_cluster(home / "c", Wanted(controllers=1, brokers=0, controller_settings=settings)) as ready:
+        with dev_cluster(
+            home / "c", ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
+        ) as ready:
             yield ready["bootstrap_controllers"], ready["cluster_id"]
 
 
@@ -142,7 +144,7 @@ def main() -> None:
             return portal.call(client.call_at, servers[0], request, _TIMEOUT_MS)
 
         for id in (101, 102, 103):
-            _register(call, cluster_id, id, stack.enter_context(HeldPorts()).claim(random.Random()))
+            _register(call, cluster_id, id, stack.enter_context(HeldPorts()).reserve(random.Random()))
         for part in range(100):
             _create(call, names[part::100], PARTITIONS // len(names))
         browser = stack.enter_context(sync_playwright()).chromium.launch(executable_path=CHROMIUM)

@@ -11,10 +11,10 @@ import trio
 
 from benchmarks import load
 from benchmarks.clusters import resident_mb
-from quorate.admin.cli.node_client import RequestOptions, ask, failed
+from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import (
@@ -88,8 +88,10 @@ class Side:
             await one.start()
         with trio.fail_after(WITHIN_S):
             while True:
-                found = await ask(self.broker, MetadataRequest(topics=()), RequestOptions(timeout_ms=2_000))
-                if failed(found) is None and len(found.brokers) == len(BROKERS):
+                found = await call_node(
+                    self.broker, MetadataRequest(topics=()), RequestOptions(timeout_ms=2_000)
+                )
+                if failure_text(found) is None and len(found.brokers) == len(BROKERS):
                     return
                 await trio.sleep(0.1)
 
@@ -108,9 +110,9 @@ async def ours(
     """Three of our controllers."""
     rng = random.Random()
     with HeldPorts() as held:
-        wanted = Wanted(controllers=3, brokers=0, metadata_version=LEVEL)
+        wanted = ClusterSpec(controllers=3, brokers=0, metadata_version=LEVEL)
         files = lay_out(directory / "quorum", held, rng, wanted)
-        ports = [held.claim(rng) for _ in BROKERS]
+        ports = [held.reserve(rng) for _ in BROKERS]
     plans = _broker_plans(directory, files.cluster_id, files.bootstrap_controllers, ports, broker_settings)
     brokers = [_process(lay_out_broker(plan, rng), class_path) for plan in plans]
     cluster = Cluster(files, NodeProcess)
@@ -133,8 +135,8 @@ async def theirs(
     rng = random.Random()
     cluster_id = uuid_to_text(random_uuid(rng))
     with HeldPorts() as held:
-        ports = {id: held.claim(rng) for id in _CONTROLLERS}
-        broker_ports = [held.claim(rng) for _ in BROKERS]
+        ports = {id: held.reserve(rng) for id in _CONTROLLERS}
+        broker_ports = [held.reserve(rng) for _ in BROKERS]
     found = kafka_controllers(directory, class_path, cluster_id, ports, {})
     plans = _broker_plans(directory, cluster_id, "", broker_ports, {**_voters(ports), **broker_settings})
     brokers = []

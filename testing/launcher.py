@@ -9,13 +9,13 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess
-from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.in_process import LOG, NodeTask
 from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.clusters.readiness import Readiness, look
+from quorate.admin.clusters.readiness import Readiness, poll_readiness
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.testing.isolation import collectable_afterwards, logging_to
 
@@ -72,7 +72,7 @@ class Nodes:
         """Waits until the controllers and these brokers have noticed every fault. Returns the active controller.
 
         Raises:
-            Refused: a node has failed, or no majority runs. NoAnswer: timeout.
+            Refused: a node has failed, or no majority runs. TimedOut: timeout.
         """
         missing: str | None = "no node has answered"
         with trio.move_on_after(timeout):
@@ -83,7 +83,7 @@ class Nodes:
                 if missing is None and found.active is not None:
                     return found.active
                 await trio.sleep(_POLL_S)
-        raise NoAnswer(
+        raise TimedOut(
             f"The cluster was not ready within {timeout:g} s.", where=str(self.files.directory), why=missing
         )
 
@@ -92,13 +92,13 @@ class Nodes:
         down = [id for id in self.by_id if not self.responsive((id,))]
         voters = [node.files for node in self.responsive(self.controllers)]
         others = [node.files for node in self.responsive(brokers)]
-        found = await look([] if others else voters[:1], others[-1:], self._login, down)
-        return found if found.missing else await look(voters, others, self._login, down)
+        found = await poll_readiness([] if others else voters[:1], others[-1:], self._login, down)
+        return found if found.missing else await poll_readiness(voters, others, self._login, down)
 
     def _check_running(self) -> None:
         for node in self.by_id.values():
             if node.ended_by_itself:
-                raise Refused(f"{node.name} has ended.", why=node.last_words())
+                raise Refused(f"{node.name} has ended.", why=node.last_output())
         if not self.has_majority():
             raise Refused(
                 "The cluster has no leader.",
@@ -109,7 +109,12 @@ class Nodes:
 
 @contextlib.asynccontextmanager
 async def launch(
-    directory: pathlib.Path, wanted: Wanted, kafka: KafkaBrokers | None, *, processes: bool, timeout: float
+    directory: pathlib.Path,
+    wanted: ClusterSpec,
+    kafka: KafkaBrokers | None,
+    *,
+    processes: bool,
+    timeout: float,
 ) -> AsyncIterator[Nodes]:
     """A ready cluster. At the end its nodes are killed: a test has no use for a controlled shutdown."""
     with HeldPorts() as ports, contextlib.ExitStack() as stack:
@@ -136,11 +141,11 @@ async def launch(
 
 
 def _kafka_brokers(
-    kafka: KafkaBrokers, files: ClusterFiles, wanted: Wanted, ports: HeldPorts
+    kafka: KafkaBrokers, files: ClusterFiles, wanted: ClusterSpec, ports: HeldPorts
 ) -> Iterator[KafkaProcess]:
     rng = random.SystemRandom()
     for id in range(FIRST_BROKER_ID, FIRST_BROKER_ID + kafka.count):
-        port = ports.claim(rng)
+        port = ports.reserve(rng)
         security = files.security.kafka_broker_settings(f"{LOOPBACK}:{port}") if files.security else {}
         plan = KafkaBrokerPlan(
             id=id,

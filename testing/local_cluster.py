@@ -13,7 +13,7 @@ import trio
 from quorate.admin.cli.errors import CommandError
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
 from quorate.testing.isolation import call, in_thread
 from quorate.testing.launcher import KafkaBrokers, Node, Nodes, launch
@@ -168,7 +168,7 @@ def cluster(
         brokers = 3 if kafka is None else 1
     if not 1 <= controllers <= _MOST_CONTROLLERS or brokers < 0:
         raise ValueError(f"A cluster has 1 to {_MOST_CONTROLLERS} controllers, and 0 or more brokers.")
-    wanted = Wanted(
+    wanted = ClusterSpec(
         controllers=controllers,
         brokers=brokers if kafka is None else 0,
         secure=secure,

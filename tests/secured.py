@@ -16,7 +16,7 @@ import attrs
 import trustme
 from cryptography.hazmat.primitives import serialization
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 
 MODES: Final = ("plaintext", "mtls", "sasl_ssl")
 ADMIN: Final = "admin"
@@ -78,9 +78,9 @@ class Secured:
         brokers: int | None = None,
         controller_settings: Mapping[str, str] | None = None,
         broker_settings: Mapping[str, str] | None = None,
-    ) -> Wanted:
+    ) -> ClusterSpec:
         """A cluster in this mode."""
-        return Wanted(
+        return ClusterSpec(
             controllers=controllers,
             brokers=brokers,
             controller_settings={**self.node_settings, **(controller_settings or {})},

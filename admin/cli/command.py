@@ -1,11 +1,11 @@
 """Commands that send requests to a cluster: their common options, event loop and client.
 
     @app.command("list")
-    @asks_cluster
+    @cluster_command
     async def list_topics(session: Session, exclude_internal: ... = False) -> None:
 
 To the parser this command has its own options and the common ones; the function gets a `Session` made of the
-latter. Commands without a cluster are made by `make_command.looks_offline`.
+latter. Commands without a cluster are made by `make_command.offline_command`.
 """
 
 import contextlib
@@ -74,7 +74,7 @@ class Session:
         return await self.client.call_controller(request, self.timeout_ms)
 
 
-def asks_cluster(
+def cluster_command(
     function: Callable[Concatenate[Session, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Makes a command of an async function that sends requests to a cluster."""

@@ -3,7 +3,7 @@
     0   success
     1   refused or failed        `Refused`
     2   usage error              `WrongUsage`, and the parser's errors
-    3   timeout                  `NoAnswer`
+    3   timeout                  `TimedOut`
     10  answered, but unhealthy  `Unhealthy`
 
 The text says what, where, why, and what to do. Only `explain` translates errors of other packages.
@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Final
 DONE: Final = 0
 REFUSED: Final = 1
 USAGE: Final = 2
-NO_ANSWER: Final = 3
+TIMED_OUT: Final = 3
 UNHEALTHY: Final = 10
 INTERRUPTED: Final = 130
 """128 plus the signal's number, as in shells."""
@@ -72,10 +72,10 @@ class WrongUsage(CommandError):
     kind = "usage"
 
 
-class NoAnswer(CommandError):
+class TimedOut(CommandError):
     """No answer in time. Whether the request took effect is unknown unless the text says so."""
 
-    exit_code = NO_ANSWER
+    exit_code = TIMED_OUT
     kind = "no-answer"
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import typer
 
 from quorate.admin.cli.alias_group import UsageError
-from quorate.admin.cli.errors import CommandError, Fault, Interrupted, NoAnswer, Refused, WrongUsage
+from quorate.admin.cli.errors import CommandError, Fault, Interrupted, Refused, TimedOut, WrongUsage
 
 
 def translate(error: BaseException) -> CommandError:
@@ -91,7 +91,7 @@ def _rejected(error: Any) -> CommandError:
 
 
 def _no_answer(error: Any) -> CommandError:
-    return NoAnswer(
+    return TimedOut(
         f"{error.what}.",
         where=", ".join(str(address) for address in error.reasons) or None,
         why="\n".join(dict.fromkeys(error.reasons.values())) or None,
@@ -102,7 +102,7 @@ def _no_answer(error: Any) -> CommandError:
 def _failure(error: Any) -> CommandError:
     """The error of one node; its text already says what to do."""
     silent = error.failure.kind.value not in ("not Kafka", "unsupported version", "not let in")
-    return (NoAnswer if silent else Refused)(error.failure.text)
+    return (TimedOut if silent else Refused)(error.failure.text)
 
 
 def _storage(error: Any) -> CommandError:
@@ -119,7 +119,7 @@ def _zookeeper(error: Any) -> CommandError:
     from quorate.metadata.zookeeper.znodes import ErrorCode
 
     if error.outcome_unknown:
-        return NoAnswer(
+        return TimedOut(
             f"The connection to ZooKeeper was lost ({error.code.name}).",
             where=error.path or None,
             why="the write may have succeeded",
@@ -178,7 +178,7 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.raft.log.errors.StorageRefused": _storage,
     "quorate.metadata.network.security.tls.CannotSecure": _as_it_says,
     "quorate.metadata.server.config.settings.InvalidSettings": _as_it_says,
-    "quorate.metadata.zookeeper.client.CannotConnect": lambda error: NoAnswer(
+    "quorate.metadata.zookeeper.client.CannotConnect": lambda error: TimedOut(
         error.what, why=error.why, remedy=error.remedy
     ),
     "quorate.metadata.zookeeper.tree_dump.DumpUnreadable": lambda error: Refused(

@@ -1,11 +1,11 @@
 """How a function becomes a command: its common options, and its error as a document.
 
     @app.command("info")
-    @looks_offline
+    @offline_command
     def storage_info(printer: Printer, path: ...) -> None:
 
 To the parser this command has its own options and --output; the function gets a `Printer` made of the latter.
-It uses `make_command`, as `command.asks_cluster` does for commands that need a cluster. If a command fails before it
+It uses `make_command`, as `command.cluster_command` does for commands that need a cluster. If a command fails before it
 has printed and --output is json, the document on stdout is the error.
 """
 
@@ -32,11 +32,11 @@ class OptionGroup:
     """The base of attrs classes whose fields are options. A parameter of such a class stands for all of them."""
 
 
-def looks_offline(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
+def offline_command(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
     """Makes a command of a function that needs no cluster."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        function(printer, **own)  # type: ignore[call-arg]  # as in asks_cluster
+        function(printer, **own)  # type: ignore[call-arg]  # as in cluster_command
 
     return make_command(function, (OUTPUT,), run)
 

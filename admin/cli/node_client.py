@@ -21,7 +21,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsRes
 
 CLIENT_ID: Final = "quorate-admin"
 API_VERSIONS: Final = ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
-SOMEBODY_IS_THERE: Final = frozenset(
+ACCEPTED_CONNECTION: Final = frozenset(
     {
         FailureKind.RESET,
         FailureKind.NOT_KAFKA,
@@ -66,7 +66,7 @@ async def connected_node(address: Address, options: RequestOptions) -> AsyncIter
         raise failure
 
 
-async def ask(address: Address, request: Any, options: RequestOptions) -> Any:
+async def call_node(address: Address, request: Any, options: RequestOptions) -> Any:
     """One node's answer to one request, or a `Failure`."""
     try:
         async with connected_node(address, options) as connection:
@@ -80,6 +80,6 @@ def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
     return all(api.api_key != MetadataRequest.api_key for api in versions.api_keys)
 
 
-def failed(answer: Any) -> str | None:
+def failure_text(answer: Any) -> str | None:
     """The reason why there is no answer; None if there is one."""
     return answer.text if isinstance(answer, Failure) else None

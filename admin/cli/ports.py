@@ -31,7 +31,7 @@ class HeldPorts:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def claim(self, rng: random.Random) -> int:
+    def reserve(self, rng: random.Random) -> int:
         """A free port that no other launcher can take.
 
         Raises:

@@ -11,7 +11,7 @@ import attrs
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import API_VERSIONS, ask
+from quorate.admin.cli.node_client import API_VERSIONS, call_node
 from quorate.admin.cli.quorum_voters import look_at
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -43,7 +43,7 @@ async def check_gone(session: Session, node_id: int) -> bool:
     if leader is None:
         return True
     request_options = attrs.evolve(session.request_options, timeout_ms=min(session.timeout_ms, _PATIENCE_MS))
-    registered = await ask(
+    registered = await call_node(
         Address(leader.host, leader.port), DescribeClusterRequest(endpoint_type=_CONTROLLERS), request_options
     )
     if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
@@ -52,7 +52,7 @@ async def check_gone(session: Session, node_id: int) -> bool:
         if one.broker_id != node_id:
             continue
         address = Address(one.host, one.port)
-        answer = await ask(address, API_VERSIONS, request_options)
+        answer = await call_node(address, API_VERSIONS, request_options)
         if not isinstance(answer, Failure) and answer.replica_id in (node_id, _UNSAID):
             raise Refused(
                 f"Controller {node_id} is running.",

@@ -15,7 +15,7 @@ import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import SOMEBODY_IS_THERE, RequestOptions, ask, failed
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node, failure_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
@@ -51,7 +51,7 @@ NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 BEHIND_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
 _PER_NODE_MS: Final = 3_000
-WHO_IS_THERE: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node answers in any state, except Kafka's controllers."""
 
 
@@ -261,7 +261,9 @@ async def quorum_view(session: Session) -> QuorumView:
     voters = [one.replica_id for one in partition.current_voters]
     questions = {id: (addresses[id], flush_question(id)) for id in voters if id in addresses}
     asked_as_voters = {address: (address, DESCRIBE_QUORUM) for address, _ in questions.values()}
-    answers = await ask_all({**questions, **asked_as_voters, **_of_servers(session)}, session.request_options)
+    answers = await call_nodes(
+        {**questions, **asked_as_voters, **_of_servers(session)}, session.request_options
+    )
     silent = {id: is_silent(answers[id], led=True) for id in questions}
     return QuorumView(
         cluster_id=await session.cluster_id(),
@@ -285,7 +287,7 @@ def _of_servers(session: Session) -> dict[Any, tuple[Address, Any]]:
 
 def _quorums(session: Session, answers: Mapping[Any, Any]) -> dict[Quorum, tuple[Address, ...]]:
     return quorums({
-        address: answers[address] for address in session.servers if failed(answers[address]) is None
+        address: answers[address] for address in session.servers if failure_text(answers[address]) is None
     })  # fmt: skip
 
 
@@ -300,7 +302,7 @@ def is_silent(answer: Any, *, led: bool) -> str | None:
 
     `led`: the leader gets its fetches, which counts more than a failed connection from here.
     """
-    if not isinstance(answer, Failure) or answer.kind in SOMEBODY_IS_THERE:
+    if not isinstance(answer, Failure) or answer.kind in ACCEPTED_CONNECTION:
         return None
     return None if led and answer.kind is FailureKind.UNREACHABLE else answer.text
 
@@ -326,7 +328,7 @@ async def recovery_id(
         max_bytes=1,
         topics=(FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(nothing,)),),
     )
-    answer = await ask(leader, request, session.request_options)
+    answer = await call_node(leader, request, session.request_options)
     if isinstance(answer, Failure) or not answer.responses:
         return None
     topic_id: uuid.UUID = answer.responses[0].topic_id
@@ -372,16 +374,16 @@ def _ago(now_ms: int, then_ms: int) -> int | None:
 
 async def _leaderless(session: Session) -> QuorumView:
     """Without a known leader: the status of each given address, and of each voter that one of them knows."""
-    questions = {str(address): (address, WHO_IS_THERE) for address in session.servers}
-    answers = await ask_all({**questions, **_of_servers(session)}, session.request_options)
+    questions = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
+    answers = await call_nodes({**questions, **_of_servers(session)}, session.request_options)
     voters = voters_known(
-        [answers[address] for address in session.servers if failed(answers[address]) is None]
+        [answers[address] for address in session.servers if failure_text(answers[address]) is None]
     )
     others = {one.address: (where, DESCRIBE_QUORUM) for one, where in voters if one.address not in questions}
-    answers |= await ask_all(others, session.request_options)
+    answers |= await call_nodes(others, session.request_options)
     controllers, of_kafka = await _kafka_controllers(session, answers)
     answers |= of_kafka
-    heard = [answers[address] for address in questions if failed(answers[address]) is None]
+    heard = [answers[address] for address in questions if failure_text(answers[address]) is None]
     of_voters = {one.address for one, _ in voters}
     return QuorumView(
         cluster_id=heard[0].cluster_id if heard else None,
@@ -396,7 +398,7 @@ async def _leaderless(session: Session) -> QuorumView:
                     role="asked",
                     address=address,
                     leaderless=True,
-                    error=failed(answers[address]),
+                    error=failure_text(answers[address]),
                 )
                 for address in questions | controllers
                 if address not in of_voters
@@ -418,15 +420,15 @@ async def _kafka_controllers(
         if isinstance(answer := answers[str(address)], Failure)
         and answer.kind is FailureKind.UNSUPPORTED_VERSION
     }
-    found = await ask_all(given, session.request_options)
+    found = await call_nodes(given, session.request_options)
     registered = {
         Address(node.host, node.port): node.broker_id
         for answer in found.values()
-        if failed(answer) is None
+        if failure_text(answer) is None
         for node in answer.brokers
     }
     others = {str(address): (address, request) for address in registered if address not in session.servers}
-    found |= await ask_all(others, session.request_options)
+    found |= await call_nodes(others, session.request_options)
     return {str(address): id for address, id in registered.items()}, found
 
 
@@ -477,7 +479,7 @@ def with_flushes(replica: Replica, answer: DescribeConfigsResponse | Failure) ->
     )
 
 
-async def ask_all(
+async def call_nodes(
     questions: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
 ) -> dict[Any, Any]:
     """Each node's answer or failure, in the order of the requests."""
@@ -486,7 +488,7 @@ async def ask_all(
     answers: dict[Any, Any] = dict.fromkeys(questions)
 
     async def ask_one(key: Any, address: Address, request: Any) -> None:
-        answers[key] = await ask(address, request, request_options)
+        answers[key] = await call_node(address, request, request_options)
 
     async with trio.open_nursery() as nursery:
         for key, (address, request) in questions.items():

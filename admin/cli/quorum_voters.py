@@ -13,7 +13,7 @@ import attrs
 import trio
 
 from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.quorum_view import QuorumView, describe_quorum, quorum_view
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
@@ -84,7 +84,7 @@ class Step:
 
 
 async def look_at(session: Session) -> Look:
-    """Raises: NoAnswer (the client's): no leader in time."""
+    """Raises: TimedOut (the client's): no leader in time."""
     response, partition = await describe_quorum(session, session.timeout_ms)
     return Look(
         leader_id=partition.leader_id,
@@ -281,7 +281,7 @@ async def carry_out(session: Session, step: Step, report: Callable[[str], None])
     """Sends the change to the leader until it is made.
 
     Raises:
-        NoAnswer: timeout; the text has the leader's last answer.
+        TimedOut: timeout; the text has the leader's last answer.
         RequestRejected: the leader refused it.
     """
     deadline = trio.current_time() + session.timeout_ms / 1000
@@ -289,7 +289,7 @@ async def carry_out(session: Session, step: Step, report: Callable[[str], None])
     while True:
         left_ms = int((deadline - trio.current_time()) * 1000)
         if left_ms <= 0:
-            raise NoAnswer(
+            raise TimedOut(
                 f"Could not {step} in {session.timeout_ms / 1000:g} s.",
                 why=last,
                 remedy="see `quorate quorum status`; you can repeat the command at any time",

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import CommandError, NoAnswer, Refused
+from quorate.admin.cli.errors import CommandError, Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 
 _REMEDIES: Final = {
@@ -43,12 +43,12 @@ def check_items(verb: str, errors: Sequence[ItemError], asked: int) -> None:
 
     Raises:
         Refused: some were.
-        NoAnswer: all of them timed out.
+        TimedOut: all of them timed out.
     """
     if not errors:
         return
     timed_out = all(error.code is ErrorCode.request_timed_out for error in errors)
-    kind: type[CommandError] = NoAnswer if timed_out else Refused
+    kind: type[CommandError] = TimedOut if timed_out else Refused
     if asked == 1:
         were = "were" if errors[0].many else "was"
         raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text())
@@ -58,15 +58,15 @@ def check_items(verb: str, errors: Sequence[ItemError], asked: int) -> None:
     )
 
 
-def check_whole(what: str, code: ErrorCode, message: str | None, remedy: str | None = None) -> None:
+def check_response(what: str, code: ErrorCode, message: str | None, remedy: str | None = None) -> None:
     """Raises an error if the whole request was refused.
 
     Raises:
         Refused: it was.
-        NoAnswer: it timed out.
+        TimedOut: it timed out.
     """
     if code is not ErrorCode.none:
-        kind: type[CommandError] = NoAnswer if code is ErrorCode.request_timed_out else Refused
+        kind: type[CommandError] = TimedOut if code is ErrorCode.request_timed_out else Refused
         raise kind(
             what,
             why=ItemError(item="", code=code, message=message).text(),

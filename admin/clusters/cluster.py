@@ -24,17 +24,17 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 import trio
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
-from quorate.admin.clusters.readiness import Readiness, look
+from quorate.admin.clusters.readiness import Readiness, poll_readiness
 from quorate.metadata.ids import NodeId
 
 STOP_AT_EOF: Final = "--stop-at-eof"
 STOP_WITHIN_S: Final = 20.0
 """Timeout of a shutdown; then the process is killed."""
 _LOOK_AGAIN_S: Final = 0.02
-_LAST_WORDS: Final = 12
+_LAST_LINES: Final = 12
 
 
 class Node(Protocol):
@@ -78,7 +78,7 @@ class Node(Protocol):
         """Shuts it down, or kills it after the timeout."""
         ...
 
-    def last_words(self) -> str:
+    def last_output(self) -> str:
         """The end of its output."""
         ...
 
@@ -106,9 +106,9 @@ class NodeProcess(ChildProcess[NodeFiles]):
         await self._forget()
         return code
 
-    def last_words(self) -> str:
+    def last_output(self) -> str:
         """The end of its output."""
-        return "\n".join(self.lines()[-_LAST_WORDS:])
+        return "\n".join(self.lines()[-_LAST_LINES:])
 
     async def _forget(self) -> None:
         process, self._process = self._process, None
@@ -150,19 +150,19 @@ class Cluster(Generic[NodeOfCluster]):
 
         Raises:
             Refused: a node's process has ended.
-            NoAnswer: timeout; the text says what was missing.
+            TimedOut: timeout; the text says what was missing.
         """
         found: Readiness | None = None
         with trio.move_on_after(within_s):
             while True:
-                found = await look(
+                found = await poll_readiness(
                     self._running_files(self.controllers), self._running_files(self.brokers), self._login
                 )
                 await self._check_alive()  # also if all answers are good: ended nodes were not asked
                 if found.missing is None:
                     return found
                 await trio.sleep(_LOOK_AGAIN_S)
-        raise NoAnswer(
+        raise TimedOut(
             f"The cluster was not ready within {within_s:g} s.",
             where=str(self.files.directory),
             why=found.missing if found is not None else "no node answered at all",
@@ -200,7 +200,7 @@ def ended(node: Node, code: int) -> Refused:
     return Refused(
         f"{node.name} has ended (exit code {code}).",
         where=str(node.files.log),
-        why=f"its last output:\n{node.last_words()}",
+        why=f"its last output:\n{node.last_output()}",
         remedy=f"fix that, then restart it with: {start}",
     )
 

@@ -99,7 +99,7 @@ class ClusterFiles:
 
     @property
     def security(self) -> SecurityFiles | None:
-        """None: the cluster was not created with `Wanted.secure`."""
+        """None: the cluster was not created with `ClusterSpec.secure`."""
         files = SecurityFiles(self.directory / security_files.FOLDER)
         return files if files.passwords.exists() else None
 
@@ -121,7 +121,7 @@ class ClusterFiles:
 
 
 @attrs.frozen(kw_only=True)
-class Wanted:
+class ClusterSpec:
     """The number of nodes, and additional settings. None: as before, or the default for a new cluster."""
 
     controllers: int | None = None
@@ -141,14 +141,14 @@ class Wanted:
 
 
 def lay_out(
-    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: Wanted | None = None
+    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec | None = None
 ) -> ClusterFiles:
     """The cluster in a directory: the existing one, or a new one. Reserves the nodes' ports.
 
     Raises:
         Refused: the directory is used for something else, has another number of controllers, or a port is in use.
     """
-    wanted = wanted or Wanted()
+    wanted = wanted or ClusterSpec()
     directory = directory.absolute()
     _make(directory)
     if (directory / _SUMMARY).exists():
@@ -220,7 +220,7 @@ def _by_id(nodes: Iterable[NodeFiles]) -> tuple[NodeFiles, ...]:
     return tuple(sorted(nodes, key=lambda node: node.id))
 
 
-def _check_controllers(files: ClusterFiles, wanted: Wanted) -> None:
+def _check_controllers(files: ClusterFiles, wanted: ClusterSpec) -> None:
     """The voters are in the log, so their number cannot be changed here."""
     there = len(files.controllers)
     if wanted.controllers not in (None, there):
@@ -232,7 +232,7 @@ def _check_controllers(files: ClusterFiles, wanted: Wanted) -> None:
         )
 
 
-def _check_security(files: ClusterFiles, wanted: Wanted) -> None:
+def _check_security(files: ClusterFiles, wanted: ClusterSpec) -> None:
     if wanted.secure and files.security is None:
         raise Refused(
             "This cluster was created without --secure.",
@@ -242,7 +242,9 @@ def _check_security(files: ClusterFiles, wanted: Wanted) -> None:
         )
 
 
-def _with_brokers(files: ClusterFiles, ports: HeldPorts, rng: random.Random, wanted: Wanted) -> ClusterFiles:
+def _with_brokers(
+    files: ClusterFiles, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec
+) -> ClusterFiles:
     """Adds missing brokers; surplus ones are not started."""
     brokers = list(files.brokers)
     if wanted.brokers is None:
@@ -313,7 +315,9 @@ def _sweep_unfinished(directory: pathlib.Path) -> None:
         )
 
 
-def _begin(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: Wanted) -> ClusterFiles:
+def _begin(
+    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec
+) -> ClusterFiles:
     (directory / _UNFINISHED).touch()
     controllers = DEFAULT_CONTROLLERS if wanted.controllers is None else wanted.controllers
     brokers = DEFAULT_BROKERS if wanted.brokers is None else wanted.brokers
@@ -349,7 +353,7 @@ def _begin(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted
 
 
 def _plan(directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng: random.Random) -> NodeFiles:
-    return node_files(directory, f"{role}-{id}", id, ports.claim(rng), role)
+    return node_files(directory, f"{role}-{id}", id, ports.reserve(rng), role)
 
 
 def node_files(

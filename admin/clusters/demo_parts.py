@@ -13,8 +13,8 @@ import attrs
 import trio
 
 from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import NoAnswer, Refused
-from quorate.admin.cli.node_client import RequestOptions, ask, connected_node, failed
+from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.cli.node_client import RequestOptions, call_node, connected_node, failure_text
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.cli.quorum_view import describe_quorum
@@ -105,7 +105,7 @@ class Writer:
         """p50 and p99 latency so far."""
         took = sorted((one.at - one.sent) * 1000 for one in self.acknowledged)
         if not took:
-            raise NoAnswer("No change was acknowledged.")
+            raise TimedOut("No change was acknowledged.")
         return statistics.median(took), took[int(len(took) * 0.99)]
 
     async def _run(self) -> None:
@@ -259,7 +259,7 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
     """Waits until these nodes have everything that is committed now. Returns the offset.
 
     Raises:
-        NoAnswer: timeout.
+        TimedOut: timeout.
     """
     async with controller_session(files) as session:
         _, first = await describe_quorum(session, _TIMEOUT_MS)
@@ -274,7 +274,7 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
                 if all(ends.get(id, -1) >= goal for id in ids):
                     return goal
                 await trio.sleep(_LOOK_AGAIN_S)
-    raise NoAnswer(
+    raise TimedOut(
         f"Not all of {list(ids)} reached offset {goal} within {within_s:g} s.", why=f"they are at {ends}"
     )
 
@@ -305,8 +305,8 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
     request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.login())
     for node in files.brokers:
         request = DescribeConfigsRequest(resources=(resource,))
-        found = await ask(Address(LOOPBACK, node.port), request, request_options)
-        why = failed(found)
+        found = await call_node(Address(LOOPBACK, node.port), request, request_options)
+        why = failure_text(found)
         if why is not None:
             raise Refused(f"{node.name} did not answer.", why=why)
         answers[node.name] = found.results[0].configs[0].value

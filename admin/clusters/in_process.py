@@ -41,7 +41,7 @@ class NodeTask:
         self._life: trio.CancelScope | None = None
         self._stop = trio.Event()
         self._ended = trio.Event()
-        self._last_words = ""
+        self._last_output = ""
         self._stop_requested = False
 
     @property
@@ -79,7 +79,7 @@ class NodeTask:
 
     async def wait(self) -> int:
         await self._ended.wait()
-        return 1 if self._last_words else 0
+        return 1 if self._last_output else 0
 
     async def stop(self, within_s: float) -> int:
         if self._life is None:
@@ -90,17 +90,17 @@ class NodeTask:
         self.kill()
         return await self.wait()
 
-    def last_words(self) -> str:
-        return self._last_words
+    def last_output(self) -> str:
+        return self._last_output
 
     async def _live(self, life: trio.CancelScope, stop: trio.Event, ended: trio.Event) -> None:
-        self._last_words = ""
+        self._last_output = ""
         structlog.contextvars.bind_contextvars(who=self.name)  # inherited by its child tasks
         try:
             with life:
                 await self._run(stop)
         except Exception as error:  # noqa: BLE001 - the other nodes keep running
-            self._last_words = translate(error).text()
+            self._last_output = translate(error).text()
             _log.error("node ended with an error", node=self.name, exc_info=error)
         finally:
             ended.set()

@@ -11,7 +11,7 @@ import shutil
 import subprocess
 from typing import Final
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 
 DEFAULT_VERSION: Final = "4.3.1"
 """The newest release that was tested with every feature of the quorum."""
@@ -97,7 +97,7 @@ def from_maven(version: str) -> str:
     """The class path of a release. Maven downloads it if necessary.
 
     Raises:
-        Refused: Maven is missing, or it does not find the release. NoAnswer: timeout.
+        Refused: Maven is missing, or it does not find the release. TimedOut: timeout.
     """
     kept = _cache() / f"kafka-{version}-{hashlib.sha256(_POM.encode()).hexdigest()[:12]}.classpath"
     if kept.exists():
@@ -125,7 +125,7 @@ def _run_maven(command: list[str], version: str) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=_MAVEN_WITHIN_S, check=False)
     except subprocess.TimeoutExpired as error:
-        raise NoAnswer(
+        raise TimedOut(
             "Maven timed out while it downloaded Apache Kafka.",
             why=f"it took more than {_MAVEN_WITHIN_S:g} s",
             remedy="run the command again: the download continues",

@@ -17,7 +17,7 @@ _FLAGS: Final = (
     "-Dorg.slf4j.simpleLogger.showDateTime=true",
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
 )
-_LAST_WORDS: Final = 12
+_LAST_LINES: Final = 12
 _ERROR_WORDS: Final = ("ERROR", "FATAL", "Exception")
 
 
@@ -39,7 +39,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
         self._said_before = 0
 
     async def start(self) -> None:
-        """Starts the process; `last_words` only has the output of this start."""
+        """Starts the process; `last_output` only has the output of this start."""
         if not self.running:
             ensure_logging(self.files)
             self._said_before = len(self.lines())
@@ -48,11 +48,11 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
     def _command(self) -> list[str]:
         return [*self._java, MAIN_CLASS, str(self.files.config)]
 
-    def last_words(self) -> str:
+    def last_output(self) -> str:
         """Its error messages, or else the end of its output."""
         lines = self.lines()[self._said_before :]
         errors = [line for line in lines if any(word in line for word in _ERROR_WORDS)]
-        return "\n".join((errors or lines)[-_LAST_WORDS:])
+        return "\n".join((errors or lines)[-_LAST_LINES:])
 
 
 def _heap() -> list[str]:

@@ -11,10 +11,10 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import NodeFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.demo_parts import config_request, controller_session
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, ServerProcess, running_on_zookeeper
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
@@ -137,7 +137,7 @@ class Scene:
                     if found["state"] in states:
                         return found
                 await trio.sleep(0.1)
-        raise NoAnswer(
+        raise TimedOut(
             f"The migration did not reach {' or '.join(states)}.",
             why=f"it is in {found.get('state')}: {found.get('why')}; {'; '.join(found.get('waiting_for', ()))}",
         )
@@ -224,7 +224,7 @@ async def start_quorum(scene: Scene, name: str = "controllers") -> None:
         scene.directory / name,
         scene.ports,
         random.SystemRandom(),
-        Wanted(
+        ClusterSpec(
             controllers=3,
             brokers=0,
             controller_settings=settings,
@@ -285,7 +285,7 @@ async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], 
             raise Refused("A request was refused.", why=why)
         tries += 1
         if tries == _TRIED_AT_MOST:
-            raise NoAnswer("There was no active controller.", why=why)
+            raise TimedOut("There was no active controller.", why=why)
         await trio.sleep(0.1)
 
 

@@ -26,7 +26,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.logs import configure_logs
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters.cluster_files import ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan
@@ -104,7 +104,7 @@ class Rehearsal:
         }
 
 
-async def go_there_and_back(
+async def rehearse_migration(
     tree: Tree,
     *,
     secret: str | None,
@@ -126,7 +126,7 @@ async def go_there_and_back(
         if secret is not None:
             settings["password.encoder.secret"] = secret
         live = _live_brokers(tree)
-        wanted = Wanted(
+        wanted = ClusterSpec(
             controllers=1,
             brokers=0,
             controller_settings=settings,

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 import attrs
 import trio
 
-from quorate.admin.cli.node_client import RequestOptions, ask, failed
+from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address
@@ -42,7 +42,7 @@ class Readiness:
     missing: str | None = None
 
 
-async def look(
+async def poll_readiness(
     controllers: Sequence[Target],
     brokers: Sequence[Target],
     security: ClientSecurity | None = None,
@@ -54,15 +54,15 @@ async def look(
 
     async def ask_one(node: Target) -> None:
         request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
-        answers[node.id] = await ask(Address(LOOPBACK, node.port), request, request_options)
+        answers[node.id] = await call_node(Address(LOOPBACK, node.port), request, request_options)
 
     async with trio.open_nursery() as nursery:
         for node in (*controllers, *brokers):
             nursery.start_soon(ask_one, node)
-    return judge(controllers, brokers, answers, down)
+    return evaluate_readiness(controllers, brokers, answers, down)
 
 
-def judge(
+def evaluate_readiness(
     controllers: Sequence[Target],
     brokers: Sequence[Target],
     answers: Mapping[int, Any],
@@ -70,7 +70,7 @@ def judge(
 ) -> Readiness:
     """Evaluates the answers and errors."""
     for node in (*controllers, *brokers):
-        why = failed(answers[node.id])
+        why = failure_text(answers[node.id])
         if why is not None:
             return Readiness(missing=f"{node.name}: {why}")
     named = {node.id: _metadata(answers[node.id]).controller_id for node in controllers}

@@ -19,7 +19,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import STOP_AT_EOF, Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, node_files
@@ -61,7 +61,7 @@ class ServerProcess(NodeProcess):
     async def listening(self) -> None:
         """
         Raises:
-            NoAnswer: it does not listen in time.
+            TimedOut: it does not listen in time.
         """
         with trio.move_on_after(_LISTENS_WITHIN_S):
             while not self.ended_by_itself:
@@ -72,8 +72,8 @@ class ServerProcess(NodeProcess):
                     continue
                 await stream.aclose()
                 return
-        raise NoAnswer(
-            "The ZooKeeper server does not listen.", where=str(self.files.log), why=self.last_words() or None
+        raise TimedOut(
+            "The ZooKeeper server does not listen.", where=str(self.files.log), why=self.last_output() or None
         )
 
 
@@ -110,11 +110,11 @@ def lay_out(
         for node in nodes:
             ports.hold(node.port, node.name)
     else:
-        server, nodes = node_files(directory, "zookeeper", NodeId(0), ports.claim(rng)), []
+        server, nodes = node_files(directory, "zookeeper", NodeId(0), ports.reserve(rng)), []
     wanted = brokers if brokers is not None else len(nodes) or DEFAULT_BROKERS
     while len(nodes) < wanted:
         node_id = NodeId(len(nodes) + 1)
-        added = node_files(directory, f"broker-{node_id}", node_id, ports.claim(rng))
+        added = node_files(directory, f"broker-{node_id}", node_id, ports.reserve(rng))
         _write(added, server, settings or {})
         nodes.append(added)
     summary.write_text(json.dumps({"port": server.port}) + "\n")

@@ -7,12 +7,12 @@ import attrs
 import typer
 
 from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.acls.permissions import (
     ANY,
@@ -146,7 +146,7 @@ class _Access(OptionGroup):
 
 
 @app.command("list")
-@asks_cluster
+@cluster_command
 async def list_acls(
     session: Session,
     resources: _Resources,
@@ -172,7 +172,7 @@ async def _found(session: Session, requests: Iterable[DescribeAclsRequest]) -> l
     found: dict[Acl, None] = {}
     for request in requests:
         response = await session.read(request)
-        check_whole("The ACLs were not listed.", response.error_code, response.error_message)
+        check_response("The ACLs were not listed.", response.error_code, response.error_message)
         for resource in response.resources:
             for one in resource.acls:
                 acl = Acl(
@@ -207,7 +207,7 @@ def _questions(
 
 
 @app.command("add")
-@asks_cluster
+@cluster_command
 async def add_acls(session: Session, resources: _Resources, access: _Access) -> None:
     """Adds ACLs. Existing ones are left unchanged.
 
@@ -243,7 +243,7 @@ async def add_acls(session: Session, resources: _Resources, access: _Access) -> 
 
 
 @app.command("remove")
-@asks_cluster
+@cluster_command
 async def remove_acls(
     session: Session,
     resources: _Resources,

@@ -8,11 +8,11 @@ from typing import Annotated, Any, Final
 import typer
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.node_client import ask
+from quorate.admin.cli.command import Session, cluster_command
+from quorate.admin.cli.node_client import call_node
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
@@ -39,7 +39,7 @@ IdsOption = Annotated[
 
 
 @app.command("list")
-@asks_cluster
+@cluster_command
 async def list_brokers(session: Session) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = await _registered(session)
@@ -53,7 +53,7 @@ async def list_brokers(session: Session) -> None:
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_brokers(session: Session, id: IdsOption = None) -> None:
     """Describes all or the given brokers, and their partitions."""
     wanted = parsing.broker_ids("--id", id) if id else None
@@ -97,7 +97,7 @@ async def describe_brokers(session: Session, id: IdsOption = None) -> None:
 
 
 @app.command("unregister")
-@asks_cluster
+@cluster_command
 async def unregister_broker(
     session: Session,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
@@ -114,7 +114,7 @@ async def unregister_broker(
     document = {"id": id, "error": error_document(response.error_code, response.error_message)}
     ok = response.error_code is ErrorCode.none
     session.printer.show({"brokers": [document]}, *([f"Broker {id} is no longer registered."] if ok else []))
-    check_whole(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
+    check_response(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
 
 
 async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
@@ -125,7 +125,7 @@ async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
         session.printer.warn(
             ["this release does not list fenced brokers; `quorate image cat /cluster/brokers` has them"]
         )
-    check_whole("Could not list the brokers.", response.error_code, response.error_message)
+    check_response("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
     # None from a broker, which refuses this request.
     others = {(one.broker_id, one.host, one.port) for one in controllers.brokers}
@@ -148,7 +148,7 @@ async def _problems(session: Session) -> dict[int, list[str]]:
         resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
     )
     address = Address(where[0].host, where[0].port)
-    answer = await ask(address, DescribeConfigsRequest(resources=(resource,)), session.request_options)
+    answer = await call_node(address, DescribeConfigsRequest(resources=(resource,)), session.request_options)
     found: dict[int, list[str]] = {}
     for config in () if isinstance(answer, Failure) else answer.results[0].configs:
         for node_id, text in read_observed(config.value).items():

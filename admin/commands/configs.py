@@ -8,12 +8,12 @@ import attrs
 import typer
 
 from quorate.admin.cli import completion, parsing, value_warnings
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.output import Table
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
@@ -156,7 +156,7 @@ class _EntityOptions(OptionGroup):
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_configs(
     session: Session,
     named: _EntityOptions,
@@ -291,7 +291,7 @@ def _source(number: int) -> str:
 
 
 @app.command("alter")
-@asks_cluster
+@cluster_command
 async def alter_configs(
     session: Session,
     named: _EntityOptions,
@@ -514,5 +514,5 @@ async def _all_of_type(session: Session, entities: list[_Entity]) -> list[_Entit
 async def _listed(session: Session, type: ResourceType) -> list[_Entity]:
     """The entities that have configs (KIP-714, KIP-1142)."""
     response = await session.read(ListConfigResourcesRequest(resource_types=(type,)))
-    check_whole("Could not list the entities.", response.error_code, None)
+    check_response("Could not list the entities.", response.error_code, None)
     return [_Entity(type, one.resource_name) for one in response.config_resources]

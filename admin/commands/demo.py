@@ -20,7 +20,7 @@ from quorate.admin.cli.explain import translate
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running, stop_on_signals
-from quorate.admin.clusters.cluster_files import ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.demo_parts import (
     TOPIC,
     LeaderWatch,
@@ -57,7 +57,7 @@ def demo() -> None:
             pathlib.Path(directory),
             ports,
             random.SystemRandom(),
-            Wanted(controller_settings=settings, broker_settings=settings),
+            ClusterSpec(controller_settings=settings, broker_settings=settings),
         )
         trio.run(run_until_stopped, _Demo(files).tell, _AT_MOST_S)
 

@@ -13,7 +13,7 @@ import trio
 import typer
 
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import zookeeper_cluster
@@ -22,8 +22,8 @@ from quorate.admin.clusters.cluster_files import (
     DEFAULT_BROKERS,
     DEFAULT_CONTROLLERS,
     ClusterFiles,
+    ClusterSpec,
     NodeFiles,
-    Wanted,
     lay_out,
 )
 from quorate.admin.clusters.readiness import Readiness
@@ -45,7 +45,7 @@ SecureOption = Annotated[
 
 
 @app.command("dev")
-@looks_offline
+@offline_command
 def dev(
     printer: Printer,
     dir: Annotated[
@@ -99,7 +99,7 @@ def dev(
             start = partial(_starting_on_zookeeper, on_zookeeper)
             trio.run(_run, on_zookeeper.brokers, printer, start, on_zookeeper.zookeeper)
         return
-    wanted = Wanted(controllers=controllers, brokers=brokers, secure=secure)
+    wanted = ClusterSpec(controllers=controllers, brokers=brokers, secure=secure)
     with HeldPorts() as ports:
         files = lay_out(dir, ports, random.SystemRandom(), wanted)
         trio.run(_run, files, printer, _starter(in_process=in_process))

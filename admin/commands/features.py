@@ -7,12 +7,12 @@ from typing import Annotated, Final
 import typer
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.node_client import API_VERSIONS
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.records.features import METADATA_VERSION, METADATA_VERSIONS, parse_metadata_version
@@ -44,14 +44,14 @@ UnsafeOption = Annotated[
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_features(session: Session) -> None:
     """Shows each feature's finalized level and supported levels.
 
     The supported levels are those of the node that answers.
     """
     found = await session.read(API_VERSIONS)
-    check_whole("Could not describe the features.", found.error_code, None)
+    check_response("Could not describe the features.", found.error_code, None)
     finalized = {one.name: one.max_version_level for one in found.finalized_features}
     supported = {one.name: (one.min_version, one.max_version) for one in found.supported_features}
     names = sorted({*finalized, *supported})
@@ -87,7 +87,7 @@ async def describe_features(session: Session) -> None:
 
 
 @app.command("upgrade")
-@asks_cluster
+@cluster_command
 async def upgrade(
     session: Session,
     feature: LevelsOption = None,
@@ -99,7 +99,7 @@ async def upgrade(
 
 
 @app.command("downgrade")
-@asks_cluster
+@cluster_command
 async def downgrade(
     session: Session,
     feature: LevelsOption = None,
@@ -113,7 +113,7 @@ async def downgrade(
 
 
 @app.command("disable")
-@asks_cluster
+@cluster_command
 async def disable(
     session: Session,
     feature: Annotated[
@@ -183,7 +183,7 @@ async def _update(
         else:
             errors.append(ItemError(item=f"feature {name}", code=code, message=message))
     session.printer.show({"features": documents, "dry_run": dry_run}, *lines)
-    check_whole(
+    check_response(
         "No feature was changed.",
         response.error_code,
         response.error_message,

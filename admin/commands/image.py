@@ -8,7 +8,7 @@ import typer
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import plural
-from quorate.admin.directories.log_source import LogSource, reads_log
+from quorate.admin.directories.log_source import LogSource, log_command
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import Offset
 from quorate.metadata.image import tree
@@ -29,7 +29,7 @@ OffsetOption = Annotated[
 
 
 @app.command("ls")
-@reads_log
+@log_command
 async def ls(source: LogSource, path: PathsArgument = None, offset: OffsetOption = None) -> None:
     """Lists the children of a path. Directories end with a slash."""
     image, found = await _find(source, path, offset)
@@ -43,7 +43,7 @@ async def ls(source: LogSource, path: PathsArgument = None, offset: OffsetOption
 
 
 @app.command("cat")
-@reads_log
+@log_command
 async def cat(source: LogSource, path: PathsArgument = None, offset: OffsetOption = None) -> None:
     """Prints values. A directory is printed whole, as one JSON object."""
     image, found = await _find(source, path, offset)
@@ -53,7 +53,7 @@ async def cat(source: LogSource, path: PathsArgument = None, offset: OffsetOptio
 
 
 @app.command("tree")
-@reads_log
+@log_command
 async def show_tree(
     source: LogSource,
     path: PathsArgument = None,

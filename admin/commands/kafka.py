@@ -11,13 +11,13 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.errors import NoAnswer, Refused
-from quorate.admin.cli.node_client import SOMEBODY_IS_THERE, RequestOptions, ask
+from quorate.admin.cli.command import Session, cluster_command
+from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from quorate.admin.cli.results import check_whole
+from quorate.admin.cli.results import check_response
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import report_ends, stop_on_signals
 from quorate.admin.clusters.kafka_process import KafkaProcess
@@ -58,7 +58,7 @@ def kafka() -> None:
 
 
 @app.command("up")
-@asks_cluster
+@cluster_command
 async def up(
     session: Session,
     dir: Annotated[
@@ -122,9 +122,9 @@ class _Quorum:
 
 async def _look_at_quorum(session: Session) -> _Quorum:
     cluster = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
-    check_whole("Could not describe the cluster.", cluster.error_code, cluster.error_message)
+    check_response("Could not describe the cluster.", cluster.error_code, cluster.error_message)
     response = await session.write(DESCRIBE_QUORUM)
-    check_whole("Could not describe the quorum.", response.error_code, response.error_message)
+    check_response("Could not describe the quorum.", response.error_code, response.error_message)
     listeners = [node.listeners[0] for node in response.nodes if node.listeners]
     if not listeners:
         raise Refused(
@@ -156,7 +156,7 @@ def _laid_out(
         return known
     plan = KafkaBrokerPlan(
         id=id,
-        port=ports.claim(rng),
+        port=ports.reserve(rng),
         directory=directory,
         cluster_id=quorum.cluster_id,
         controllers=quorum.controllers,
@@ -193,7 +193,7 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
     """Waits until all brokers are unfenced.
 
     Raises:
-        Refused: a broker has ended. NoAnswer: timeout.
+        Refused: a broker has ended. TimedOut: timeout.
     """
     missing = {one.files.id for one in processes}
     with trio.move_on_after(_READY_WITHIN_S):
@@ -206,10 +206,10 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
                 return
             await trio.sleep(_LOOK_AGAIN_S)
     late = next(one for one in processes if one.files.id in missing)
-    raise NoAnswer(
+    raise TimedOut(
         f"Broker {late.files.id} is not ready after {_READY_WITHIN_S:g} s.",
         where=str(late.files.log),
-        why=f"its last output:\n{late.last_words()}",
+        why=f"its last output:\n{late.last_output()}",
     )
 
 
@@ -229,10 +229,10 @@ async def _look_at_features(session: Session, broker: KafkaBrokerFiles) -> list[
     address, request_options = Address(LOOPBACK, broker.port), RequestOptions(timeout_ms=session.timeout_ms)
     with trio.move_on_after(_LISTENS_WITHIN_S):
         while True:
-            answer = await ask(address, request, request_options)
+            answer = await call_node(address, request, request_options)
             if isinstance(answer, ApiVersionsResponse):
                 return missing_groups(answer, broker.address)
-            if answer.kind in SOMEBODY_IS_THERE:
+            if answer.kind in ACCEPTED_CONNECTION:
                 return []
             await trio.sleep(_LOOK_AGAIN_S)
     return []
@@ -268,7 +268,7 @@ def _ended(one: KafkaProcess, code: int) -> Refused:
     return Refused(
         f"Broker {one.files.id} has ended ({how}).",
         where=str(one.files.log),
-        why=f"its last output:\n{one.last_words()}",
+        why=f"its last output:\n{one.last_output()}",
     )
 
 

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.web.options import NoBrowserOption, PortOption
 
@@ -62,7 +62,7 @@ def lab(
 
 
 @app.command("export")
-@looks_offline
+@offline_command
 def export(
     printer: Printer,
     directory: Annotated[pathlib.Path, typer.Argument(metavar="DIR", help="Created if missing.")],

@@ -12,7 +12,7 @@ import typer
 from quorate.admin.cli import completion
 from quorate.admin.cli.errors import CommandError, Refused, Unhealthy, WrongUsage
 from quorate.admin.cli.explain import translate
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
 from quorate.admin.cli.output import Form, Printer, plural
 from quorate.admin.cli.parsing import names
@@ -28,7 +28,7 @@ from quorate.admin.cli.record_text import (
 from quorate.admin.directories.diff import Parting, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Ends, Piece
-from quorate.admin.directories.log_source import LogSource, newest, reads_log
+from quorate.admin.directories.log_source import LogSource, log_command, newest
 from quorate.admin.directories.offline_log import LogFiles, described, is_kafkas, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
@@ -83,7 +83,7 @@ class _Wanted:
 
 
 @app.command("dump")
-@looks_offline
+@offline_command
 def dump(
     printer: Printer,
     path: PathArgument,
@@ -146,7 +146,7 @@ def _types(texts: list[str] | None) -> frozenset[str]:
 
 
 @app.command("tail")
-@reads_log
+@log_command
 async def tail(
     source: LogSource,
     lines: Annotated[
@@ -188,7 +188,7 @@ def _tail_line(batch: RecordBatch, offset: int, record: AnyRecord) -> str:
 
 
 @app.command("verify")
-@looks_offline
+@offline_command
 def verify(
     printer: Printer,
     paths: Annotated[
@@ -276,7 +276,7 @@ def _verified_lines(found: Verified) -> list[str]:
 
 
 @app.command("diff")
-@looks_offline
+@offline_command
 def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
     """Finds where two logs diverge.
 
@@ -314,7 +314,7 @@ def _parting_lines(left: pathlib.Path, right: pathlib.Path, parting: Parting) ->
 
 
 @app.command("export")
-@looks_offline
+@offline_command
 def export(printer: Printer, path: WholeDirectory) -> None:
     """Exports a metadata directory as JSON.
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
@@ -27,7 +27,7 @@ from quorate.admin.cli.partition_files import (
     read_places,
     read_topics,
 )
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.controller.handlers.placement import Candidate, place
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
@@ -72,7 +72,7 @@ _NUMBERS: Final = {ElectionType.PREFERRED: 0, ElectionType.UNCLEAN: 1}
 
 
 @reassign.command("generate")
-@asks_cluster
+@cluster_command
 async def generate(
     session: Session,
     topics_to_move_json_file: Annotated[
@@ -94,7 +94,7 @@ async def generate(
         raise WrongUsage("Invalid --broker-list.", why="it is empty", remedy="write ids: 101,102")
     current = await _current(session, read_topics(topics_to_move_json_file))
     found, with_fenced = await session.brokers()
-    check_whole("Could not list the brokers.", found.error_code, found.error_message)
+    check_response("Could not list the brokers.", found.error_code, found.error_message)
     racks = {one.broker_id: one.rack for one in found.brokers}
     unknown = [id for id in wanted if id not in racks]
     if unknown:
@@ -130,7 +130,7 @@ async def generate(
 
 
 @reassign.command("execute")
-@asks_cluster
+@cluster_command
 async def execute(
     session: Session,
     reassignment_json_file: ReassignmentFile,
@@ -169,7 +169,7 @@ async def execute(
 
 
 @reassign.command("verify")
-@asks_cluster
+@cluster_command
 async def verify(session: Session, reassignment_json_file: ReassignmentFile) -> None:
     """Reports the progress of a reassignment. Exit code 10 until it is complete."""
     wanted = read_assignments(reassignment_json_file)
@@ -196,7 +196,7 @@ async def verify(session: Session, reassignment_json_file: ReassignmentFile) -> 
 
 
 @reassign.command("cancel")
-@asks_cluster
+@cluster_command
 async def cancel(session: Session, reassignment_json_file: ReassignmentFile) -> None:
     """Cancels reassignments and restores the original replicas."""
     wanted = read_assignments(reassignment_json_file)
@@ -209,7 +209,7 @@ async def cancel(session: Session, reassignment_json_file: ReassignmentFile) -> 
 
 
 @reassign.command("list")
-@asks_cluster
+@cluster_command
 async def list_reassignments(session: Session) -> None:
     """Lists reassignments in progress."""
     ongoing = sorted((await _ongoing(session)).items())
@@ -241,7 +241,7 @@ ElectionTypeOption = Annotated[
 
 
 @app.command("elect-leaders")
-@asks_cluster
+@cluster_command
 async def elect_leaders(
     session: Session,
     election_type: ElectionTypeOption,
@@ -281,7 +281,7 @@ async def elect_leaders(
             timeout_ms=session.timeout_ms,
         )
     )
-    check_whole("No leader was elected.", response.error_code, None)
+    check_response("No leader was elected.", response.error_code, None)
     results = {
         (one.topic, each.partition_id): (each.error_code, each.error_message)
         for one in response.replica_election_results
@@ -325,7 +325,7 @@ async def _alter(
             ),
         )
     )
-    check_whole("Nothing was changed.", response.error_code, response.error_message)
+    check_response("Nothing was changed.", response.error_code, response.error_message)
     return {
         (topic.name, one.partition_index): (one.error_code, one.error_message)
         for topic in response.responses
@@ -335,7 +335,7 @@ async def _alter(
 
 async def _ongoing(session: Session) -> dict[Place, OngoingPartitionReassignment]:
     response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
-    check_whole("Could not list the reassignments.", response.error_code, response.error_message)
+    check_response("Could not list the reassignments.", response.error_code, response.error_message)
     return {(topic.name, one.partition_index): one for topic in response.topics for one in topic.partitions}
 
 
@@ -350,7 +350,7 @@ async def _described(
     response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
     for topic in response.topics:
         if not allow_absent:
-            check_whole(f"Could not describe topic {topic.name}.", topic.error_code, None)
+            check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
     return {
         (topic.name or "", one.partition_index): one for topic in response.topics for one in topic.partitions
     }

@@ -8,8 +8,8 @@ import trio
 import typer
 
 from quorate.admin.cli import quorum_voters as voters
-from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.errors import CommandError, NoAnswer, Refused, Unhealthy, option_value
+from quorate.admin.cli.command import Session, cluster_command
+from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy, option_value
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
@@ -22,7 +22,7 @@ from quorate.admin.cli.quorum_view import (
     recovery_id,
     replicas_of,
 )
-from quorate.admin.cli.results import check_whole, error_document
+from quorate.admin.cli.results import check_response, error_document
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.network import cluster_client
@@ -33,7 +33,7 @@ app = command_group("Show quorum status; add, remove and replace voters.")
 
 
 @app.command("status")
-@asks_cluster
+@cluster_command
 async def status(session: Session) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node answers."""
     view = await quorum_view(session)
@@ -80,7 +80,7 @@ def _end(view: QuorumView) -> None:
     """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
     if not view.answered:
         reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
-        raise NoAnswer(
+        raise TimedOut(
             "No node answered.",
             where=", ".join(one.address or "?" for one in view.replicas),
             why="\n".join(reasons) or None,
@@ -95,7 +95,7 @@ def _end(view: QuorumView) -> None:
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe(
     session: Session,
     replication: Annotated[
@@ -194,7 +194,7 @@ def _status_lines(
 
 
 @app.command("watch")
-@asks_cluster
+@cluster_command
 async def watch(
     session: Session,
     interval: Annotated[float, typer.Option(metavar="SECONDS", help="Time between two status lines.")] = 1.0,
@@ -276,7 +276,7 @@ Force = Annotated[
 
 
 @app.command("add-controller")
-@asks_cluster
+@cluster_command
 async def add_controller(
     session: Session,
     node_id: NodeArgument,
@@ -296,7 +296,7 @@ async def add_controller(
 
 
 @app.command("remove-controller")
-@asks_cluster
+@cluster_command
 async def remove_controller(
     session: Session,
     node_id: NodeArgument,
@@ -315,7 +315,7 @@ async def remove_controller(
 
 
 @app.command("replace-controller")
-@asks_cluster
+@cluster_command
 async def replace_controller(
     session: Session,
     node_id: NodeArgument,
@@ -342,7 +342,7 @@ async def replace_controller(
 
 
 @app.command("unregister-controller")
-@asks_cluster
+@cluster_command
 async def unregister_controller(
     session: Session,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The controller's node.id.")],
@@ -376,7 +376,7 @@ async def unregister_controller(
         {"controllers": [{"id": id, "error": error_document(code, message)}]},
         *([f"Controller {id} is no longer registered."] if ok else []),
     )
-    check_whole(failed, code, message)
+    check_response(failed, code, message)
 
 
 async def _change(

@@ -8,12 +8,12 @@ import attrs
 import typer
 
 from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.quotas import (
     AlterClientQuotasRequest,
@@ -72,14 +72,14 @@ class _EntityOptions(OptionGroup):
 
 
 @app.command("list")
-@asks_cluster
+@cluster_command
 async def list_quotas(session: Session) -> None:
     """Lists all quotas."""
     await _show(session, [])
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_quotas(session: Session, named: _EntityOptions) -> None:
     """Describes all quotas, or those of the given entities.
 
@@ -96,7 +96,7 @@ async def _show(session: Session, named: Sequence[_Parts]) -> None:
             for kind, name in parts
         )
         response = await session.read(DescribeClientQuotasRequest(components=components, strict=bool(parts)))
-        check_whole("Could not describe the quotas.", response.error_code, response.error_message)
+        check_response("Could not describe the quotas.", response.error_code, response.error_message)
         found.update((_parts(entry.entity), entry) for entry in response.entries or ())
     shown = sorted(found.items(), key=repr)
     if not shown:
@@ -122,7 +122,7 @@ def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str
 
 
 @app.command("alter")
-@asks_cluster
+@cluster_command
 async def alter_quotas(
     session: Session,
     named: _EntityOptions,

@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.command import Session, asks_cluster
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.command import Session, cluster_command
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
@@ -21,7 +21,7 @@ FileArgument = Annotated[pathlib.Path, typer.Argument(metavar="FILE", help="The 
 
 
 @app.command("save")
-@asks_cluster
+@cluster_command
 async def save(session: Session, path: FileArgument) -> None:
     """Backs up the committed metadata of a running cluster.
 
@@ -50,7 +50,7 @@ async def save(session: Session, path: FileArgument) -> None:
 
 
 @app.command("verify")
-@looks_offline
+@offline_command
 def verify(printer: Printer, path: FileArgument) -> None:
     """Verifies a backup. Exit code 1 if it is damaged."""
     with printer.progress("Reading"):

@@ -8,12 +8,12 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.parsing import principal
-from quorate.admin.cli.results import check_whole
+from quorate.admin.cli.results import check_response
 from quorate.metadata.protocol.tokens import (
     CreateDelegationTokenRequest,
     DescribedDelegationToken,
@@ -35,7 +35,7 @@ OwnerOption = Annotated[
 
 
 @app.command("create")
-@asks_cluster
+@cluster_command
 async def create_token(
     session: Session,
     owner_principal: Annotated[
@@ -66,7 +66,7 @@ async def create_token(
             max_lifetime_ms=max_life_time_period,
         )
     )
-    check_whole("The token was not created.", response.error_code, None)
+    check_response("The token was not created.", response.error_code, None)
     made = DescribedDelegationToken(
         principal_type=response.principal_type,
         principal_name=response.principal_name,
@@ -83,7 +83,7 @@ async def create_token(
 
 
 @app.command("renew")
-@asks_cluster
+@cluster_command
 async def renew_token(
     session: Session,
     hmac: HmacOption,
@@ -94,13 +94,13 @@ async def renew_token(
     """Renews a delegation token."""
     request = RenewDelegationTokenRequest(hmac=_hmac(hmac), renew_period_ms=renew_time_period)
     response = await session.write(request)
-    check_whole("The token was not renewed.", response.error_code, None)
+    check_response("The token was not renewed.", response.error_code, None)
     expiry_ms = response.expiry_timestamp_ms
     session.printer.show({"expires_ms": expiry_ms}, f"The token is renewed until {_time(expiry_ms)}.")
 
 
 @app.command("expire")
-@asks_cluster
+@cluster_command
 async def expire_token(
     session: Session,
     hmac: HmacOption,
@@ -111,7 +111,7 @@ async def expire_token(
     """Expires a delegation token."""
     request = ExpireDelegationTokenRequest(hmac=_hmac(hmac), expiry_time_period_ms=expiry_time_period)
     response = await session.write(request)
-    check_whole("The token was not expired.", response.error_code, None)
+    check_response("The token was not expired.", response.error_code, None)
     removed = expiry_time_period < 0
     expiry_ms = None if removed else response.expiry_timestamp_ms
     text = "The token is removed." if removed else f"The token expires {_time(response.expiry_timestamp_ms)}."
@@ -119,7 +119,7 @@ async def expire_token(
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_tokens(session: Session, owner_principal: OwnerOption = None) -> None:
     """Describes the delegation tokens you may see.
 
@@ -128,7 +128,7 @@ async def describe_tokens(session: Session, owner_principal: OwnerOption = None)
     owners = [principal("--owner-principal", text) for text in owner_principal or ()]
     asked = (TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in owners)
     response = await session.read(DescribeDelegationTokenRequest(owners=tuple(asked) or None))
-    check_whole("Could not describe the tokens.", response.error_code, None)
+    check_response("Could not describe the tokens.", response.error_code, None)
     titles = ("TOKEN", "OWNER", "RENEWERS", "ISSUED", "EXPIRES", "ENDS", "HMAC")
     shown = [
         (token, [f"{one.principal_type}:{one.principal_name}" for one in token.renewers])

@@ -8,11 +8,11 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_whole, error_document
+from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.admin.cli.scram_text import (
     ScramText,
     mechanism_number,
@@ -46,14 +46,14 @@ UserOption = Annotated[
 
 
 @app.command("list")
-@asks_cluster
+@cluster_command
 async def list_users(session: Session) -> None:
     """Lists all users and their SCRAM mechanisms."""
     await _show(session, [])
 
 
 @app.command("describe")
-@asks_cluster
+@cluster_command
 async def describe_users(session: Session, user: UserOption = None) -> None:
     """Describes users and their SCRAM mechanisms."""
     await _show(session, _names(user))
@@ -62,7 +62,7 @@ async def describe_users(session: Session, user: UserOption = None) -> None:
 async def _show(session: Session, names: Sequence[str]) -> None:
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names) or None)
     response = await session.read(request)
-    check_whole("Could not describe the users.", response.error_code, response.error_message)
+    check_response("Could not describe the users.", response.error_code, response.error_message)
     documents, rows, errors = [], [], []
     for result in response.results:
         documents.append(
@@ -114,7 +114,7 @@ PasswordOption = Annotated[
 
 
 @app.command("create")
-@asks_cluster
+@cluster_command
 async def create_users(
     session: Session,
     user: UserOption = None,
@@ -129,7 +129,7 @@ async def create_users(
     names = _required(user)
     added = _added(password, add_config, add_config_file) or _every_mechanism(_asked())
     found = await session.read(DescribeUserScramCredentialsRequest(users=None))
-    check_whole("No user was created.", found.error_code, found.error_message)
+    check_response("No user was created.", found.error_code, found.error_message)
     present = [one.user for one in found.results if one.user in names]
     if present:
         raise Refused(
@@ -141,7 +141,7 @@ async def create_users(
 
 
 @app.command("alter")
-@asks_cluster
+@cluster_command
 async def alter_users(
     session: Session,
     user: UserOption = None,
@@ -168,15 +168,15 @@ async def alter_users(
 
 
 @app.command("delete")
-@asks_cluster
+@cluster_command
 async def delete_users(session: Session, user: UserOption = None) -> None:
     """Deletes users' passwords for all mechanisms."""
     names = _required(user)
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
     found = await session.read(request)
-    check_whole("No user was deleted.", found.error_code, found.error_message)
+    check_response("No user was deleted.", found.error_code, found.error_message)
     for one in found.results:
-        check_whole("No user was deleted.", one.error_code, one.error_message)
+        check_response("No user was deleted.", one.error_code, one.error_message)
     removed = {
         mechanism: [
             one.user

@@ -17,7 +17,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectory, read_kraft_directory
-from quorate.admin.directories.new_quorum import making
+from quorate.admin.directories.new_quorum import creating_directory
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
@@ -224,7 +224,7 @@ def import_kraft(
         append_time_ms=source.append_time_ms,
     )
     files = RealFiles()
-    with making(files, directory, meta), failing_storage("Creating the directory", directory):
+    with creating_directory(files, directory, meta), failing_storage("Creating the directory", directory):
         level = source.image.features.metadata_version
         replace_file(files, directory / BOOTSTRAP, first_snapshot(None, features.format_records(level)))
         _write_snapshot(files, directory, source.chosen)

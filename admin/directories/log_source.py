@@ -1,7 +1,7 @@
 """Log sources: a directory, or a running cluster; and commands that accept either.
 
     @app.command("ls")
-    @reads_log
+    @log_command
     async def ls(source: LogSource, path: ... = "/") -> None:
 
 The command gets --directory besides the options of a cluster. --directory takes precedence, because QUORATE_BOOTSTRAP
@@ -134,7 +134,7 @@ class ClusterSource:
         return builder.image()
 
 
-def reads_log(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) -> Callable[..., None]:
+def log_command(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) -> Callable[..., None]:
     """Makes a command of an async function that reads a log from either source."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
@@ -145,7 +145,7 @@ def reads_log(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) ->
                 await function(DirectorySource(printer, directory), **own)  # type: ignore[call-arg]
                 return
             async with open_session(printer, common) as session:
-                await function(ClusterSource(session), **own)  # type: ignore[call-arg]  # as in asks_cluster
+                await function(ClusterSource(session), **own)  # type: ignore[call-arg]  # as in cluster_command
 
         trio.run(main)
 

@@ -86,7 +86,7 @@ def recover_directory(plan: Recovery, files: Files | None = None) -> None:
     source = DirectoryLock.take(files, plan.source)
     try:
         keeps_owner = plan.target.is_dir() and plan.target.stat().st_uid != 0
-        with making(files, plan.target, plan.meta):
+        with creating_directory(files, plan.target, plan.meta):
             if not keeps_owner:
                 copy_access(plan.source, plan.target)
             _copy(files, plan.source, plan.target)
@@ -135,7 +135,10 @@ def restore_directory(plan: Restoration, files: Files | None = None) -> None:
         AlreadyFormatted: the target is not empty. StorageFailed: disk error.
     """
     files = files or RealFiles()
-    with making(files, plan.target, plan.meta), failing_storage("Restoring the directory", plan.target):
+    with (
+        creating_directory(files, plan.target, plan.meta),
+        failing_storage("Restoring the directory", plan.target),
+    ):
         level = plan.image.features.metadata_version
         first = first_snapshot(None, features.format_records(level))
         replace_file(files, plan.target / BOOTSTRAP, first)
@@ -167,7 +170,7 @@ def sealed(
 
 
 @contextlib.contextmanager
-def making(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
+def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
     """Creates a directory. Its identity is written last."""
     with failing_storage("Creating the directory", target):
         files.make_directory(target)

@@ -18,8 +18,8 @@ import attrs
 import trio
 
 from quorate.admin.cli.errors import Refused, WrongUsage
-from quorate.admin.cli.node_client import SOMEBODY_IS_THERE, RequestOptions, failed
-from quorate.admin.cli.quorum_view import WHO_IS_THERE, ask_all
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
+from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.directories.diff import Parting, States, compare_logs, ends, lost_and_back
 from quorate.admin.directories.new_quorum import Recovery, exchange, recover_directory
 from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafkas
@@ -299,13 +299,15 @@ def check_no_voter_answers(shown: Sequence[Shown], security: ClientSecurity) -> 
     }
     request_options = RequestOptions(timeout_ms=_PATIENCE_MS, security=security)
     answers = trio.run(
-        ask_all, {node_id: (address, WHO_IS_THERE) for node_id, address in asked.items()}, request_options
+        call_nodes,
+        {node_id: (address, IDENTITY_REQUEST) for node_id, address in asked.items()},
+        request_options,
     )
     check_who_cannot_be_asked(answers, asked)
     alive = {
         node_id: answer
         for node_id, answer in answers.items()
-        if failed(answer) is None and answer.cluster_id == cluster_id
+        if failure_text(answer) is None and answer.cluster_id == cluster_id
     }
     if not alive:
         return
@@ -323,12 +325,12 @@ def check_no_voter_answers(shown: Sequence[Shown], security: ClientSecurity) -> 
 
 def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
     """The servers that answer as nodes of this cluster, without TLS and authentication."""
-    asked = {NodeId(number): (server, WHO_IS_THERE) for number, server in enumerate(servers)}
-    answers = trio.run(ask_all, asked, RequestOptions(timeout_ms=_PATIENCE_MS))
+    asked = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
+    answers = trio.run(call_nodes, asked, RequestOptions(timeout_ms=_PATIENCE_MS))
     return [
         servers[number]
         for number, answer in answers.items()
-        if failed(answer) is None and answer.cluster_id == cluster_id
+        if failure_text(answer) is None and answer.cluster_id == cluster_id
     ]
 
 
@@ -337,7 +339,7 @@ def check_who_cannot_be_asked(answers: Mapping[NodeId, Any], asked: Mapping[Node
     strange = {
         node_id: answer.text
         for node_id, answer in answers.items()
-        if isinstance(answer, Failure) and answer.kind in SOMEBODY_IS_THERE
+        if isinstance(answer, Failure) and answer.kind in ACCEPTED_CONNECTION
     }
     if strange:
         raise Refused(

@@ -2,8 +2,8 @@
 
 --dump FILE | --zookeeper HOST:PORT,…/CHROOT      and --zookeeper-config FILE for logins and secrets
 
-@reads_tree
-def plan(given: GivenTree, ...) -> None:
+@tree_command
+def plan(given: LoadedTree, ...) -> None:
 """
 
 import gzip
@@ -61,7 +61,7 @@ _SECRETS: Final = ("password.encoder.secret", "password.encoder.old.secret")
 
 
 @attrs.frozen(kw_only=True)
-class GivenTree:
+class LoadedTree:
     """A tree, its source, and the printer."""
 
     printer: Printer
@@ -71,21 +71,21 @@ class GivenTree:
     seconds: float | None
     """How long one read took; None: it came from a file."""
     secrets: tuple[str, ...] = attrs.field(repr=False)
-    unquiet: tuple[str, ...]
+    changed_znodes: tuple[str, ...]
     """Znodes that changed while it was read."""
 
 
-def reads_tree(function: Callable[Concatenate[GivenTree, P], None]) -> Callable[..., None]:
+def tree_command(function: Callable[Concatenate[LoadedTree, P], None]) -> Callable[..., None]:
     """Makes a command of a function that only reads a tree."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        given = trio.run(read_given_tree, printer, common)
-        function(given, **own)  # type: ignore[call-arg]  # as in asks_cluster
+        given = trio.run(load_tree_from_options, printer, common)
+        function(given, **own)  # type: ignore[call-arg]  # as in cluster_command
 
     return make_command(function, _ALONE, run)
 
 
-async def read_given_tree(printer: Printer, common: Mapping[str, Any]) -> GivenTree:
+async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) -> LoadedTree:
     """Reads the tree that the options name. --dump takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.
 
     Raises:
@@ -97,8 +97,8 @@ async def read_given_tree(printer: Printer, common: Mapping[str, Any]) -> GivenT
     secrets = _secrets(zookeeper_config)
     if dump is not None:
         tree: Tree = read_dump(dump)
-        return GivenTree(
-            printer=printer, tree=tree, source=str(dump), seconds=None, secrets=secrets, unquiet=()
+        return LoadedTree(
+            printer=printer, tree=tree, source=str(dump), seconds=None, secrets=secrets, changed_znodes=()
         )
     if not zookeeper:
         raise WrongUsage(
@@ -120,9 +120,14 @@ async def read_given_tree(printer: Printer, common: Mapping[str, Any]) -> GivenT
             live = await read_tree(session, progress=progress)
             seconds = time.perf_counter() - started
         with printer.progress("Reading it again"):
-            unquiet = differences(live, await read_tree(session))
-    return GivenTree(
-        printer=printer, tree=live, source=zookeeper, seconds=seconds, secrets=secrets, unquiet=unquiet
+            changed_znodes = differences(live, await read_tree(session))
+    return LoadedTree(
+        printer=printer,
+        tree=live,
+        source=zookeeper,
+        seconds=seconds,
+        secrets=secrets,
+        changed_znodes=changed_znodes,
     )
 
 
@@ -139,12 +144,14 @@ def read_dump(path: pathlib.Path) -> Tree:
     return load_lines(text.split("\n"))
 
 
-def unquiet_words(found: GivenTree) -> list[str]:
+def changed_tree_notes(found: LoadedTree) -> list[str]:
     """The note about a tree that changed while it was read."""
-    if not found.unquiet:
+    if not found.changed_znodes:
         return []
-    changed = plural(len(found.unquiet), "znode")
-    return [f"{changed} changed while it was read, first {found.unquiet[0]}: the result may be inconsistent."]
+    changed = plural(len(found.changed_znodes), "znode")
+    return [
+        f"{changed} changed while it was read, first {found.changed_znodes[0]}: the result may be inconsistent."
+    ]
 
 
 def _secrets(path: pathlib.Path | None) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import SYSTEMS, Programs, System
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7
@@ -53,7 +53,7 @@ async def run(
         for name in dict.fromkeys(names):
             try:
                 clusters.append(_Cluster(name, SYSTEMS[name](directory / name, programs)))
-            except (Refused, NoAnswer) as error:
+            except (Refused, TimedOut) as error:
                 missing[name] = str(error)
                 continue
             print(f"{name}: starting and warming up", file=sys.stderr)

@@ -32,11 +32,11 @@ from benchmarks import load
 from benchmarks.kafka_sides import WITHIN_S, kafka_controllers
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import RequestOptions, ask, failed
+from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster import NodeProcess
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import from_maven, java
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
@@ -80,10 +80,10 @@ class _Controllers(System):
     session = KafkaSession
 
     async def position(self, port: int) -> int | None:
-        response = await ask(
+        response = await call_node(
             Address(LOOPBACK, port), DESCRIBE_QUORUM, RequestOptions(timeout_ms=_TIMEOUT_S * 1000)
         )
-        if failed(response) is not None or not response.topics:
+        if failure_text(response) is not None or not response.topics:
             return None
         log = response.topics[0].partitions[0]
         leads = log.error_code is ErrorCode.none and log.leader_id == self.nodes[port].files.id
@@ -95,7 +95,7 @@ class _Controllers(System):
 
 class Quorate(_Controllers):
     def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
-        wanted = Wanted(controllers=len(_IDS), brokers=0, controller_settings=_KEEP_LEADER)
+        wanted = ClusterSpec(controllers=len(_IDS), brokers=0, controller_settings=_KEEP_LEADER)
         with HeldPorts() as held:
             files = lay_out(directory, held, random.Random(), wanted)
         self.nodes = {node.port: NodeProcess(node) for node in files.controllers}
@@ -234,7 +234,7 @@ class _Server(ChildProcess[_Files]):
 
 def _ports(per_node: int) -> list[dict[int, int]]:
     with HeldPorts() as held:
-        return [{id: held.claim(random.Random()) for id in _IDS} for _ in range(per_node)]
+        return [{id: held.reserve(random.Random()) for id in _IDS} for _ in range(per_node)]
 
 
 def _version(program: str) -> str:

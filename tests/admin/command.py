@@ -14,7 +14,7 @@ from typing import Any
 import attrs
 
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"
@@ -32,7 +32,7 @@ class Ran:
 
 
 @contextlib.contextmanager
-def dev_cluster(directory: pathlib.Path, wanted: Wanted) -> Iterator[dict[str, Any]]:
+def dev_cluster(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, Any]]:
     """The ready line of `quorate dev`, all nodes in its process, until the block ends; then it must have ended well."""
     with HeldPorts() as ports:
         lay_out(directory, ports, random.Random(), wanted)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.entry import main
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import Ran, dev_cluster
@@ -21,7 +21,7 @@ def cluster(tmp_path_factory):
     guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
     patient = {"broker.session.timeout.ms": "120000"}  # a stalled machine must not fence a broker
     with dev_cluster(
-        directory, Wanted(controller_settings=guarded | patient, broker_settings=guarded)
+        directory, ClusterSpec(controller_settings=guarded | patient, broker_settings=guarded)
     ) as ready:
         yield ready
 

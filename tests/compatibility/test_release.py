@@ -17,7 +17,7 @@ from quorate.admin.app import root
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.admin.commands.test_documented_shapes import EXAMPLES
@@ -91,7 +91,7 @@ def test_a_backup_and_a_metadata_directory_are_read_whole(stored: pathlib.Path) 
 async def test_its_nodes_go_on(stored: pathlib.Path, tmp_path: pathlib.Path) -> None:
     said = (stored / "controller-1" / "meta.properties").read_text().splitlines()
     cluster_id = next(line.partition("=")[2] for line in said if line.startswith("cluster.id="))
-    wanted = Wanted(controllers=1, brokers=1, cluster_id=cluster_id)
+    wanted = ClusterSpec(controllers=1, brokers=1, cluster_id=cluster_id)
     with HeldPorts() as ports:
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
         for node in files.nodes:

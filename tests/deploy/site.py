@@ -56,9 +56,9 @@ class Site:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
         self._directory = directory
         self._stack = stack
-        self._listeners = [f"{LOOPBACK}:{ports.claim(rng)}" for _ in range(MOST_PODS)]
-        self._metrics = [Address(LOOPBACK, ports.claim(rng)) for _ in range(MOST_PODS)]
-        self._prometheus = Address(LOOPBACK, ports.claim(rng))
+        self._listeners = [f"{LOOPBACK}:{ports.reserve(rng)}" for _ in range(MOST_PODS)]
+        self._metrics = [Address(LOOPBACK, ports.reserve(rng)) for _ in range(MOST_PODS)]
+        self._prometheus = Address(LOOPBACK, ports.reserve(rng))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         cluster_id, *directory_ids = (uuid_to_text(random_uuid(rng)) for _ in range(4))
         self.config_maps = {

@@ -112,7 +112,7 @@ def plane(tmp_path):
     with contextlib.ExitStack() as stack:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
         made = ControlPlane(tmp_path, stack)
-        made.start(*(ports.claim(rng) for _ in range(3)))
+        made.start(*(ports.reserve(rng) for _ in range(3)))
         made.kubectl("apply", "--validate=strict", "--filename", str(DEPLOY / "kubernetes.yaml"))
         made.kubectl("patch", "statefulset/quorate", "-p", '{"spec": {"minReadySeconds": 1}}')
         until(lambda: [*made.pods()] == NAMES)

@@ -16,7 +16,7 @@ import pytest
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests.secured import Secured, secured
 from tests.sizes import FULL
 
@@ -58,7 +58,7 @@ def in_the_clear(security: Secured) -> None:
 
 
 @contextmanager
-def started(directory: pathlib.Path, wanted: Wanted) -> Iterator[dict[str, Any]]:
+def started(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, Any]]:
     """`quorate dev` with such a cluster: what it says of itself when it is ready."""
     with HeldPorts() as ports:
         lay_out(directory / "c", ports, random.Random(), wanted)

@@ -10,7 +10,7 @@ import trio
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests import ROOT, unpack
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
@@ -29,7 +29,7 @@ async def test_directories_with_three_wrong_addresses_make_a_quorum_again(
     cluster_id = next(line.partition("=")[2] for line in said if line.startswith("cluster.id="))
     with HeldPorts() as ports:
         files = lay_out(
-            tmp_path / "cluster", ports, random.Random(), Wanted(brokers=0, cluster_id=cluster_id)
+            tmp_path / "cluster", ports, random.Random(), ClusterSpec(brokers=0, cluster_id=cluster_id)
         )
         for node in files.controllers:
             shutil.rmtree(node.data)

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.cli.node_client import RequestOptions, ask
+from quorate.admin.cli.node_client import RequestOptions, call_node
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, lay_out
@@ -110,7 +110,9 @@ async def _refusal(files: ClusterFiles) -> str:
     manner = RequestOptions(timeout_ms=5_000, security=files.login())
     with trio.fail_after(WITHIN_S):
         while True:
-            answers = [await ask(Address(LOOPBACK, node.port), request, manner) for node in files.controllers]
+            answers = [
+                await call_node(Address(LOOPBACK, node.port), request, manner) for node in files.controllers
+            ]
             told = [one.topics[0] for one in answers if isinstance(one, CreateTopicsResponse)]
             full = [one for one in told if one.error_code is ErrorCode.kafka_storage_error]
             others = [one for one in told if one.error_code is ErrorCode.not_controller]

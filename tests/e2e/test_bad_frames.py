@@ -13,7 +13,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.cli.node_client import RequestOptions, ask
+from quorate.admin.cli.node_client import RequestOptions, call_node
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, parse_servers
@@ -190,16 +190,16 @@ async def test_a_write_to_a_controller_that_does_not_lead_names_the_one_that_doe
     controllers = {
         one["id"]: Address(LOOPBACK, int(one["address"].rpartition(":")[2])) for one in dev["controllers"]
     }
-    known = await ask(next(iter(controllers.values())), MetadataRequest(topics=()), _OPTIONS)
+    known = await call_node(next(iter(controllers.values())), MetadataRequest(topics=()), _OPTIONS)
     leader = known.controller_id
     topic = CreatableTopic(name="nowhere", num_partitions=1, replication_factor=1)
     for id, address in controllers.items():
         if id == leader:
             continue
-        answer = await ask(address, CreateTopicsRequest(topics=(topic,)), _OPTIONS)
+        answer = await call_node(address, CreateTopicsRequest(topics=(topic,)), _OPTIONS)
         (refused,) = answer.topics
         assert refused.error_code is ErrorCode.not_controller
         assert f"node {leader}" in refused.error_message
         check_golden("write-to-a-follower", refused.error_message, {f"node {leader}": "node LEADER"})
-    listed = await ask(controllers[leader], MetadataRequest(topics=None), _OPTIONS)
+    listed = await call_node(controllers[leader], MetadataRequest(topics=None), _OPTIONS)
     assert "nowhere" not in {one.name for one in listed.topics}

@@ -17,10 +17,10 @@ import pytest
 import trio
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import RequestOptions, ask
+from quorate.admin.cli.node_client import RequestOptions, call_node
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess, command, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -78,7 +78,7 @@ class _Original:
 def original(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_Original]:
     """One controller that was killed after some work, and whose port stays ours."""
     directory = tmp_path_factory.mktemp("original")
-    wanted = Wanted(
+    wanted = ClusterSpec(
         controllers=1,
         brokers=1,
         controller_settings={"metadata.log.max.record.bytes.between.snapshots": "500"},
@@ -112,7 +112,7 @@ async def _make_topics(files: ClusterFiles) -> frozenset[str]:
     names = [f"topic-{number}" for number in range(40)]
     for name in names:  # one batch each
         topic = CreatableTopic(name=name, num_partitions=1, replication_factor=1)
-        answer = await ask(
+        answer = await call_node(
             _address(files.controllers[0]),
             CreateTopicsRequest(topics=(topic,)),
             RequestOptions(timeout_ms=30_000),
@@ -346,7 +346,7 @@ async def _knows_all(left: Left) -> None:
     """Waits until the controller says that it is the active one: then it knows all that was ever acknowledged."""
     with trio.fail_after(WITHIN_S):
         while True:
-            answer = await ask(
+            answer = await call_node(
                 _address(left.node), MetadataRequest(topics=None), RequestOptions(timeout_ms=5_000)
             )
             if not isinstance(answer, Failure) and answer.controller_id == left.node.id:

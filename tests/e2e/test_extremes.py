@@ -8,8 +8,8 @@ import trio
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess, running
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
-from quorate.admin.clusters.readiness import look
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.restore import read_backup
 from quorate.metadata.image.cluster import ClusterImage
@@ -33,7 +33,7 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
     source = client.image
 
     with HeldPorts() as ports:
-        wanted = Wanted(controllers=1, brokers=0, controller_settings=_NOBODY_IS_FENCED)
+        wanted = ClusterSpec(controllers=1, brokers=0, controller_settings=_NOBODY_IS_FENCED)
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
         (controller,) = files.controllers
         write_log(controller.data, controller.id, client.node.log)
@@ -45,7 +45,7 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
             await cluster.ready(within_s=_PATIENCE_S)
             code, said = await quorate(cluster, "snapshot", "save", str(tmp_path / "backup"), timeout_s=120)
             assert code == 0, said
-            (broker,) = lay_out(tmp_path / "cluster", ports, random.Random(), Wanted(brokers=1)).brokers
+            (broker,) = lay_out(tmp_path / "cluster", ports, random.Random(), ClusterSpec(brokers=1)).brokers
             await _join(NodeProcess(broker), files.login())
 
     assert "fetches snapshot" in broker.log.read_text()
@@ -60,7 +60,7 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
 async def _snapshot_of(node):
     with trio.fail_after(_PATIENCE_S):
         while LogFiles.at(node.files.data).snapshots[-1].offset == 0:
-            assert node.running, node.last_words()
+            assert node.running, node.last_output()
             await trio.sleep(0.05)
 
 
@@ -68,8 +68,8 @@ async def _join(node, login):
     await node.start()
     try:
         with trio.fail_after(_PATIENCE_S):
-            while (await look([], [node.files], login)).missing is not None:
-                assert node.running, node.last_words()
+            while (await poll_readiness([], [node.files], login)).missing is not None:
+                assert node.running, node.last_output()
                 await trio.sleep(0.05)
     finally:
         await node.stop()

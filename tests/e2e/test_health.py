@@ -62,7 +62,7 @@ async def test_a_broker_in_zookeeper_mode_is_alive_without_zookeeper(nursery: tr
         yield session
 
     with HeldPorts() as ports:
-        address = Address(LOOPBACK, ports.claim(random.Random()))
+        address = Address(LOOPBACK, ports.reserve(random.Random()))
         settings = {
             "broker.id": "1",
             "zookeeper.connect": "embedded:2181",

@@ -10,7 +10,7 @@ import trio
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, command
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect
@@ -64,7 +64,7 @@ async def test_node_raises_its_soft_limit(single):
 async def test_full_controller_writes_snapshots_and_admits_a_broker(tmp_path, nursery):
     settings = {"metadata.log.max.record.bytes.between.snapshots": "1", "metadata.log.segment.ms": "1"}
     with HeldPorts() as ports, contextlib.ExitStack() as silent:
-        wanted = Wanted(controllers=1, brokers=1, controller_settings=settings)
+        wanted = ClusterSpec(controllers=1, brokers=1, controller_settings=settings)
         files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
         cluster = Cluster(files, LimitedNode)
         (controller,), (broker,) = cluster.controllers, cluster.brokers
@@ -97,7 +97,7 @@ async def test_full_controller_writes_snapshots_and_admits_a_broker(tmp_path, nu
 async def test_zookeeper_answers_among_more_silent_connections_than_open_files(tmp_path):
     log = tmp_path / "log"
     with HeldPorts() as ports, log.open("wb") as output, contextlib.ExitStack() as stack:
-        port = ports.claim(random.Random())
+        port = ports.reserve(random.Random())
         words = [
             *QUORATE,
             "zookeeper",

@@ -16,8 +16,8 @@ import trio
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import command
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
-from quorate.admin.clusters.readiness import look
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.process import stop_signals
 from tests.e2e.conftest import WITHIN_S
 
@@ -30,9 +30,9 @@ QUORATE = [sys.executable, "-m", "quorate.admin"]
 def single(tmp_path):
     """The files of one controller, and the port of its metrics."""
     with HeldPorts() as ports:
-        port = ports.claim(random.Random())
+        port = ports.reserve(random.Random())
         settings = {"quorate.metrics.listener": f"{LOOPBACK}:{port}", "quorate.log.format": "json"}
-        wanted = Wanted(controllers=1, brokers=0, controller_settings=settings)
+        wanted = ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
         yield lay_out(tmp_path / "cluster", ports, random.Random(), wanted), port
 
 
@@ -54,7 +54,7 @@ async def until(holds, process):
 
 async def serves(files, process):
     with trio.fail_after(WITHIN_S):
-        while (await look(files.controllers, (), files.login())).missing is not None:
+        while (await poll_readiness(files.controllers, (), files.login())).missing is not None:
             assert process.poll() is None
             await trio.sleep(0.02)
 
@@ -133,7 +133,7 @@ async def test_zookeeper_serves_although_its_ready_line_cannot_be_written(tmp_pa
             return client.recv(4) == b"imok"
 
     with HeldPorts() as ports, open("/dev/full", "wb") as full:  # noqa: ASYNC230
-        port = ports.claim(random.Random())
+        port = ports.reserve(random.Random())
         words = [*QUORATE, "zookeeper", "start", "-d", str(tmp_path), "--listen", f"{LOOPBACK}:{port}"]
         with process_of(words, stdout=full, stderr=full) as process:
             await until(answers, process)

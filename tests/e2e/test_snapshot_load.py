@@ -9,8 +9,8 @@ import trio
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, Wanted, lay_out
-from quorate.admin.clusters.readiness import look
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
+from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.network.addresses import Address, parse_servers
@@ -42,7 +42,7 @@ async def test_a_late_broker_loads_a_snapshot_and_answers_for_every_partition(
             names = await _create_all(files)
             known = await _snapshot_of_every_controller(files)
 
-            more = lay_out(tmp_path / "cluster", ports, random.Random(), Wanted(brokers=2))
+            more = lay_out(tmp_path / "cluster", ports, random.Random(), ClusterSpec(brokers=2))
             late = NodeProcess(more.brokers[-1])
             await late.start()
             try:
@@ -86,7 +86,7 @@ async def _snapshot_of_every_controller(files: ClusterFiles) -> Offset:
 
 async def _serves(node: NodeFiles, login: ClientSecurity) -> None:
     with trio.fail_after(_PATIENCE_S):
-        while (await look([], [node], login)).missing is not None:  # noqa: ASYNC110 - another process
+        while (await poll_readiness([], [node], login)).missing is not None:  # noqa: ASYNC110 - another process
             await trio.sleep(0.02)
 
 

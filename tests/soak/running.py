@@ -17,7 +17,7 @@ import trio
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests.soak.judgement import Bound, Verdict, judge
 from tests.soak.load import Load
 from tests.soak.sampling import DIRECTORY, FILES, MEMORY, MIB, THREADS, Lives
@@ -74,7 +74,7 @@ async def soak(directory: pathlib.Path, plan: Plan) -> Result:
     """Three controllers and two brokers. One of each kind lives through all of it; the others are restarted in turn."""
     result, lives = Result(load=Load()), Lives()
     with HeldPorts() as ports:
-        wanted = Wanted(controllers=3, brokers=2, controller_settings=SETTINGS, broker_settings=SETTINGS)
+        wanted = ClusterSpec(controllers=3, brokers=2, controller_settings=SETTINGS, broker_settings=SETTINGS)
         files = lay_out(directory / "cluster", ports, random.Random(), wanted)
         async with running(files) as cluster:
             await cluster.ready(within_s=_READY_S)

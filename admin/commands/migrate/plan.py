@@ -10,7 +10,7 @@ import typer
 from quorate.admin.cli.errors import Unhealthy
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
-from quorate.admin.directories.zookeeper_trees import GivenTree, reads_tree, unquiet_words
+from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -26,9 +26,9 @@ LenientOption = Annotated[
 ]
 
 
-@reads_tree
+@tree_command
 def plan(
-    found: GivenTree,
+    found: LoadedTree,
     controllers: Annotated[
         list[int] | None,
         typer.Option(
@@ -61,8 +61,12 @@ def plan(
         took = time.perf_counter() - started
         made = planned(found.tree, reading, options)
     estimate = made.estimate(Sample(read_seconds=found.seconds, decode_seconds=took))
-    document = {"source": found.source, "changed_while_read": list(found.unquiet), **made.document(estimate)}
-    found.printer.show(document, *unquiet_words(found), *_for_people(made, estimate, found))
+    document = {
+        "source": found.source,
+        "changed_while_read": list(found.changed_znodes),
+        **made.document(estimate),
+    }
+    found.printer.show(document, *changed_tree_notes(found), *_for_people(made, estimate, found))
     if not made.can_run:
         first = made.of(Severity.BLOCKER)[0]
         raise Unhealthy(
@@ -73,7 +77,7 @@ def plan(
         )
 
 
-def _for_people(made: Plan, estimate: Estimate, found: GivenTree) -> Iterator[str | Table]:
+def _for_people(made: Plan, estimate: Estimate, found: LoadedTree) -> Iterator[str | Table]:
     yield f"Cluster {made.reading.cluster_id or '(unknown)'}, {plural(made.znodes, 'znode')}, from {found.source}"
     yield ""
     yield f"The copy writes {plural(made.total, 'record')} in {plural(made.batches, 'batch', 'batches')}:"

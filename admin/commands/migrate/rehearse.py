@@ -8,17 +8,17 @@ import typer
 
 from quorate.admin.cli.errors import Unhealthy
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.clusters.migrate_rehearsal import Rehearsal, go_there_and_back
+from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
-from quorate.admin.directories.zookeeper_trees import GivenTree, reads_tree, unquiet_words
+from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.controller.migration.readiness import kafka_znodes
 
 _SHOWN = 20
 
 
-@reads_tree
+@tree_command
 def rehearse(
-    found: GivenTree,
+    found: LoadedTree,
     within: Annotated[
         float, typer.Option("--within", metavar="SECONDS", min=1, help="Give up after this time.")
     ] = 900.0,
@@ -39,10 +39,10 @@ def rehearse(
     secret = next(iter(found.secrets), None)
     claim = claim_named(replace)
     result = trio.run(
-        partial(go_there_and_back, found.tree, secret=secret, replaces=claim, tell=tell, within_s=within)
+        partial(rehearse_migration, found.tree, secret=secret, replaces=claim, tell=tell, within_s=within)
     )
-    document = {"source": found.source, "changed_while_read": list(found.unquiet), **result.document()}
-    found.printer.show(document, *unquiet_words(found), *_for_people(result))
+    document = {"source": found.source, "changed_while_read": list(found.changed_znodes), **result.document()}
+    found.printer.show(document, *changed_tree_notes(found), *_for_people(result))
     if result.went_well and (ids := kafka_znodes(found.tree)):
         named = ", ".join(map(str, sorted(ids)))
         found.printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])

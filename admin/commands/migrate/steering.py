@@ -12,12 +12,12 @@ from typing import Annotated, Any, Final
 import trio
 import typer
 
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import check_whole
+from quorate.admin.cli.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
@@ -45,7 +45,7 @@ NoWaitOption = Annotated[
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show what blocks this step; change nothing.")]
 
 
-@asks_cluster
+@cluster_command
 async def status(session: Session) -> None:
     """Shows the migration's state and the next step.
 
@@ -55,7 +55,7 @@ async def status(session: Session) -> None:
     session.printer.show(found, *_for_people(found))
 
 
-@asks_cluster
+@cluster_command
 async def run(
     session: Session,
     force: Annotated[
@@ -107,7 +107,7 @@ def _in_the_way(found: Status, claim: uuid.UUID | None) -> Refused | None:
     )
 
 
-@asks_cluster
+@cluster_command
 async def finalize(session: Session, dry_run: DryRunOption = False, yes: YesOption = False) -> None:
     """Finalizes the migration. Rollback is impossible afterwards.
 
@@ -128,7 +128,7 @@ async def finalize(session: Session, dry_run: DryRunOption = False, yes: YesOpti
     session.printer.show(found, *(ready or _for_people(found)))
 
 
-@asks_cluster
+@cluster_command
 async def rollback(
     session: Session,
     force: Annotated[bool, typer.Option("--force", help="Do not wait for brokers in KRaft mode.")] = False,
@@ -198,7 +198,7 @@ async def _steer(
                 _tell(session, shown)
             until = trio.current_time() + _PATIENCE_S
             continue
-        check_whole(_REFUSED[step], response.error_code, response.error_message)
+        check_response(_REFUSED[step], response.error_code, response.error_message)
         document: dict[str, Any] = json.loads(response.status)
         return document
 

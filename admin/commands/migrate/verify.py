@@ -17,7 +17,12 @@ from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer, Table, plural
 from quorate.admin.commands.migrate.plan import LenientOption
 from quorate.admin.directories.log_source import ClusterSource, DirectorySource
-from quorate.admin.directories.zookeeper_trees import TREE_OPTIONS, GivenTree, read_given_tree, unquiet_words
+from quorate.admin.directories.zookeeper_trees import (
+    TREE_OPTIONS,
+    LoadedTree,
+    changed_tree_notes,
+    load_tree_from_options,
+)
 from quorate.controller.migration.checks import Facts, Outcome
 from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
@@ -51,7 +56,7 @@ class BothSides:
     """The two sides to compare, and the printer."""
 
     printer: Printer
-    tree: GivenTree
+    tree: LoadedTree
     image: MetadataImage
     cluster_id: str | None
     """None: unknown."""
@@ -63,7 +68,7 @@ def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         async def both() -> BothSides:
             image, cluster_id = await _read_log(printer, common)
-            tree = await read_given_tree(printer, common)
+            tree = await load_tree_from_options(printer, common)
             return BothSides(
                 printer=printer,
                 tree=tree,
@@ -72,7 +77,7 @@ def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable
                 again=None if common["dump"] or common["directory"] else lambda: trio.run(both),
             )
 
-        function(trio.run(both), **own)  # type: ignore[call-arg]  # as in asks_cluster
+        function(trio.run(both), **own)  # type: ignore[call-arg]  # as in cluster_command
 
     common = (("directory", DirectoryOption, None), *TREE_OPTIONS, *CLUSTER_OPTIONS)
     return make_command(function, common, run)
@@ -106,10 +111,10 @@ def verify(
         both = both.again()
         result = _compared(both, phase, frozenset(lenient or ()), result)
     tree = both.tree
-    document = {"source": tree.source, "changed_while_read": list(tree.unquiet), **result.evidence()}
+    document = {"source": tree.source, "changed_while_read": list(tree.changed_znodes), **result.evidence()}
     if evidence is not None:
         evidence.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    both.printer.show(document, *unquiet_words(tree), *_for_people(result, tree))
+    both.printer.show(document, *changed_tree_notes(tree), *_for_people(result, tree))
     if not result.is_equal:
         raise _not_equal(result)
 
@@ -159,7 +164,7 @@ def _phase(choice: PhaseChoice, tree: Tree) -> Phase:
     return Phase.DUAL_WRITE if migration.is_copied else Phase.COPIED
 
 
-def _for_people(result: Verification, found: GivenTree) -> Iterator[str | Table]:
+def _for_people(result: Verification, found: LoadedTree) -> Iterator[str | Table]:
     yield f"ZooKeeper ({found.source}) and the log at offset {result.offset}, phase {result.phase.value}:"
     rows = [
         (

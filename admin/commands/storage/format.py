@@ -14,7 +14,7 @@ from quorate.admin.cli.first_voters import (
     initial_voters,
     warn_of_doubts,
 )
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
@@ -87,7 +87,7 @@ KafkaBrokerOption = Annotated[
 ]
 
 
-@looks_offline
+@offline_command
 def format_storage(
     printer: Printer,
     config: ConfigArgument,

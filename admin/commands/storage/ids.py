@@ -2,12 +2,12 @@
 
 import random
 
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
 from quorate.metadata.ids import random_uuid, uuid_to_text
 
 
-@looks_offline
+@offline_command
 def random_id(printer: Printer) -> None:
     """Generates a random UUID."""
     text = uuid_to_text(random_uuid(random.SystemRandom()))

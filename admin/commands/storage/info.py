@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.directories.offline_log import described, is_kafkas
@@ -15,7 +15,7 @@ from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.server.config.files import read
 
 
-@looks_offline
+@offline_command
 def storage_info(
     printer: Printer,
     path: Annotated[

@@ -13,14 +13,14 @@ from quorate.admin.cli.first_voters import (
     initial_voters,
     warn_of_doubts,
 )
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import kraft_export, kraft_import
 from quorate.metadata.ids import NodeId
 
 
-@looks_offline
+@offline_command
 def import_kraft_storage(
     printer: Printer,
     directories: Annotated[
@@ -59,7 +59,7 @@ def import_kraft_storage(
     printer.show(kraft_import.document(done), *kraft_import.lines(done))
 
 
-@looks_offline
+@offline_command
 def export_kraft_storage(
     printer: Printer,
     directory: Annotated[

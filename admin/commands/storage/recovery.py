@@ -14,7 +14,7 @@ from quorate.admin.cli.first_voters import (
     initial_voters,
     warn_of_doubts,
 )
-from quorate.admin.cli.make_command import confirm, looks_offline
+from quorate.admin.cli.make_command import confirm, offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
@@ -37,7 +37,7 @@ FormerName = Annotated[
 ]
 
 
-@looks_offline
+@offline_command
 def recover_storage(
     printer: Printer,
     directories: Annotated[
@@ -100,7 +100,7 @@ def recover_storage(
     printer.show(document, *(report if yes else ()), *done_lines(choice, done))
 
 
-@looks_offline
+@offline_command
 def restore_storage(
     printer: Printer,
     backup: Annotated[

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from quorate.admin.cli import completion, parsing
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.options import ValidateOnly
 from quorate.admin.cli.output import plural
@@ -28,7 +28,7 @@ from quorate.metadata.protocol.topics import (
 )
 
 
-@asks_cluster
+@cluster_command
 async def create_topics(
     session: Session,
     topic: TopicsOption = None,
@@ -134,7 +134,7 @@ def _created_document(result: CreatableTopicResult, code: ErrorCode, *, existed:
 # --- alter, delete
 
 
-@asks_cluster
+@cluster_command
 async def alter_topics(
     session: Session,
     topic: TopicsOption = None,
@@ -192,7 +192,7 @@ async def alter_topics(
     check_items("altered", errors, len(wanted))
 
 
-@asks_cluster
+@cluster_command
 async def delete_topics(session: Session, topic: TopicsOption = None, if_exists: IfExists = False) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     wanted = await literal(session, "delete", topic, if_exists=if_exists)

@@ -8,7 +8,7 @@ import attrs
 import typer
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, option_value
 from quorate.admin.cli.output import Table
 from quorate.admin.cli.results import ItemError, check_items, error_document
@@ -39,7 +39,7 @@ class _Described:
     partitions: Sequence[DescribeTopicPartitionsResponsePartition]
 
 
-@asks_cluster
+@cluster_command
 async def describe_topics(
     session: Session,
     topic: PatternsOption = None,

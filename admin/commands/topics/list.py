@@ -1,13 +1,13 @@
 """`quorate topics list`."""
 
 from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, asks_cluster
+from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.topic_names import ExcludeInternal, PatternsOption, all_topics, globs, matches
 from quorate.metadata.ids import uuid_to_text
 
 
-@asks_cluster
+@cluster_command
 async def list_topics(
     session: Session, topic: PatternsOption = None, exclude_internal: ExcludeInternal = False
 ) -> None:

@@ -8,7 +8,7 @@ import typer
 
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.logs import LogForm, configure_process_logs
-from quorate.admin.cli.make_command import looks_offline
+from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.cli.serving import StopAtEof, serve
 from quorate.metadata.network.addresses import parse_listeners
@@ -16,7 +16,7 @@ from quorate.metadata.zookeeper.server import running_server
 from quorate.metadata.zookeeper.state import TICK_MS
 
 
-@looks_offline
+@offline_command
 def start(
     printer: Printer,
     directory: Annotated[

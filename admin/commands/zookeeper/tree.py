@@ -77,7 +77,7 @@ def asks_zookeeper(
 
         async def main() -> None:
             async with connected(settings) as zookeeper:
-                await function(Session(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in asks_cluster
+                await function(Session(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in cluster_command
 
         trio.run(main)
 

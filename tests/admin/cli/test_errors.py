@@ -17,7 +17,7 @@ import threading
 import pytest
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
@@ -453,7 +453,7 @@ def cluster_directory(tmp_path):
     """A cluster that was made, and does not run."""
     directory = tmp_path / "dev"
     with HeldPorts() as ports:
-        return lay_out(directory, ports, random.Random(7), Wanted(controllers=1, brokers=1))
+        return lay_out(directory, ports, random.Random(7), ClusterSpec(controllers=1, brokers=1))
 
 
 def test_dev_in_a_directory_that_is_in_use(check, tmp_path):

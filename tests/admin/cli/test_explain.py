@@ -54,7 +54,7 @@ def test_there_is_such_an_exception(name):
 
 
 def test_a_group_says_what_its_cause_says():
-    group = BaseExceptionGroup("g", [ExceptionGroup("h", [errors.NoAnswer("Silence.")]), ValueError("x")])
+    group = BaseExceptionGroup("g", [ExceptionGroup("h", [errors.TimedOut("Silence.")]), ValueError("x")])
 
     assert translate(group).what == "Silence."
 

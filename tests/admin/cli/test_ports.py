@@ -20,7 +20,7 @@ def _listen(port):
 
 def test_a_node_can_listen_on_a_held_port_again_and_again():
     with HeldPorts() as ports:
-        port = ports.claim(random.Random(1))
+        port = ports.reserve(random.Random(1))
         for _ in range(3):
             with _listen(port) as server, socket.create_connection((LOOPBACK, port)) as client:
                 peer, _ = server.accept()
@@ -30,28 +30,28 @@ def test_a_node_can_listen_on_a_held_port_again_and_again():
 
 def test_while_the_node_is_down_its_port_refuses():
     with HeldPorts() as ports:
-        port = ports.claim(random.Random(2))
+        port = ports.reserve(random.Random(2))
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((LOOPBACK, port), timeout=5)
 
 
 def test_two_launchers_with_the_same_luck_get_different_ports():
     with HeldPorts() as one, HeldPorts() as other:
-        first = [one.claim(random.Random(3)) for _ in range(5)]
-        second = [other.claim(random.Random(3)) for _ in range(5)]
+        first = [one.reserve(random.Random(3)) for _ in range(5)]
+        second = [other.reserve(random.Random(3)) for _ in range(5)]
 
     assert len({*first, *second}) == 10
 
 
 def test_a_port_in_use_is_refused_with_the_nodes_name():
     with HeldPorts() as ports, HeldPorts() as others:
-        port = others.claim(random.Random(4))
+        port = others.reserve(random.Random(4))
         with _listen(port), pytest.raises(Refused, match="The port of controller-1 is in use"):
             ports.hold(port, "controller-1")
 
 
 def test_a_closed_holder_lets_go():
     with HeldPorts() as ports:
-        port = ports.claim(random.Random(5))
+        port = ports.reserve(random.Random(5))
     with socket.socket() as anybody:
         anybody.bind((LOOPBACK, port))

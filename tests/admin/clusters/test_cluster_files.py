@@ -7,7 +7,7 @@ import pytest
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.raft.log.directory import describe_directory
 
@@ -18,7 +18,7 @@ def make(tmp_path):
 
     def lay(seed=1, name="c", **wanted):
         with HeldPorts() as ports:
-            return lay_out(tmp_path / name, ports, random.Random(seed), Wanted(**wanted))
+            return lay_out(tmp_path / name, ports, random.Random(seed), ClusterSpec(**wanted))
 
     return lay
 

@@ -52,10 +52,10 @@ async def test_errors_of_an_earlier_start_are_not_reported_again(broker, tmp_pat
     (tmp_path / "says").write_text("INFO Starting\nERROR The disk is full\n")
     await broker.start()
     await broker.wait()
-    assert broker.last_words() == "ERROR The disk is full"
+    assert broker.last_output() == "ERROR The disk is full"
 
     (tmp_path / "says").write_text("Unrecognized VM option\n")
     await broker.start()
     await broker.wait()
-    assert "The disk is full" not in broker.last_words()
+    assert "The disk is full" not in broker.last_output()
     assert "Unrecognized VM option" in broker.lines()

@@ -3,7 +3,7 @@
 import pathlib
 
 from quorate.admin.clusters.cluster_files import NodeFiles
-from quorate.admin.clusters.readiness import judge
+from quorate.admin.clusters.readiness import evaluate_readiness
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.protocol.cluster import MetadataResponse, MetadataResponseBroker
@@ -31,7 +31,7 @@ def _answers(**changed):
 
 
 def test_a_cluster_whose_nodes_agree_serves():
-    found = judge(_CONTROLLERS, _BROKERS, _answers())
+    found = evaluate_readiness(_CONTROLLERS, _BROKERS, _answers())
 
     assert (found.active, found.missing) == (2, None)
 
@@ -39,23 +39,27 @@ def test_a_cluster_whose_nodes_agree_serves():
 def test_a_silent_node_is_named_with_its_reason():
     silent = Failure(kind=FailureKind.REFUSED, written=False, text="nothing listens there")
 
-    assert judge(_CONTROLLERS, _BROKERS, _answers(n102=silent)).missing == "broker-102: nothing listens there"
+    assert (
+        evaluate_readiness(_CONTROLLERS, _BROKERS, _answers(n102=silent)).missing
+        == "broker-102: nothing listens there"
+    )
 
 
 def test_a_controller_without_a_leader_is_not_ready():
-    assert judge(_CONTROLLERS, _BROKERS, _answers(n3=_says(-1))).missing == (
+    assert evaluate_readiness(_CONTROLLERS, _BROKERS, _answers(n3=_says(-1))).missing == (
         "controller-3 does not know the active controller yet"
     )
 
 
 def test_controllers_that_follow_different_ones_are_not_ready():
     assert (
-        "report different active controllers" in judge(_CONTROLLERS, _BROKERS, _answers(n1=_says(1))).missing
+        "report different active controllers"
+        in evaluate_readiness(_CONTROLLERS, _BROKERS, _answers(n1=_says(1))).missing
     )
 
 
 def test_a_broker_that_does_not_see_its_fellow_is_not_ready():
-    found = judge(_CONTROLLERS, _BROKERS, _answers(n101=_says(101, 101)))
+    found = evaluate_readiness(_CONTROLLERS, _BROKERS, _answers(n101=_says(101, 101)))
 
     assert found.missing == "broker-101 does not see [102] among the unfenced brokers"
 
@@ -63,4 +67,4 @@ def test_a_broker_that_does_not_see_its_fellow_is_not_ready():
 def test_only_those_who_run_are_asked():
     answers = {1: _says(2), 2: _says(2)}
 
-    assert judge(_CONTROLLERS[:2], [], answers).missing is None
+    assert evaluate_readiness(_CONTROLLERS[:2], [], answers).missing is None

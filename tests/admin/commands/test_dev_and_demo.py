@@ -10,7 +10,7 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.cli.errors import NoAnswer
+from quorate.admin.cli.errors import TimedOut
 from quorate.admin.commands.demo import unexpected
 from tests.admin.command import Ran, environment, quorate
 from tests.e2e.caught_up import until_caught_up
@@ -242,7 +242,7 @@ def test_what_was_acknowledged_is_on_every_disk_and_the_disks_are_whole(tmp_path
 
 @pytest.mark.parametrize(
     "failure",
-    [NoAnswer("Silence."), ValueError("x"), trio.TooSlowError(), ExceptionGroup("g", [OSError(5, "I/O")])],
+    [TimedOut("Silence."), ValueError("x"), trio.TooSlowError(), ExceptionGroup("g", [OSError(5, "I/O")])],
 )
 def test_a_demo_that_goes_wrong_ends_with_exit_code_1(failure):
     told = unexpected(failure)

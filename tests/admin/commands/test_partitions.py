@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.partitions import dead_that_stay, fewer_replicas
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
@@ -45,7 +45,7 @@ def test_a_warning_for_each_dead_broker_names_its_partitions():
 @pytest.mark.e2e
 def test_the_document_is_whole_beside_the_warning(run, tmp_path):
     quick = {"broker.session.timeout.ms": "4000"}
-    with started(tmp_path, Wanted(controllers=1, brokers=3, controller_settings=quick)) as cluster:
+    with started(tmp_path, ClusterSpec(controllers=1, brokers=3, controller_settings=quick)) as cluster:
         where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")
         assert run("topics", "create", "--topic", "t", "--replica-assignment", "101:102", *where).code == 0
         os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGKILL)

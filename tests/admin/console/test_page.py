@@ -9,7 +9,7 @@ import urllib.parse
 import pytest
 from playwright.sync_api import Page, expect
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster, quorate
@@ -53,7 +53,7 @@ def live(request, tmp_path_factory):
     )
     if request.param == "quorate":
         with (
-            dev_cluster(home / "c", Wanted(controllers=1, controller_settings=PATIENT)) as ready,
+            dev_cluster(home / "c", ClusterSpec(controllers=1, controller_settings=PATIENT)) as ready,
             served_command(*words, ready["bootstrap"]) as served,
         ):
             yield served
@@ -236,7 +236,9 @@ def test_a_page_of_another_site_changes_nothing_even_with_the_token(page, live):
 
 def test_a_missing_acl_is_named_with_the_command_that_adds_it(page, tmp_path):
     settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
-    with dev_cluster(tmp_path / "c", Wanted(controllers=1, brokers=0, controller_settings=settings)) as ready:
+    with dev_cluster(
+        tmp_path / "c", ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
+    ) as ready:
         cluster = ("--bootstrap", ready["bootstrap_controllers"], "--timeout=50")
         allow = ("acls", "add", *cluster, "--cluster", "--allow-principal=User:ANONYMOUS", "--operation")
         assert quorate(*allow, "Alter").code == 0

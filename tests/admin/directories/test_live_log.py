@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories import live_log, log_leader
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import METADATA_TOPIC_ID
@@ -47,7 +47,7 @@ def test_a_leader_that_only_brokers_can_reach_ends_in_a_timeout(monkeypatch):
 def test_the_log_before_the_newest_snapshot_is_read(run, tmp_path):
     settings = {"metadata.log.max.record.bytes.between.snapshots": "200"}
     with dev_cluster(
-        tmp_path / "dev", Wanted(controllers=1, brokers=1, controller_settings=settings)
+        tmp_path / "dev", ClusterSpec(controllers=1, brokers=1, controller_settings=settings)
     ) as ready:
 
         def ask(line):

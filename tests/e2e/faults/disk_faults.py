@@ -128,7 +128,7 @@ async def _lost_files(nemesis: Nemesis, hold_s: float) -> None:
                 code = await node.wait()
             if code != 1 and not (code is None and is_repaired()):
                 outcome = "still runs" if code is None else f"ended with exit code {code}"
-                nemesis.problems.append(f"{what}, and {node.name} {outcome}: {node.last_words()}")
+                nemesis.problems.append(f"{what}, and {node.name} {outcome}: {node.last_output()}")
             node.kill()
             await node.wait()
         node.files.data.mkdir(exist_ok=True)

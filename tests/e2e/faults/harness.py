@@ -15,10 +15,10 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import NoAnswer, Refused
+from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster
-from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.demo_parts import replicated_to
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.errors import InvariantViolated
@@ -132,7 +132,7 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
             os.environ.update({} if fsync is None else fsync.environment)
             guard = secured(plan.security, directory / "certificates")
             files = lay_out(directory / "cluster", ports, rng, _wanted(plan, guard))
-            behind = {node: ports.claim(rng) for node in files.controllers}
+            behind = {node: ports.reserve(rng) for node in files.controllers}
             for node, port in behind.items():
                 listen_behind_a_proxy(node, port)
             on_small = _on_small_disks(files, plan, small, impossible)
@@ -140,7 +140,7 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
                 files=files,
                 drawn=_configure(files, plan, on_small, deletes=fsync is not None),
                 behind=behind,
-                kafka_port=ports.claim(rng),
+                kafka_port=ports.reserve(rng),
                 fsync=fsync,
                 on_small=on_small,
                 archive=_archive(directory, fsync),
@@ -154,7 +154,7 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
     return finding
 
 
-def _wanted(plan: Plan, guard: Secured) -> Wanted:
+def _wanted(plan: Plan, guard: Secured) -> ClusterSpec:
     both = {"quorate.log.format": "json"}
     controllers = both | {
         "quorate.free.space.floor.bytes": str(_FLOOR_BYTES),
@@ -284,7 +284,7 @@ async def _run(site: _Site, plan: Plan, say: Say) -> Finding:
             background.start_soon(kafka_broker.run)
             await _ask_under_fault(cluster, finding, say)
             await _judge(cluster, finding, say)
-        except* (NoAnswer, Refused, Stuck) as errors:
+        except* (TimedOut, Refused, Stuck) as errors:
             finding.problems.append(f"the cluster does not serve: {_first(errors)}")
         background.cancel_scope.cancel()
     finding.problems += record.problems + nemesis.problems + kafka_broker.problems + verdict.traces(files)
@@ -294,7 +294,7 @@ async def _run(site: _Site, plan: Plan, say: Say) -> Finding:
 def _first(error: BaseException) -> str:
     if isinstance(error, BaseExceptionGroup):
         return _first(error.exceptions[0])
-    return error.text() if isinstance(error, NoAnswer | Refused) else str(error)
+    return error.text() if isinstance(error, TimedOut | Refused) else str(error)
 
 
 def _addresses(nodes: Sequence[NodeFiles]) -> dict[int, Address]:

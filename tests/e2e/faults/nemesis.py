@@ -13,9 +13,9 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.node_client import API_VERSIONS, RequestOptions, ask, failed
+from quorate.admin.cli.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
 from quorate.admin.clusters.cluster import Cluster
-from quorate.admin.clusters.readiness import look
+from quorate.admin.clusters.readiness import poll_readiness
 from tests.e2e.disks import FaultyFsync, empty
 from tests.e2e.faults.archive import Archive
 from tests.e2e.faults.clients import Record
@@ -139,7 +139,7 @@ class Nemesis:
                 if node.ended_by_itself and node not in self._may_end:
                     code = await node.wait()
                     self.problems.append(
-                        f"{node.name} ended by itself (exit code {code}): {node.last_words()}"
+                        f"{node.name} ended by itself (exit code {code}): {node.last_output()}"
                     )
                     self.say(self.problems[-1])
                     await node.start()
@@ -150,7 +150,7 @@ class Nemesis:
         """Waits until the node answers at its own port, which no fault of the network reaches."""
         options = RequestOptions(timeout_ms=5_000, security=self.cluster.files.login())
         with trio.move_on_after(_ANSWERS_WITHIN_S):
-            while failed(await ask(node.address, API_VERSIONS, options)) is not None:  # noqa: ASYNC110
+            while failure_text(await call_node(node.address, API_VERSIONS, options)) is not None:  # noqa: ASYNC110
                 await trio.sleep(0.1)
             return True
         self.problems.append(f"{node.name} did not answer within {_ANSWERS_WITHIN_S:g} s {when}")
@@ -186,7 +186,7 @@ class Nemesis:
         """Who leads, as far as can be found out in a moment; else who led last, or anybody."""
         with trio.move_on_after(0.5):
             running = [node.files for node in self.cluster.controllers if node.running]
-            found = await look(running, [], self.cluster.files.login())
+            found = await poll_readiness(running, [], self.cluster.files.login())
             if found.active is not None:
                 self._last_leader = self.cluster.node(found.active)
         return self._last_leader or self.rng.choice(self.cluster.controllers)

@@ -34,7 +34,7 @@ def start(jvm: Jvm, version: str, directory: pathlib.Path) -> Place:
     with (
         HeldPorts() as held
     ):  # given back before the servers bind them: they do not share a port that is held
-        ports = {id: held.claim(rng) for id in (*CONTROLLERS, *BROKERS)}
+        ports = {id: held.reserve(rng) for id in (*CONTROLLERS, *BROKERS)}
     voters = ",".join(f"{id}@{LOOPBACK}:{ports[id]}:{uuid_to_text(random_uuid(rng))}" for id in CONTROLLERS)
     cluster_id = uuid_to_text(random_uuid(rng))
     controllers = ",".join(f"{LOOPBACK}:{ports[id]}" for id in CONTROLLERS)

@@ -12,7 +12,7 @@ import attrs
 import pytest
 
 from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import full, needs, started
 from tests.e2e.java.artifacts import VERSIONS
@@ -63,7 +63,7 @@ def _place(found: Mapping[str, Any], command_config: pathlib.Path | None) -> Pla
     )
 
 
-def _wanted(security: Secured) -> Wanted:
+def _wanted(security: Secured) -> ClusterSpec:
     """ACLs are on in any case; without authentication, User:ANONYMOUS may do everything."""
     if security.mode != "plaintext":
         return security.wanted(brokers=3)

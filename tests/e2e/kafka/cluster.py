@@ -10,10 +10,10 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.node_client import RequestOptions, ask, failed
+from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
@@ -163,15 +163,17 @@ class KafkaCluster:
         )
 
     async def _ask(self, node: NodeProcess, request: Any) -> Any:
-        answer = await ask(Address("127.0.0.1", node.files.port), request, RequestOptions(timeout_ms=3_000))
-        return None if failed(answer) is not None else answer
+        answer = await call_node(
+            Address("127.0.0.1", node.files.port), request, RequestOptions(timeout_ms=3_000)
+        )
+        return None if failure_text(answer) is not None else answer
 
     # ---- faults -------------------------------------------------------------------------------------
 
     def check_alive(self) -> None:
         """No broker may end but by our own hand, whatever the controllers do."""
         for one in self.brokers:
-            assert not one.ended_by_itself, f"{one.name} has ended:\n{one.last_words()}"
+            assert not one.ended_by_itself, f"{one.name} has ended:\n{one.last_output()}"
 
     def check_unharmed(self) -> None:
         """As `check_alive`; and none has said that anything was fatal."""
@@ -182,7 +184,7 @@ class KafkaCluster:
             assert not fatal, f"{one.name}: {fatal[:3]}"
 
     def trouble(self) -> str:
-        return "\n".join(f"--- {one.name}\n{one.last_words()}" for one in self.brokers)
+        return "\n".join(f"--- {one.name}\n{one.last_output()}" for one in self.brokers)
 
 
 async def until(
@@ -229,8 +231,8 @@ async def kafka_cluster(
     rng = random.Random()
     with HeldPorts() as held:
         files = lay_out(directory / "quorum", held, rng, _wanted(cell, controller_settings or {}))
-        ports = [held.claim(rng) for _ in range(cell.brokers)]
-        guarded = [held.claim(rng) for _ in range(cell.brokers if cell.guarded else 0)]
+        ports = [held.reserve(rng) for _ in range(cell.brokers)]
+        guarded = [held.reserve(rng) for _ in range(cell.brokers if cell.guarded else 0)]
         # Given back before brokers bind them: Java does not share a port that is held.
         held.close()
         for node in files.nodes:
@@ -268,8 +270,8 @@ async def kafka_cluster(
                                 nursery.start_soon(one.stop, 20.0)
 
 
-def _wanted(cell: Cell, settings: Mapping[str, str]) -> Wanted:
-    return Wanted(
+def _wanted(cell: Cell, settings: Mapping[str, str]) -> ClusterSpec:
+    return ClusterSpec(
         controllers=3,
         brokers=cell.lightweight,
         metadata_version=cell.level,

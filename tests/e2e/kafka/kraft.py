@@ -115,7 +115,7 @@ def kraft_cluster(
     with Jvm(version, ["-Xmx1g"]) as jvm, contextlib.ExitStack() as stack:
         with HeldPorts() as held:  # released before the servers bind them
             ids = (*voters, *range(FIRST_BROKER, FIRST_BROKER + brokers))
-            addresses = {id: f"{LOOPBACK}:{held.claim(rng)}" for id in ids}
+            addresses = {id: f"{LOOPBACK}:{held.reserve(rng)}" for id in ids}
             cluster_id = uuid_to_text(random_uuid(rng))
             kraft = Kraft(
                 directory=directory,

@@ -100,7 +100,7 @@ async def test_a_broker_catches_up_on_150_000_partitions_in_one_epoch(tmp_path: 
             with HeldPorts() as ports:
                 for id in STAND_INS:
                     await nursery.start(
-                        stand_in, client, registration(id, files.cluster_id, ports.claim(rng), rng)
+                        stand_in, client, registration(id, files.cluster_id, ports.reserve(rng), rng)
                     )
             await create_partitions(writer)
             before = await quorum_of(client)

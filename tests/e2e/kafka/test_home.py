@@ -35,5 +35,5 @@ async def test_a_start_that_fails_is_explained(version: str, tmp_path: pathlib.P
         assert await broker.wait() != 0
 
     assert "INFO Registered" in files.log.read_text()
-    assert "ERROR Exiting Kafka due to fatal exception" in broker.last_words()
-    assert "controller.quorum" in broker.last_words()
+    assert "ERROR Exiting Kafka due to fatal exception" in broker.last_output()
+    assert "controller.quorum" in broker.last_output()

@@ -16,7 +16,7 @@ import trio
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
-from quorate.admin.clusters.cluster_files import ClusterFiles, Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerFiles, KafkaBrokerPlan, lay_out_broker
@@ -70,7 +70,7 @@ class Move:
         return KafkaProcess(files, java=java(), class_path=class_path(self.version), flags=FLAGS)
 
     def trouble(self) -> str:
-        return "\n".join(f"--- {one.name}\n{one.last_words()}" for one in self.brokers)
+        return "\n".join(f"--- {one.name}\n{one.last_output()}" for one in self.brokers)
 
     async def serve(self) -> None:
         """Starts the brokers, and waits until every replica of every partition is in sync."""
@@ -84,7 +84,7 @@ class Move:
                 if ran.exit == 0 and _in_sync([line for line in ran.out.splitlines() if "Leader:" in line]):
                     return
                 for one in self.brokers:
-                    assert not one.ended_by_itself, one.last_words()
+                    assert not one.ended_by_itself, one.last_output()
         raise AssertionError(f"not in sync: {ran}\n{self.trouble()}")
 
     async def rest(self) -> None:
@@ -297,12 +297,12 @@ if full():  # it takes minutes
         needs("mvn")
         rng = random.Random()
         with HeldPorts() as held:
-            wanted = Wanted(controllers=3, brokers=0, controller_settings={
+            wanted = ClusterSpec(controllers=3, brokers=0, controller_settings={
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                 "super.users": "User:ANONYMOUS",
             })  # fmt: skip
             files = lay_out(tmp_path / "ours", held, rng, wanted)
-            ports = {id: held.claim(rng) for id in (*IDS, 201, 202)}
+            ports = {id: held.reserve(rng) for id in (*IDS, 201, 202)}
         cluster_id = uuid_to_text(random_uuid(rng))
         async with AsyncExitStack() as stack:
             jvm = stack.enter_context(Jvm(version))

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.e2e.conftest import needs, started
 from tests.e2e.kafka.messages import everything, produce
 
@@ -51,7 +51,7 @@ def gone(pid: int) -> bool:
 def test_brokers_come_up_stop_in_order_and_are_found_again(tmp_path: pathlib.Path) -> None:
     needs("java")
     needs("mvn")
-    with started(tmp_path, Wanted(controllers=1, brokers=0)) as quorum:
+    with started(tmp_path, ClusterSpec(controllers=1, brokers=0)) as quorum:
         controllers = quorum["bootstrap_controllers"]
         with up(tmp_path / "kafka", controllers) as first:
             assert first["cluster_id"] == quorum["cluster_id"]

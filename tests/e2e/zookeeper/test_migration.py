@@ -81,7 +81,7 @@ async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
     with real_zookeeper(directory / "zookeeper") as port, HeldPorts() as ports:
         rng = random.SystemRandom()
         nodes = tuple(
-            node_files(directory, f"broker-{one}", NodeId(one), ports.claim(rng)) for one in parts.BROKERS
+            node_files(directory, f"broker-{one}", NodeId(one), ports.reserve(rng)) for one in parts.BROKERS
         )
         files = ClusterFiles(directory=directory, cluster_id="", controllers=(), brokers=nodes)
         server = ServerProcess(node_files(directory, "zookeeper", NodeId(0), port))

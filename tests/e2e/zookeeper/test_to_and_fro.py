@@ -20,7 +20,7 @@ import trio
 
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.migrate_demo_parts import Scene
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.verify import Phase, VerifyOptions
@@ -88,7 +88,7 @@ async def intruder(scene: Scene, is_there: bool) -> AsyncIterator[list[str]]:
     if not is_there:
         yield lives
         return
-    wanted = Wanted(
+    wanted = ClusterSpec(
         controllers=1,
         brokers=0,
         controller_settings={

@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster_files import Wanted
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
 from quorate.metadata.image.image import MetadataImage
@@ -297,7 +297,7 @@ def _controller_directory(cluster):
 
 @pytest.mark.e2e
 def test_a_living_quorum_is_compared(run, tmp_path):
-    with dev_cluster(tmp_path / "cluster", Wanted(controllers=1, brokers=1)) as ready:
+    with dev_cluster(tmp_path / "cluster", ClusterSpec(controllers=1, brokers=1)) as ready:
         bootstrap = ("--bootstrap", ready["bootstrap"])
         for words in (
             ("topics", "create", "--topic", "orders", "--partitions", "3", "--config", "retention.ms=1000"),

@@ -17,7 +17,7 @@ import structlog
 import trio
 
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters.cluster_files import Wanted, lay_out
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
@@ -140,7 +140,7 @@ def place(tmp_path):
         "super.users": "User:ANONYMOUS",
     }
     with HeldPorts() as ports:
-        wanted = Wanted(
+        wanted = ClusterSpec(
             controllers=1,
             brokers=0,
             controller_settings=settings,

@@ -14,7 +14,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.directories.new_quorum import making
+from quorate.admin.directories.new_quorum import creating_directory
 from quorate.metadata.ids import LOG_START, Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.voters import VoterHistory
@@ -624,7 +624,7 @@ def test_what_a_new_volume_has_in_it_is_nothing(tmp_path: Path, name: str) -> No
     (volume / name).mkdir(parents=True)
 
     assert told(said, volume) == expected("not-formatted")
-    with making(RealFiles(), volume, formatted(tmp_path / "other").meta):
+    with creating_directory(RealFiles(), volume, formatted(tmp_path / "other").meta):
         pass
 
 
@@ -644,7 +644,10 @@ def test_what_is_no_nodes_is_something_and_no_half_formatted_directory(tmp_path:
     with pytest.raises(NotFormatted, match="it holds notes"):
         opened(volume)
     other = formatted(tmp_path / "other").meta
-    with pytest.raises(AlreadyFormatted, match="it holds notes"), making(RealFiles(), volume, other):
+    with (
+        pytest.raises(AlreadyFormatted, match="it holds notes"),
+        creating_directory(RealFiles(), volume, other),
+    ):
         pass
 
 
