@@ -6,42 +6,42 @@ from quorate.controller.health import MAX_LAG_RECORDS, controller_checks
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.events import ResponseReceived
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
-from tests.paper.rig import LOG, Bench, ElectionState, endpoint
+from tests.paper.rig import LOG, CoreRig, ElectionState, endpoint
 
 
-def failing(bench: Bench, applied: int = LOG.offset) -> set[str]:
-    return {name for name, why in controller_checks(bench.core, applied, bench.now_ms).items() if why}
+def failing(rig: CoreRig, applied: int = LOG.offset) -> set[str]:
+    return {name for name, why in controller_checks(rig.core, applied, rig.now_ms).items() if why}
 
 
-def follower(epoch: int = LOG.epoch, **options: Any) -> Bench:
-    return Bench(election=ElectionState(Epoch(epoch), NodeId(2)), **options)
+def follower(epoch: int = LOG.epoch, **options: Any) -> CoreRig:
+    return CoreRig(election=ElectionState(Epoch(epoch), NodeId(2)), **options)
 
 
-def fetched(bench: Bench, **fields: Any) -> Bench:
-    sent, _ = bench.sent(FetchRequest)[0]
-    leader = LeaderAndEpoch(bench.epoch, NodeId(2), endpoint(2))
-    bench.step(ResponseReceived(sent.correlation, FetchResponse(leader=leader, **fields)))
-    return bench
+def fetched(rig: CoreRig, **fields: Any) -> CoreRig:
+    sent, _ = rig.sent(FetchRequest)[0]
+    leader = LeaderAndEpoch(rig.epoch, NodeId(2), endpoint(2))
+    rig.step(ResponseReceived(sent.correlation, FetchResponse(leader=leader, **fields)))
+    return rig
 
 
 def test_a_leader_is_ready_only_while_it_has_a_majority() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    assert "quorum" in failing(bench)
-    bench.fetch(2)
-    assert failing(bench) == set()
-    while bench.role == "leader":
-        bench.until_timeout()
-    assert failing(bench) == {"quorum"}
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    assert "quorum" in failing(rig)
+    rig.fetch(2)
+    assert failing(rig) == set()
+    while rig.role == "leader":
+        rig.until_timeout()
+    assert failing(rig) == {"quorum"}
 
 
 def test_a_follower_is_ready_only_while_its_leader_responds() -> None:
-    bench = follower()
-    assert failing(bench) == {"quorum", "metadata"}
-    assert failing(fetched(bench, high_watermark=LOG.offset)) == set()
-    bench.now_ms += bench.core.config.fetch_timeout_ms
-    assert failing(bench) == {"quorum"}
+    rig = follower()
+    assert failing(rig) == {"quorum", "metadata"}
+    assert failing(fetched(rig, high_watermark=LOG.offset)) == set()
+    rig.now_ms += rig.core.config.fetch_timeout_ms
+    assert failing(rig) == {"quorum"}
 
 
 def test_a_follower_that_catches_up_is_not_ready() -> None:
@@ -54,6 +54,6 @@ def test_a_follower_that_catches_up_is_not_ready() -> None:
 
 
 def test_an_observer_and_a_full_disk_do_not_count_towards_the_majority() -> None:
-    bench = fetched(follower(me=4), high_watermark=LOG.offset)
-    bench.core.disk_low = True
-    assert failing(bench) == {"voter", "disk"}
+    rig = fetched(follower(me=4), high_watermark=LOG.offset)
+    rig.core.disk_low = True
+    assert failing(rig) == {"voter", "disk"}

@@ -32,7 +32,7 @@ from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.controller.cluster_state import config
 from tests.metadata.protocol.messages import values
-from tests.paper.rig import KEYS, Bench
+from tests.paper.rig import KEYS, CoreRig
 from tests.sizes import size
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -58,7 +58,7 @@ class Behind:
     """What stands behind the server: the node, and the active controller's machine."""
 
     def __init__(self) -> None:
-        self.core = Bench().core
+        self.core = CoreRig().core
         self.claimed_epoch: Epoch | None = None
         self.is_stalled = False
         self.flush_overdue_ms: int | None = None
@@ -271,13 +271,13 @@ def test_reads_are_answered_at_once_from_the_image(
     assert (behind.received, behind.submitted) == ([], [])
 
 
-def leads(behind: Behind) -> Bench:
-    bench = Bench()
-    bench.become_leader()
-    behind.core = bench.core
-    behind.leader = LeaderAndEpoch(bench.epoch, bench.core.id, Endpoint("CONTROLLER", "host-1", 9001))
-    behind.claimed_epoch = bench.epoch
-    return bench
+def leads(behind: Behind) -> CoreRig:
+    rig = CoreRig()
+    rig.become_leader()
+    behind.core = rig.core
+    behind.leader = LeaderAndEpoch(rig.epoch, rig.core.id, Endpoint("CONTROLLER", "host-1", 9001))
+    behind.claimed_epoch = rig.epoch
+    return rig
 
 
 @pytest.mark.parametrize("request_", [METADATA, DESCRIBE_CONFIGS])
@@ -311,11 +311,11 @@ def test_who_learns_in_this_very_turn_that_it_is_replaced_names_itself_no_more(
     server: ControllerServer, behind: Behind
 ) -> None:
     """The core tells those who read before the turn's end, when the machine hears of the new epoch."""
-    bench = leads(behind)
+    rig = leads(behind)
     sent = Sent(METADATA)
     server.handle(sent.call)
-    bench.receive(bench.vote_request(2, epoch=bench.epoch + 1))
-    behind.leader = bench.core.leader_and_epoch
+    rig.receive(rig.vote_request(2, epoch=rig.epoch + 1))
+    behind.leader = rig.core.leader_and_epoch
     (tell,) = behind.reads
     tell(False)
 

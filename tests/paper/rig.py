@@ -1,4 +1,4 @@
-"""One core on a bench: messages in, effects out, nothing else. Replica 1 of three; 4 and 5 are observers."""
+"""One core on a rig: messages in, effects out, nothing else. Replica 1 of three; 4 and 5 are observers."""
 
 import random
 import uuid
@@ -38,7 +38,7 @@ from quorate.metadata.records.batch import RecordBatch
 _RNG = random.Random(7)
 KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4, 5)}
 LOG = OffsetAndEpoch(Offset(10), Epoch(3))
-"""Where the log of the replica on the bench ends, unless a test says otherwise."""
+"""Where the log of the replica on the rig ends, unless a test says otherwise."""
 
 Kind = TypeVar("Kind")
 
@@ -47,7 +47,7 @@ def endpoint(node: int) -> Endpoint:
     return Endpoint("CONTROLLER", f"host-{node}", 9000 + node)
 
 
-class Bench:
+class CoreRig:
     """The replica, its time, and what it did last."""
 
     def __init__(

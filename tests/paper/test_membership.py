@@ -23,55 +23,52 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.core.roles import Leader, Prospective
 from quorate.metadata.records import VersionRange, Voter, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
-from tests.paper.rig import KEYS, Bench, endpoint
+from tests.paper.rig import KEYS, CoreRig, endpoint
 from tests.paper.test_raft import answer_fetch, following
 
 ADD_4 = AddVoterRequest(voter=KEYS[4], endpoints=(endpoint(4),), timeout_ms=5_000)
 
 
-def leading(voters: tuple[int, ...] = (1, 2, 3)) -> Bench:
+def leading(voters: tuple[int, ...] = (1, 2, 3)) -> CoreRig:
     """Leader with a committed record of its epoch; 4 has caught up."""
-    bench = Bench(voters=voters)
+    rig = CoreRig(voters=voters)
     if len(voters) == 1:
-        bench.until_timeout()
+        rig.until_timeout()
     else:
-        bench.become_leader()
-    bench.flushed()
+        rig.become_leader()
+    rig.flushed()
     for node in voters[1:]:
-        bench.fetch(node)
-    bench.fetch(4)
-    assert bench.core.high_watermark == bench.core.log.end.offset
-    return bench
+        rig.fetch(node)
+    rig.fetch(4)
+    assert rig.core.high_watermark == rig.core.log.end.offset
+    return rig
 
 
-def ask(bench: Bench, request: AddVoterRequest | RemoveVoterRequest) -> ErrorCode | None:
+def ask(rig: CoreRig, request: AddVoterRequest | RemoveVoterRequest) -> ErrorCode | None:
     """The answer that came at once, if any did."""
-    bench.receive(request)
+    rig.receive(request)
     answers = [
         one.response.error
-        for one in bench.last.send
+        for one in rig.last.send
         if hasattr(one, "response") and isinstance(one.response, AddVoterResponse | RemoveVoterResponse)
     ]
     return answers[0] if answers else None
 
 
-def say_versions(bench: Bench, spoken: tuple[int, int] | None = (0, 1)) -> None:
-    ((asked, _),) = bench.sent(VersionsRequest)
-    bench.step(ResponseReceived(asked.correlation, VersionsResponse(kraft_versions=spoken)))
+def say_versions(rig: CoreRig, spoken: tuple[int, int] | None = (0, 1)) -> None:
+    ((asked, _),) = rig.sent(VersionsRequest)
+    rig.step(ResponseReceived(asked.correlation, VersionsResponse(kraft_versions=spoken)))
 
 
-def outcome(bench: Bench) -> ErrorCode:
-    found = [one.response for one in bench.last.send if hasattr(one, "response")]
+def outcome(rig: CoreRig) -> ErrorCode:
+    found = [one.response for one in rig.last.send if hasattr(one, "response")]
     changes = [one for one in found if isinstance(one, AddVoterResponse | RemoveVoterResponse)]
     return changes[-1].error
 
 
-def appended(bench: Bench) -> list[VotersRecord]:
+def appended(rig: CoreRig) -> list[VotersRecord]:
     return [
-        record
-        for batch in bench.last.append
-        for record in batch.records()
-        if isinstance(record, VotersRecord)
+        record for batch in rig.last.append for record in batch.records() if isinstance(record, VotersRecord)
     ]
 
 
@@ -87,50 +84,50 @@ def test_nobody_but_the_leader_changes_voters(request_: AddVoterRequest | Remove
 def test_no_change_before_a_record_of_the_leaders_epoch_is_committed(
     request_: AddVoterRequest | RemoveVoterRequest,
 ) -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    assert ask(bench, request_) is ErrorCode.request_timed_out
-    assert appended(bench) == []
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    assert ask(rig, request_) is ErrorCode.request_timed_out
+    assert appended(rig) == []
 
 
 def test_no_second_change_while_one_is_under_way() -> None:
-    bench = leading()
-    assert ask(bench, ADD_4) is None
-    assert ask(bench, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.request_timed_out
+    rig = leading()
+    assert ask(rig, ADD_4) is None
+    assert ask(rig, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.request_timed_out
 
 
 def test_no_second_change_while_the_last_one_is_not_committed_even_if_nobody_waits_for_it() -> None:
-    bench = leading()
-    assert ask(bench, RemoveVoterRequest(voter=KEYS[3], timeout_ms=100)) is None
-    bench.step(TimePassed(), later_ms=100)
-    assert outcome(bench) is ErrorCode.request_timed_out
-    assert ask(bench, RemoveVoterRequest(voter=KEYS[2])) is ErrorCode.request_timed_out
-    bench.flushed()
-    bench.fetch(2)
-    assert ask(bench, ADD_4) is None, "committed: the next change may begin"
+    rig = leading()
+    assert ask(rig, RemoveVoterRequest(voter=KEYS[3], timeout_ms=100)) is None
+    rig.step(TimePassed(), later_ms=100)
+    assert outcome(rig) is ErrorCode.request_timed_out
+    assert ask(rig, RemoveVoterRequest(voter=KEYS[2])) is ErrorCode.request_timed_out
+    rig.flushed()
+    rig.fetch(2)
+    assert ask(rig, ADD_4) is None, "committed: the next change may begin"
 
 
 def test_static_voters_are_not_changed_by_records() -> None:
     """kraft.version 0: they stand in every node's configuration."""
-    bench = leading()
-    bench.core.log.voters = attrs.evolve(bench.core.log.voters, versions=())
-    assert ask(bench, ADD_4) is ErrorCode.unsupported_version
-    assert ask(bench, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.unsupported_version
+    rig = leading()
+    rig.core.log.voters = attrs.evolve(rig.core.log.voters, versions=())
+    assert ask(rig, ADD_4) is ErrorCode.unsupported_version
+    assert ask(rig, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.unsupported_version
 
 
 def test_a_change_is_over_when_its_own_record_is_committed_and_not_the_one_before() -> None:
-    bench = leading()
-    bench.propose()
-    before = bench.core.log.end.offset
-    ask(bench, RemoveVoterRequest(voter=KEYS[3]))
-    bench.flushed()
-    bench.fetch(2, offset=before)
-    assert bench.core.high_watermark == before
+    rig = leading()
+    rig.propose()
+    before = rig.core.log.end.offset
+    ask(rig, RemoveVoterRequest(voter=KEYS[3]))
+    rig.flushed()
+    rig.fetch(2, offset=before)
+    assert rig.core.high_watermark == before
     with pytest.raises(IndexError):
-        outcome(bench)
-    bench.fetch(2)
-    assert outcome(bench) is ErrorCode.none
+        outcome(rig)
+    rig.fetch(2)
+    assert outcome(rig) is ErrorCode.none
 
 
 # ---- adding
@@ -147,133 +144,133 @@ def test_a_change_is_over_when_its_own_record_is_committed_and_not_the_one_befor
     ],
 )
 def test_what_cannot_be_added(request_: AddVoterRequest, expected: ErrorCode) -> None:
-    bench = leading()
-    assert ask(bench, request_) is expected
-    assert bench.sent(VersionsRequest) == []
+    rig = leading()
+    assert ask(rig, request_) is expected
+    assert rig.sent(VersionsRequest) == []
 
 
 def test_a_new_voter_counts_from_the_append_of_its_record() -> None:
-    bench = leading()
-    ask(bench, ADD_4)
-    say_versions(bench)
-    (record,) = appended(bench)
+    rig = leading()
+    ask(rig, ADD_4)
+    say_versions(rig)
+    (record,) = appended(rig)
     assert [voter.voter_id for voter in record.voters] == [1, 2, 3, 4]
-    assert bench.core.voters.majority == 3
-    bench.flushed()
-    bench.fetch(2)
-    assert bench.core.high_watermark == bench.core.log.end.offset - 1, "two of four are no majority"
-    bench.fetch(4)
-    assert bench.core.high_watermark == bench.core.log.end.offset
-    assert outcome(bench) is ErrorCode.none
+    assert rig.core.voters.majority == 3
+    rig.flushed()
+    rig.fetch(2)
+    assert rig.core.high_watermark == rig.core.log.end.offset - 1, "two of four are no majority"
+    rig.fetch(4)
+    assert rig.core.high_watermark == rig.core.log.end.offset
+    assert outcome(rig) is ErrorCode.none
 
 
 def test_a_new_voter_learns_the_leader_at_once() -> None:
-    bench = leading()
-    ask(bench, ADD_4)
-    say_versions(bench)
-    assert 4 in {sent.peer.id for sent, _ in bench.sent(BeginQuorumEpochRequest)}
+    rig = leading()
+    ask(rig, ADD_4)
+    say_versions(rig)
+    assert 4 in {sent.peer.id for sent, _ in rig.sent(BeginQuorumEpochRequest)}
 
 
 def test_a_replica_that_does_not_speak_the_kraft_version_is_not_added() -> None:
-    bench = leading()
+    rig = leading()
     for spoken in ((0, 0), None):
-        ask(bench, ADD_4)
-        say_versions(bench, spoken)
-        assert outcome(bench) is ErrorCode.invalid_request
-        assert appended(bench) == []
+        ask(rig, ADD_4)
+        say_versions(rig, spoken)
+        assert outcome(rig) is ErrorCode.invalid_request
+        assert appended(rig) == []
 
 
 def test_a_replica_that_cannot_be_reached_is_not_added() -> None:
-    bench = leading()
-    ask(bench, ADD_4)
-    ((asked, _),) = bench.sent(VersionsRequest)
-    bench.step(RequestFailed(asked.correlation, PeerFailure.REFUSED))
-    assert outcome(bench) is ErrorCode.request_timed_out
-    assert ask(bench, ADD_4) is None, "nothing stays pending"
+    rig = leading()
+    ask(rig, ADD_4)
+    ((asked, _),) = rig.sent(VersionsRequest)
+    rig.step(RequestFailed(asked.correlation, PeerFailure.REFUSED))
+    assert outcome(rig) is ErrorCode.request_timed_out
+    assert ask(rig, ADD_4) is None, "nothing stays pending"
 
 
 def test_a_replica_that_never_fetched_is_not_added() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    bench.fetch(2)
-    ask(bench, ADD_4)
-    say_versions(bench)
-    assert outcome(bench) is ErrorCode.request_timed_out
-    assert "does not fetch" in str(bench.answered(AddVoterResponse).message)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    rig.fetch(2)
+    ask(rig, ADD_4)
+    say_versions(rig)
+    assert outcome(rig) is ErrorCode.request_timed_out
+    assert "does not fetch" in str(rig.answered(AddVoterResponse).message)
 
 
 def test_a_replica_that_fetches_no_more_is_not_added() -> None:
-    bench = leading()
+    rig = leading()
     for _ in range(3):
-        bench.step(TimePassed(), later_ms=bench.core.config.fetch_timeout_ms // 2)
-        bench.fetch(2)
-    ask(bench, ADD_4)
-    say_versions(bench)
-    assert "does not fetch" in str(bench.answered(AddVoterResponse).message)
+        rig.step(TimePassed(), later_ms=rig.core.config.fetch_timeout_ms // 2)
+        rig.fetch(2)
+    ask(rig, ADD_4)
+    say_versions(rig)
+    assert "does not fetch" in str(rig.answered(AddVoterResponse).message)
 
 
 def test_a_replica_that_is_far_behind_is_not_added() -> None:
-    bench = leading()
-    bench.step(TimePassed(), later_ms=bench.core.config.fetch_timeout_ms - 500)
-    bench.fetch(2)
-    bench.propose()
-    bench.flushed()
-    bench.fetch(2)
-    bench.step(TimePassed(), later_ms=600)
-    bench.fetch(4, offset=0)
-    ask(bench, ADD_4)
-    say_versions(bench)
-    assert outcome(bench) is ErrorCode.request_timed_out
-    assert "still catching up" in str(bench.answered(AddVoterResponse).message)
-    assert appended(bench) == []
+    rig = leading()
+    rig.step(TimePassed(), later_ms=rig.core.config.fetch_timeout_ms - 500)
+    rig.fetch(2)
+    rig.propose()
+    rig.flushed()
+    rig.fetch(2)
+    rig.step(TimePassed(), later_ms=600)
+    rig.fetch(4, offset=0)
+    ask(rig, ADD_4)
+    say_versions(rig)
+    assert outcome(rig) is ErrorCode.request_timed_out
+    assert "still catching up" in str(rig.answered(AddVoterResponse).message)
+    assert appended(rig) == []
 
 
 def test_an_answer_that_comes_after_the_deadline_changes_nothing() -> None:
-    bench = leading()
-    ask(bench, attrs.evolve(ADD_4, timeout_ms=100))
-    ((asked, _),) = bench.sent(VersionsRequest)
-    bench.step(TimePassed(), later_ms=100)
-    assert outcome(bench) is ErrorCode.request_timed_out
-    bench.step(ResponseReceived(asked.correlation, VersionsResponse(kraft_versions=(0, 1))))
-    assert appended(bench) == []
+    rig = leading()
+    ask(rig, attrs.evolve(ADD_4, timeout_ms=100))
+    ((asked, _),) = rig.sent(VersionsRequest)
+    rig.step(TimePassed(), later_ms=100)
+    assert outcome(rig) is ErrorCode.request_timed_out
+    rig.step(ResponseReceived(asked.correlation, VersionsResponse(kraft_versions=(0, 1))))
+    assert appended(rig) == []
 
 
 def test_what_was_asked_for_an_earlier_change_decides_nothing_in_the_next() -> None:
     """The first replica is silent, its operator loses patience, and the next change is another one's."""
     for late in (RequestFailed, ResponseReceived):
-        bench = leading()
-        bench.fetch(5)
-        ask(bench, attrs.evolve(ADD_4, timeout_ms=100))
-        ((asked, _),) = bench.sent(VersionsRequest)
-        bench.step(TimePassed(), later_ms=100)
-        assert outcome(bench) is ErrorCode.request_timed_out
+        rig = leading()
+        rig.fetch(5)
+        ask(rig, attrs.evolve(ADD_4, timeout_ms=100))
+        ((asked, _),) = rig.sent(VersionsRequest)
+        rig.step(TimePassed(), later_ms=100)
+        assert outcome(rig) is ErrorCode.request_timed_out
         at_4 = endpoint(4)  # a node that took over the address, or the id
-        assert ask(bench, AddVoterRequest(voter=KEYS[5], endpoints=(at_4,), timeout_ms=5_000)) is None
+        assert ask(rig, AddVoterRequest(voter=KEYS[5], endpoints=(at_4,), timeout_ms=5_000)) is None
         said = PeerFailure.TIMED_OUT if late is RequestFailed else VersionsResponse(kraft_versions=(0, 0))
-        own = bench.last
-        bench.step(late(asked.correlation, said))  # type: ignore[arg-type]
-        assert not any(isinstance(one, SendResponse) for one in bench.last.send)
-        bench.last = own
-        say_versions(bench)
-        assert [voter.voter_id for voter in appended(bench)[0].voters] == [1, 2, 3, 5]
+        own = rig.last
+        rig.step(late(asked.correlation, said))  # type: ignore[arg-type]
+        assert not any(isinstance(one, SendResponse) for one in rig.last.send)
+        rig.last = own
+        say_versions(rig)
+        assert [voter.voter_id for voter in appended(rig)[0].voters] == [1, 2, 3, 5]
 
 
 def test_who_does_not_want_to_wait_is_answered_once_it_is_appended() -> None:
-    bench = leading()
-    ask(bench, attrs.evolve(ADD_4, ack_when_committed=False))
-    say_versions(bench)
-    assert outcome(bench) is ErrorCode.none
+    rig = leading()
+    ask(rig, attrs.evolve(ADD_4, ack_when_committed=False))
+    say_versions(rig)
+    assert outcome(rig) is ErrorCode.none
 
 
 def test_the_only_voter_needs_no_presence_until_it_has_company() -> None:
-    bench = leading((1,))
-    role = bench.core.role
+    rig = leading((1,))
+    role = rig.core.role
     assert isinstance(role, Leader)
     assert role.check_quorum_at_ms is None
-    ask(bench, ADD_4)
-    say_versions(bench)
-    assert role.check_quorum_at_ms == bench.now_ms + bench.core.config.fetch_timeout_ms * 3 // 2
+    ask(rig, ADD_4)
+    say_versions(rig)
+    assert role.check_quorum_at_ms == rig.now_ms + rig.core.config.fetch_timeout_ms * 3 // 2
 
 
 # ---- removing
@@ -289,125 +286,125 @@ def test_the_last_voter_stays() -> None:
 
 
 def test_a_removed_voter_does_not_count_from_the_append_on() -> None:
-    bench = leading()
-    ask(bench, RemoveVoterRequest(voter=KEYS[3]))
-    bench.flushed()
-    bench.fetch(3)
-    assert bench.core.high_watermark == bench.core.log.end.offset - 1
-    bench.fetch(2)
-    assert bench.core.high_watermark == bench.core.log.end.offset
-    assert outcome(bench) is ErrorCode.none
+    rig = leading()
+    ask(rig, RemoveVoterRequest(voter=KEYS[3]))
+    rig.flushed()
+    rig.fetch(3)
+    assert rig.core.high_watermark == rig.core.log.end.offset - 1
+    rig.fetch(2)
+    assert rig.core.high_watermark == rig.core.log.end.offset
+    assert outcome(rig) is ErrorCode.none
 
 
 def test_a_removed_voter_is_no_presence_either() -> None:
-    bench = leading()
-    ask(bench, ADD_4)
-    say_versions(bench)
-    bench.flushed()
-    bench.fetch(2)
-    bench.fetch(4)
-    role = bench.core.role
+    rig = leading()
+    ask(rig, ADD_4)
+    say_versions(rig)
+    rig.flushed()
+    rig.fetch(2)
+    rig.fetch(4)
+    role = rig.core.role
     assert isinstance(role, Leader)
     role.fetched_since_check.clear()
-    bench.fetch(3)
+    rig.fetch(3)
     assert role.fetched_since_check == {3}
-    ask(bench, RemoveVoterRequest(voter=KEYS[3]))
+    ask(rig, RemoveVoterRequest(voter=KEYS[3]))
     assert role.fetched_since_check == set()
 
 
 def test_the_last_one_left_needs_nobodys_presence() -> None:
-    bench = leading((1, 2))
-    ask(bench, RemoveVoterRequest(voter=KEYS[2]))
-    bench.flushed()
-    assert outcome(bench) is ErrorCode.none
-    bench.step(TimePassed(), later_ms=60_000)
-    assert bench.role == "leader"
+    rig = leading((1, 2))
+    ask(rig, RemoveVoterRequest(voter=KEYS[2]))
+    rig.flushed()
+    assert outcome(rig) is ErrorCode.none
+    rig.step(TimePassed(), later_ms=60_000)
+    assert rig.role == "leader"
 
 
 def test_a_leader_that_removed_itself_leads_on_without_counting_itself_then_resigns() -> None:
-    bench = leading()
-    ask(bench, RemoveVoterRequest(voter=KEYS[1]))
-    bench.flushed()
-    bench.fetch(2)
-    assert (bench.role, bench.core.high_watermark) == ("leader", bench.core.log.end.offset - 1)
-    bench.fetch(3)
-    assert bench.role == "resigned"
-    assert bench.last.committed == bench.core.log.end.offset
-    assert outcome(bench) is ErrorCode.none
-    assert {sent.peer.id for sent, _ in bench.sent(EndQuorumEpochRequest)} == {2, 3}
+    rig = leading()
+    ask(rig, RemoveVoterRequest(voter=KEYS[1]))
+    rig.flushed()
+    rig.fetch(2)
+    assert (rig.role, rig.core.high_watermark) == ("leader", rig.core.log.end.offset - 1)
+    rig.fetch(3)
+    assert rig.role == "resigned"
+    assert rig.last.committed == rig.core.log.end.offset
+    assert outcome(rig) is ErrorCode.none
+    assert {sent.peer.id for sent, _ in rig.sent(EndQuorumEpochRequest)} == {2, 3}
 
 
 def test_a_leader_that_removed_itself_still_says_where_it_is() -> None:
     """Kafka's brokers exit when an answer names a leader without its address."""
-    bench = leading()
-    bench.core.config = attrs.evolve(bench.core.config, endpoints=(endpoint(1),))
-    ask(bench, RemoveVoterRequest(voter=KEYS[1]))
-    assert bench.core.leader_and_epoch == LeaderAndEpoch(bench.epoch, NodeId(1), endpoint(1))
+    rig = leading()
+    rig.core.config = attrs.evolve(rig.core.config, endpoints=(endpoint(1),))
+    ask(rig, RemoveVoterRequest(voter=KEYS[1]))
+    assert rig.core.leader_and_epoch == LeaderAndEpoch(rig.epoch, NodeId(1), endpoint(1))
 
 
 def test_a_replica_whose_removal_may_be_undone_stands_without_counting_itself() -> None:
     """Ongaro's thesis, 4.2.2: the voters that lack the record of its removal may need it, for its log is longer."""
-    bench = following(leader=2, epoch=4)
-    _append_voters(bench, (2, 3))
-    bench.flushed()
-    bench.step(TimePassed(), later_ms=60_000)
-    bench.step(TimePassed(), later_ms=10_000)
-    role = bench.core.role
+    rig = following(leader=2, epoch=4)
+    _append_voters(rig, (2, 3))
+    rig.flushed()
+    rig.step(TimePassed(), later_ms=60_000)
+    rig.step(TimePassed(), later_ms=10_000)
+    role = rig.core.role
     assert isinstance(role, Prospective)
     assert role.granted == set()
 
 
 def test_a_removed_replica_never_stands_again() -> None:
-    bench = following(leader=2, epoch=4)
-    _append_voters(bench, (2, 3))
-    bench.flushed()
-    answer_fetch(bench, high_watermark=bench.core.log.end.offset)
-    bench.step(TimePassed(), later_ms=60_000)
-    assert bench.role == "follower"
-    bench.step(TimePassed(), later_ms=600_000)
-    assert bench.role == "follower"
+    rig = following(leader=2, epoch=4)
+    _append_voters(rig, (2, 3))
+    rig.flushed()
+    answer_fetch(rig, high_watermark=rig.core.log.end.offset)
+    rig.step(TimePassed(), later_ms=60_000)
+    assert rig.role == "follower"
+    rig.step(TimePassed(), later_ms=600_000)
+    assert rig.role == "follower"
 
 
 def test_waiters_are_notified_when_the_leader_changes() -> None:
-    bench = leading()
-    ask(bench, RemoveVoterRequest(voter=KEYS[3]))
-    bench.receive(bench.vote_request(2, epoch=bench.epoch + 1))
-    assert outcome(bench) is ErrorCode.not_leader_or_follower
+    rig = leading()
+    ask(rig, RemoveVoterRequest(voter=KEYS[3]))
+    rig.receive(rig.vote_request(2, epoch=rig.epoch + 1))
+    assert outcome(rig) is ErrorCode.not_leader_or_follower
 
 
 # ---- updating
 
 
 def test_a_follower_has_its_entry_corrected_once_it_follows() -> None:
-    bench = following(leader=2, epoch=4)
-    bench.core.config = attrs.evolve(bench.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
-    _append_voters(bench, (1, 2, 3))
-    asked = bench.sent(UpdateVoterRequest)
+    rig = following(leader=2, epoch=4)
+    rig.core.config = attrs.evolve(rig.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
+    _append_voters(rig, (1, 2, 3))
+    asked = rig.sent(UpdateVoterRequest)
     assert [(sent.peer.id, update.endpoints[0].host) for sent, update in asked] == [(2, "new")]
-    bench.step(TimePassed(), later_ms=100)
-    assert bench.sent(UpdateVoterRequest) == [], "and does not ask again at once"
+    rig.step(TimePassed(), later_ms=100)
+    assert rig.sent(UpdateVoterRequest) == [], "and does not ask again at once"
 
 
 def test_it_asks_nobody_before_it_knows_that_its_leader_is_there() -> None:
-    bench = following(leader=2, epoch=4)
-    bench.core.config = attrs.evolve(bench.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
-    bench.core._cached_status = None
-    bench.step(TimePassed(), later_ms=1)
-    assert bench.core.entry_is_old
-    assert bench.sent(UpdateVoterRequest) == []
+    rig = following(leader=2, epoch=4)
+    rig.core.config = attrs.evolve(rig.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
+    rig.core._cached_status = None
+    rig.step(TimePassed(), later_ms=1)
+    assert rig.core.entry_is_old
+    assert rig.sent(UpdateVoterRequest) == []
 
 
 def test_an_update_is_answered_when_appended_and_changes_no_majority() -> None:
-    bench = leading()
+    rig = leading()
     moved = (Endpoint("CONTROLLER", "elsewhere", 9999),)
-    request = UpdateVoterRequest(epoch=bench.epoch, voter=KEYS[3], endpoints=moved, kraft_versions=(0, 1))
-    asked = bench.receive(request)
-    bench.find(KEYS[3], moved[0])
-    bench.last = asked
-    bench.lose(endpoint(3))
-    assert bench.answered(UpdateVoterResponse).error is ErrorCode.none
-    assert bench.core.voters.endpoint(NodeId(3)) == moved[0]
-    assert bench.core.voters.ids == (1, 2, 3)
+    request = UpdateVoterRequest(epoch=rig.epoch, voter=KEYS[3], endpoints=moved, kraft_versions=(0, 1))
+    asked = rig.receive(request)
+    rig.find(KEYS[3], moved[0])
+    rig.last = asked
+    rig.lose(endpoint(3))
+    assert rig.answered(UpdateVoterResponse).error is ErrorCode.none
+    assert rig.core.voters.endpoint(NodeId(3)) == moved[0]
+    assert rig.core.voters.ids == (1, 2, 3)
 
 
 @pytest.mark.parametrize(
@@ -421,36 +418,36 @@ def test_an_update_is_answered_when_appended_and_changes_no_majority() -> None:
     ],
 )
 def test_what_is_no_update(change: dict[str, object], expected: ErrorCode) -> None:
-    bench = leading()
+    rig = leading()
     request = UpdateVoterRequest(
-        epoch=bench.epoch, voter=KEYS[3], endpoints=(endpoint(3),), kraft_versions=(0, 1)
+        epoch=rig.epoch, voter=KEYS[3], endpoints=(endpoint(3),), kraft_versions=(0, 1)
     )
-    bench.receive(attrs.evolve(request, **change))  # type: ignore[arg-type]
-    assert bench.answered(UpdateVoterResponse).error is expected
-    assert appended(bench) == []
+    rig.receive(attrs.evolve(request, **change))  # type: ignore[arg-type]
+    assert rig.answered(UpdateVoterResponse).error is expected
+    assert appended(rig) == []
 
 
 def test_an_update_that_says_nothing_new_writes_nothing() -> None:
-    bench = leading()
-    known = bench.core.voters.voters[NodeId(3)]
+    rig = leading()
+    known = rig.core.voters.voters[NodeId(3)]
     request = UpdateVoterRequest(
-        epoch=bench.epoch, voter=KEYS[3], endpoints=tuple(known.endpoints), kraft_versions=(0, 1)
+        epoch=rig.epoch, voter=KEYS[3], endpoints=tuple(known.endpoints), kraft_versions=(0, 1)
     )
-    bench.receive(request)
-    assert bench.answered(UpdateVoterResponse).error is ErrorCode.none
-    assert appended(bench) == []
+    rig.receive(request)
+    assert rig.answered(UpdateVoterResponse).error is ErrorCode.none
+    assert appended(rig) == []
 
 
 # ---- in the log
 
 
 def test_sets_without_a_common_majority_are_an_error_in_the_log() -> None:
-    bench = following(leader=2, epoch=4)
+    rig = following(leader=2, epoch=4)
     with pytest.raises(InvariantViolated, match="in one record"):
-        _append_voters(bench, (1, 4))
+        _append_voters(rig, (1, 4))
 
 
-def _append_voters(bench: Bench, members: tuple[int, ...]) -> None:
+def _append_voters(rig: CoreRig, members: tuple[int, ...]) -> None:
     """The leader's answer to the Fetch under way: a Voters record."""
     voters = tuple(
         Voter(
@@ -463,9 +460,9 @@ def _append_voters(bench: Bench, members: tuple[int, ...]) -> None:
     )
     batch = RecordBatch.seal(
         [VotersRecord(voters=voters)],
-        base_offset=bench.core.log.end.offset,
-        epoch=bench.epoch,
+        base_offset=rig.core.log.end.offset,
+        epoch=rig.epoch,
         append_time_ms=0,
         is_control=True,
     )
-    answer_fetch(bench, high_watermark=Offset(0), batches=(batch,))
+    answer_fetch(rig, high_watermark=Offset(0), batches=(batch,))

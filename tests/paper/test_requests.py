@@ -28,7 +28,7 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, Prospective, Resigned, Unattached
 from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, VotersRecord
-from tests.paper.rig import KEYS, LOG, Bench, endpoint
+from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 from tests.paper.test_figure_2 import FIVE
 from tests.paper.test_raft import answer_fetch, following
 
@@ -36,23 +36,23 @@ BEGIN = BeginQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), voter=KEYS[
 END = EndQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), preferred=())
 
 
-def leading(voters: tuple[int, ...] = (1, 2, 3)) -> Bench:
+def leading(voters: tuple[int, ...] = (1, 2, 3)) -> CoreRig:
     """The others have heard of it; nothing of its epoch is committed."""
-    bench = Bench(voters=voters)
+    rig = CoreRig(voters=voters)
     wanted = voters[1 : len(voters) // 2 + 1]
-    while bench.role not in ("prospective", "leader"):
-        bench.until_timeout()
-    bench.win_votes(*wanted)
-    bench.win_votes(*wanted)
-    assert bench.role == "leader"
-    return bench
+    while rig.role not in ("prospective", "leader"):
+        rig.until_timeout()
+    rig.win_votes(*wanted)
+    rig.win_votes(*wanted)
+    assert rig.role == "leader"
+    return rig
 
 
-def resigned() -> Bench:
-    bench = leading()
-    bench.step(TimePassed(), bench.core.config.fetch_timeout_ms * 3 // 2)
-    assert bench.role == "resigned"
-    return bench
+def resigned() -> CoreRig:
+    rig = leading()
+    rig.step(TimePassed(), rig.core.config.fetch_timeout_ms * 3 // 2)
+    assert rig.role == "resigned"
+    return rig
 
 
 # ---- at the start (KIP-595, "Quorum State")
@@ -71,25 +71,25 @@ def resigned() -> Bench:
 )
 def test_the_file_says_how_a_replica_begins(election: ElectionState, role: str) -> None:
     """Whoever voted for itself asks again from the beginning: KRaft goes on as candidate."""
-    bench = Bench(election=election)
-    assert bench.role == role
-    assert bench.core.election == election
-    assert bench.last.election is None
+    rig = CoreRig(election=election)
+    assert rig.role == role
+    assert rig.core.election == election
+    assert rig.last.election is None
 
 
 def test_the_only_voter_leads_at_once() -> None:
     """KIP-595: it needs nobody's vote, so it waits for no election timeout."""
-    bench = Bench(voters=(1,))
-    bench.until_timeout()
-    assert (bench.role, bench.epoch) == ("leader", LOG.epoch + 1)
-    assert bench.now_ms < 1_000 + bench.core.config.election_timeout_ms
+    rig = CoreRig(voters=(1,))
+    rig.until_timeout()
+    assert (rig.role, rig.epoch) == ("leader", LOG.epoch + 1)
+    assert rig.now_ms < 1_000 + rig.core.config.election_timeout_ms
 
 
 def test_a_replica_without_voters_never_stands() -> None:
     """KIP-853: an empty voter set elects nobody, so a wiped majority cannot begin a history of its own."""
-    bench = Bench(voters=(), log=LOG_START, election=ElectionState.primordial(), formatted=True)
-    bench.step(TimePassed(), 600_000)
-    assert (bench.role, bench.epoch) == ("unattached", 0)
+    rig = CoreRig(voters=(), log=LOG_START, election=ElectionState.primordial(), formatted=True)
+    rig.step(TimePassed(), 600_000)
+    assert (rig.role, rig.epoch) == ("unattached", 0)
 
 
 # ---- Vote
@@ -106,78 +106,78 @@ def test_a_replica_without_voters_never_stands() -> None:
 )
 def test_a_vote_request_that_cannot_be_true_is_invalid(change: dict[str, object]) -> None:
     """KIP-595, Vote: INVALID_REQUEST, and before anything else: it moves no epoch."""
-    bench = Bench()
-    bench.receive(attrs.evolve(bench.vote_request(2, epoch=9), **change))  # type: ignore[arg-type]
-    assert bench.answered(VoteResponse).error is ErrorCode.invalid_request
-    assert bench.epoch == 3
+    rig = CoreRig()
+    rig.receive(attrs.evolve(rig.vote_request(2, epoch=9), **change))  # type: ignore[arg-type]
+    assert rig.answered(VoteResponse).error is ErrorCode.invalid_request
+    assert rig.epoch == 3
 
 
 @pytest.mark.parametrize("epoch", [2, 9])
 def test_a_vote_request_for_another_replica_changes_nothing(epoch: int) -> None:
     """KIP-853 looks at the epoch first; it may be that of another quorum with the same cluster id."""
-    bench = Bench()
+    rig = CoreRig()
     other = ReplicaKey(NodeId(1), KEYS[4].directory_id)
     last = OffsetAndEpoch(Offset(10), Epoch(1))
-    bench.receive(bench.vote_request(2, epoch=epoch, voter=other, last=last))
-    assert bench.answered(VoteResponse).error is ErrorCode.invalid_voter_key
-    assert (bench.last.election, bench.epoch) == (None, 3)
+    rig.receive(rig.vote_request(2, epoch=epoch, voter=other, last=last))
+    assert rig.answered(VoteResponse).error is ErrorCode.invalid_voter_key
+    assert (rig.last.election, rig.epoch) == (None, 3)
 
 
 def test_the_voter_must_be_the_one_that_voted_before() -> None:
     """KIP-853: the vote is given to a replica, its disk included: the same id with another disk is another."""
-    bench = Bench()
-    bench.receive(bench.vote_request(2, epoch=4))
-    request = bench.vote_request(2, epoch=4)
-    bench.receive(attrs.evolve(request, candidate=ReplicaKey(NodeId(2), KEYS[4].directory_id)))
-    assert not bench.answered(VoteResponse).granted
+    rig = CoreRig()
+    rig.receive(rig.vote_request(2, epoch=4))
+    request = rig.vote_request(2, epoch=4)
+    rig.receive(attrs.evolve(request, candidate=ReplicaKey(NodeId(2), KEYS[4].directory_id)))
+    assert not rig.answered(VoteResponse).granted
 
 
 def test_a_vote_given_is_given_again_without_a_look_at_the_log() -> None:
     """KIP-595, Vote: the same answer to the same candidate, whatever has become of the logs since."""
-    bench = Bench()
-    bench.receive(bench.vote_request(2, epoch=4))
-    bench.receive(bench.vote_request(2, epoch=4, last=OffsetAndEpoch(Offset(0), Epoch(0))))
-    assert bench.answered(VoteResponse).granted
+    rig = CoreRig()
+    rig.receive(rig.vote_request(2, epoch=4))
+    rig.receive(rig.vote_request(2, epoch=4, last=OffsetAndEpoch(Offset(0), Epoch(0))))
+    assert rig.answered(VoteResponse).granted
 
 
 @pytest.mark.parametrize("role", ["candidate", "leader", "follower", "resigned"])
 def test_who_has_chosen_in_this_epoch_gives_no_vote(role: str) -> None:
     """KIP-595, Vote: only a replica without candidate and without leader in this epoch has a vote to give."""
     if role == "candidate":
-        bench = Bench()
-        bench.become_candidate()
+        rig = CoreRig()
+        rig.become_candidate()
     else:
-        bench = {"leader": leading, "follower": following, "resigned": resigned}[role]()
-    bench.receive(bench.vote_request(3, epoch=bench.epoch, last=OffsetAndEpoch(Offset(99), Epoch(3))))
-    assert not bench.answered(VoteResponse).granted
-    assert bench.answered(VoteResponse).error is ErrorCode.none
-    assert bench.role == role
+        rig = {"leader": leading, "follower": following, "resigned": resigned}[role]()
+    rig.receive(rig.vote_request(3, epoch=rig.epoch, last=OffsetAndEpoch(Offset(99), Epoch(3))))
+    assert not rig.answered(VoteResponse).granted
+    assert rig.answered(VoteResponse).error is ErrorCode.none
+    assert rig.role == role
 
 
 def test_who_knows_of_a_leader_that_it_cannot_reach_gives_no_vote() -> None:
     """KIP-595, Vote: a leader known by id only is a leader."""
-    bench = Bench(election=ElectionState(Epoch(4), NodeId(9)))
-    bench.receive(bench.vote_request(3, epoch=4))
-    assert not bench.answered(VoteResponse).granted
+    rig = CoreRig(election=ElectionState(Epoch(4), NodeId(9)))
+    rig.receive(rig.vote_request(3, epoch=4))
+    assert not rig.answered(VoteResponse).granted
 
 
 def test_who_asks_for_pre_votes_still_has_its_vote() -> None:
     """KIP-996: a prospective without a leader votes as an unattached replica does, and gives up its own plan."""
-    bench = Bench(election=ElectionState(Epoch(4)))
-    bench.until_timeout()
-    assert bench.role == "prospective"
-    bench.receive(bench.vote_request(3, epoch=4))
-    assert bench.answered(VoteResponse).granted
-    assert (bench.role, bench.core.election.voted) == ("unattached", KEYS[3])
+    rig = CoreRig(election=ElectionState(Epoch(4)))
+    rig.until_timeout()
+    assert rig.role == "prospective"
+    rig.receive(rig.vote_request(3, epoch=4))
+    assert rig.answered(VoteResponse).granted
+    assert (rig.role, rig.core.election.voted) == ("unattached", KEYS[3])
 
 
 def test_an_observer_votes_too() -> None:
     """KIP-853: a voter whose log lacks its own addition must be able to elect."""
-    bench = Bench(voters=(2, 3, 4))
-    bench.receive(bench.vote_request(2, epoch=4))
-    assert bench.answered(VoteResponse).granted
-    assert isinstance(bench.core.role, Unattached)
-    assert bench.core.role.election_deadline_ms is None
+    rig = CoreRig(voters=(2, 3, 4))
+    rig.receive(rig.vote_request(2, epoch=4))
+    assert rig.answered(VoteResponse).granted
+    assert isinstance(rig.core.role, Unattached)
+    assert rig.core.role.election_deadline_ms is None
 
 
 # ---- BeginQuorumEpoch
@@ -186,43 +186,43 @@ def test_an_observer_votes_too() -> None:
 @pytest.mark.parametrize("leader", [-1, 1])
 def test_nobody_and_oneself_are_no_leaders(leader: int) -> None:
     """KIP-595, BeginQuorumEpoch: INVALID_REQUEST."""
-    bench = Bench()
-    bench.receive(attrs.evolve(BEGIN, leader_id=NodeId(leader)))
-    assert bench.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
-    assert (bench.role, bench.epoch) == ("unattached", 3)
+    rig = CoreRig()
+    rig.receive(attrs.evolve(BEGIN, leader_id=NodeId(leader)))
+    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.invalid_request
+    assert (rig.role, rig.epoch) == ("unattached", 3)
 
 
 def test_a_node_that_learns_of_a_leader_fetches_from_it() -> None:
     """KIP-595, BeginQuorumEpoch: the voter turns follower and fetches."""
-    bench = Bench()
-    bench.receive(BEGIN)
-    assert bench.last.election == ElectionState(Epoch(4), NodeId(2))
-    assert [(one.peer.id, request.epoch) for one, request in bench.sent(FetchRequest)] == [(2, 4)]
+    rig = CoreRig()
+    rig.receive(BEGIN)
+    assert rig.last.election == ElectionState(Epoch(4), NodeId(2))
+    assert [(one.peer.id, request.epoch) for one, request in rig.sent(FetchRequest)] == [(2, 4)]
 
 
 def test_the_address_of_a_leader_is_the_one_that_it_says() -> None:
     """KIP-853, BeginQuorumEpoch: its endpoints, not those of the log; without any, the log's."""
-    bench = Bench()
+    rig = CoreRig()
     elsewhere = attrs.evolve(endpoint(2), host="elsewhere")
-    bench.receive(attrs.evolve(BEGIN, endpoints=(attrs.evolve(elsewhere, name="OTHER"), elsewhere)))
-    assert bench.sent(FetchRequest)[0][0].peer.endpoint == elsewhere
-    bench = Bench()
-    bench.receive(attrs.evolve(BEGIN, endpoints=()))
-    assert bench.sent(FetchRequest)[0][0].peer.endpoint == endpoint(2)
+    rig.receive(attrs.evolve(BEGIN, endpoints=(attrs.evolve(elsewhere, name="OTHER"), elsewhere)))
+    assert rig.sent(FetchRequest)[0][0].peer.endpoint == elsewhere
+    rig = CoreRig()
+    rig.receive(attrs.evolve(BEGIN, endpoints=()))
+    assert rig.sent(FetchRequest)[0][0].peer.endpoint == endpoint(2)
 
 
 def test_an_announcement_again_changes_nothing() -> None:
     """KIP-853: it is sent all the time; only a Fetch that succeeds shows that its leader serves."""
-    bench = following()
-    role = bench.core.role
+    rig = following()
+    role = rig.core.role
     assert isinstance(role, Follower)
     before = role.fetch_deadline_ms
-    bench.step(TimePassed(), 100)
-    bench.receive(BEGIN)
-    assert bench.answered(BeginQuorumEpochResponse).error is ErrorCode.none
-    assert bench.core.role is role
+    rig.step(TimePassed(), 100)
+    rig.receive(BEGIN)
+    assert rig.answered(BeginQuorumEpochResponse).error is ErrorCode.none
+    assert rig.core.role is role
     assert (role.fetch_deadline_ms, role.has_fetched) == (before, False)
-    assert bench.last.election is None
+    assert rig.last.election is None
 
 
 # ---- EndQuorumEpoch
@@ -239,10 +239,10 @@ def test_an_announcement_again_changes_nothing() -> None:
 )
 def test_what_ends_no_epoch(change: dict[str, object], expected: ErrorCode) -> None:
     """KIP-595, EndQuorumEpoch: FENCED_LEADER_EPOCH, INVALID_REQUEST."""
-    bench = following()
-    bench.receive(attrs.evolve(END, preferred=(KEYS[1],), **change))  # type: ignore[arg-type]
-    assert bench.answered(EndQuorumEpochResponse).error is expected
-    assert (bench.role, bench.epoch) == ("follower", 4)
+    rig = following()
+    rig.receive(attrs.evolve(END, preferred=(KEYS[1],), **change))  # type: ignore[arg-type]
+    assert rig.answered(EndQuorumEpochResponse).error is expected
+    assert (rig.role, rig.epoch) == ("follower", 4)
 
 
 @pytest.mark.parametrize(
@@ -251,85 +251,85 @@ def test_what_ends_no_epoch(change: dict[str, object], expected: ErrorCode) -> N
 )
 def test_the_further_back_a_successor_the_longer_it_waits(preferred: tuple[int, ...], wait_ms: int) -> None:
     """KIP-595, EndQuorumEpoch: the first stands at once, the others back off; one not named waits longest."""
-    bench = following()
-    bench.receive(attrs.evolve(END, preferred=tuple(KEYS[n] for n in preferred)))
-    role = bench.core.role
+    rig = following()
+    rig.receive(attrs.evolve(END, preferred=tuple(KEYS[n] for n in preferred)))
+    role = rig.core.role
     assert isinstance(role, Follower)
-    assert role.fetch_deadline_ms == bench.now_ms + wait_ms
+    assert role.fetch_deadline_ms == rig.now_ms + wait_ms
 
 
 def test_the_end_of_an_epoch_never_makes_a_follower_wait_longer() -> None:
-    bench = following()
-    bench.step(TimePassed(), 1_900)
-    bench.receive(END)
-    assert bench.core.role.fetch_deadline_ms == bench.now_ms + 100  # type: ignore[union-attr]
+    rig = following()
+    rig.step(TimePassed(), 1_900)
+    rig.receive(END)
+    assert rig.core.role.fetch_deadline_ms == rig.now_ms + 100  # type: ignore[union-attr]
 
 
 def test_the_end_of_an_epoch_lets_its_followers_grant_pre_votes() -> None:
     """KIP-996 with KIP-595: a follower that has fetched refuses for its leader's sake; that one is gone."""
-    bench = following()
-    answer_fetch(bench)
-    bench.receive(END)
-    bench.receive(bench.vote_request(3, epoch=4, pre_vote=True))
-    assert bench.answered(VoteResponse).granted
+    rig = following()
+    answer_fetch(rig)
+    rig.receive(END)
+    rig.receive(rig.vote_request(3, epoch=4, pre_vote=True))
+    assert rig.answered(VoteResponse).granted
 
 
 @pytest.mark.parametrize("why", ["observer", "disk", "stopping"])
 def test_a_successor_that_cannot_lead_does_not_stand(why: str) -> None:
     """KIP-595: an observer never stands; nor does (ours) who has no room, or is about to go."""
-    bench = Bench(voters=(2, 3, 4)) if why == "observer" else Bench()
-    bench.receive(BEGIN)
+    rig = CoreRig(voters=(2, 3, 4)) if why == "observer" else CoreRig()
+    rig.receive(BEGIN)
     if why != "observer":
-        bench.step(SpaceChanged(low=True) if why == "disk" else ShutdownRequested())
-    bench.receive(attrs.evolve(END, preferred=(KEYS[1], KEYS[3])))
-    assert (bench.role, bench.epoch) == ("follower", 4)
+        rig.step(SpaceChanged(low=True) if why == "disk" else ShutdownRequested())
+    rig.receive(attrs.evolve(END, preferred=(KEYS[1], KEYS[3])))
+    assert (rig.role, rig.epoch) == ("follower", 4)
 
 
 def test_a_resigned_leader_says_so_until_it_is_heard() -> None:
     """KIP-595, EndQuorumEpoch: to every voter, again to who did not acknowledge."""
-    bench = resigned()
-    (first, _), (second, request) = bench.sent(EndQuorumEpochRequest)
-    answer = EndQuorumEpochResponse(leader=LeaderAndEpoch(bench.epoch))
-    bench.step(ResponseReceived(first.correlation, answer))
-    bench.step(RequestFailed(second.correlation, PeerFailure.RESET))
-    bench.step(TimePassed(), 50)
-    assert [(one.peer.id, again) for one, again in bench.sent(EndQuorumEpochRequest)] == [
+    rig = resigned()
+    (first, _), (second, request) = rig.sent(EndQuorumEpochRequest)
+    answer = EndQuorumEpochResponse(leader=LeaderAndEpoch(rig.epoch))
+    rig.step(ResponseReceived(first.correlation, answer))
+    rig.step(RequestFailed(second.correlation, PeerFailure.RESET))
+    rig.step(TimePassed(), 50)
+    assert [(one.peer.id, again) for one, again in rig.sent(EndQuorumEpochRequest)] == [
         (second.peer.id, request)
     ]
 
 
 def test_a_resigned_leader_waits_an_election_timeout_then_asks() -> None:
     """KIP-595: resigned until a new leader, or its election timeout."""
-    bench = resigned()
-    bench.flushed()  # a voter does not stand while its flush is overdue
-    role = bench.core.role
+    rig = resigned()
+    rig.flushed()  # a voter does not stand while its flush is overdue
+    role = rig.core.role
     assert isinstance(role, Resigned)
-    assert 1_000 <= role.election_deadline_ms - bench.now_ms < 2_000
-    bench.step(TimePassed(), role.election_deadline_ms - bench.now_ms - 1)
-    assert bench.role == "resigned"
-    bench.step(TimePassed(), 1)
-    assert (bench.role, bench.epoch) == ("prospective", 4)
+    assert 1_000 <= role.election_deadline_ms - rig.now_ms < 2_000
+    rig.step(TimePassed(), role.election_deadline_ms - rig.now_ms - 1)
+    assert rig.role == "resigned"
+    rig.step(TimePassed(), 1)
+    assert (rig.role, rig.epoch) == ("prospective", 4)
 
 
 def test_a_resigned_leader_names_nobody_as_leader() -> None:
     """KIP-595: NOT_LEADER_OR_FOLLOWER without a leader: it is none any more, and must not be asked again."""
-    bench = resigned()
-    bench.fetch(2)
-    answer = bench.answered(FetchResponse)
+    rig = resigned()
+    rig.fetch(2)
+    answer = rig.answered(FetchResponse)
     assert answer.error is ErrorCode.not_leader_or_follower
     assert answer.leader == LeaderAndEpoch(Epoch(4))
 
 
 def test_a_resigned_leader_takes_no_new_part_in_its_epoch() -> None:
     """KIP-595: it never leads the same epoch again: late votes count for nothing."""
-    bench = Bench()
-    bench.become_candidate()
-    asked = bench.sent(VoteRequest)
-    bench.answer_vote(asked[0], granted=True)
-    bench.step(TimePassed(), 3_000)
-    assert bench.role == "resigned"
-    bench.answer_vote(asked[1], granted=True)
-    assert bench.role == "resigned"
+    rig = CoreRig()
+    rig.become_candidate()
+    asked = rig.sent(VoteRequest)
+    rig.answer_vote(asked[0], granted=True)
+    rig.step(TimePassed(), 3_000)
+    assert rig.role == "resigned"
+    rig.answer_vote(asked[1], granted=True)
+    assert rig.role == "resigned"
 
 
 # ---- Fetch
@@ -346,115 +346,115 @@ def test_a_resigned_leader_takes_no_new_part_in_its_epoch() -> None:
 )
 def test_a_fetch_that_cannot_be_true_is_invalid(change: dict[str, object]) -> None:
     """KIP-595, Fetch: INVALID_REQUEST, also where it would be refused for its epoch."""
-    bench = leading()
+    rig = leading()
     request = FetchRequest(
         replica=KEYS[2],
-        epoch=bench.epoch,
+        epoch=rig.epoch,
         offset=Offset(10),
         last_fetched_epoch=Epoch(3),
         max_wait_ms=0,
         max_bytes=1,
     )
-    bench.receive(attrs.evolve(request, **change))  # type: ignore[arg-type]
-    assert bench.answered(FetchResponse).error is ErrorCode.invalid_request
-    role = bench.core.role
+    rig.receive(attrs.evolve(request, **change))  # type: ignore[arg-type]
+    assert rig.answered(FetchResponse).error is ErrorCode.invalid_request
+    role = rig.core.role
     assert isinstance(role, Leader)
     assert role.progress == {}
 
 
 def test_a_fetch_with_nothing_to_get_waits_as_long_as_it_said() -> None:
     """KIP-595, Fetch: long polling, as ever in Kafka."""
-    bench = leading()
-    bench.fetch(2)
-    assert not bench.last.send
-    bench.step(TimePassed(), 499)
-    assert not [one for one in bench.last.send if isinstance(one, SendResponse)]
-    bench.step(TimePassed(), 1)
-    answer = bench.answered(FetchResponse)
+    rig = leading()
+    rig.fetch(2)
+    assert not rig.last.send
+    rig.step(TimePassed(), 499)
+    assert not [one for one in rig.last.send if isinstance(one, SendResponse)]
+    rig.step(TimePassed(), 1)
+    answer = rig.answered(FetchResponse)
     assert (answer.error, answer.read) == (ErrorCode.none, None)
 
 
 def test_a_replica_that_fetches_again_gave_up_its_last_fetch() -> None:
-    bench = leading()
-    bench.fetch(2)
-    bench.fetch(2)
-    answers = [one for one in bench.last.send if isinstance(one, SendResponse)]
+    rig = leading()
+    rig.fetch(2)
+    rig.fetch(2)
+    answers = [one for one in rig.last.send if isinstance(one, SendResponse)]
     assert [one.token for one in answers] == [1]
 
 
 def test_waiting_requests_are_answered_when_leadership_ends() -> None:
     """KIP-595: parked Fetches end with NOT_LEADER_OR_FOLLOWER, and with the epoch that has begun."""
-    bench = leading()
-    bench.fetch(2)
-    bench.receive(bench.vote_request(3, epoch=9))
-    answer = next(one.response for one in bench.last.send if isinstance(one, SendResponse))
+    rig = leading()
+    rig.fetch(2)
+    rig.receive(rig.vote_request(3, epoch=9))
+    answer = next(one.response for one in rig.last.send if isinstance(one, SendResponse))
     assert isinstance(answer, FetchResponse)
     assert (answer.error, answer.leader) == (ErrorCode.not_leader_or_follower, LeaderAndEpoch(Epoch(9)))
 
 
 def test_a_reader_that_is_no_replica_is_served_and_not_remembered() -> None:
     """KIP-595, Fetch: a negative id reads, and moves nothing."""
-    bench = leading()
-    bench.flushed()
-    bench.fetch(2)
+    rig = leading()
+    rig.flushed()
+    rig.fetch(2)
     replica = ReplicaKey(NodeId(-1))
-    bench.receive(
+    rig.receive(
         FetchRequest(
             replica=replica,
-            epoch=bench.epoch,
+            epoch=rig.epoch,
             offset=Offset(0),
             last_fetched_epoch=Epoch(0),
             max_wait_ms=500,
             max_bytes=1_000,
         )
     )
-    read = bench.answered(FetchResponse).read
+    read = rig.answered(FetchResponse).read
     assert read is not None
-    assert read.end == bench.core.high_watermark
-    role = bench.core.role
+    assert read.end == rig.core.high_watermark
+    role = rig.core.role
     assert isinstance(role, Leader)
     assert set(role.progress) == {KEYS[2]}
 
 
 def test_a_voters_id_with_another_disk_is_an_observer() -> None:
     """KIP-853, Fetch: progress is kept by id and directory: a wiped voter acknowledges nothing for its old self."""
-    bench = leading()
-    bench.flushed()
+    rig = leading()
+    rig.flushed()
     request = FetchRequest(
         replica=ReplicaKey(NodeId(2), KEYS[4].directory_id),
-        epoch=bench.epoch,
-        offset=bench.core.log.end.offset,
-        last_fetched_epoch=bench.core.log.end.epoch,
+        epoch=rig.epoch,
+        offset=rig.core.log.end.offset,
+        last_fetched_epoch=rig.core.log.end.epoch,
         max_wait_ms=0,
         max_bytes=1,
     )
-    bench.receive(request)
-    assert bench.core.high_watermark is None
-    role = bench.core.role
+    rig.receive(request)
+    assert rig.core.high_watermark is None
+    role = rig.core.role
     assert isinstance(role, Leader)
     assert role.fetched_since_check == set()
 
 
 def test_a_leader_tells_where_its_log_begins() -> None:
     """KIP-630, Fetch: LogStartOffset."""
-    bench = Bench(snapshots=(OffsetAndEpoch(Offset(6), Epoch(3)),))
-    bench.become_leader()
-    bench.fetch(2, offset=8, last_epoch=3)
-    assert bench.answered(FetchResponse).log_start == 6
+    rig = CoreRig(snapshots=(OffsetAndEpoch(Offset(6), Epoch(3)),))
+    rig.become_leader()
+    rig.fetch(2, offset=8, last_epoch=3)
+    assert rig.answered(FetchResponse).log_start == 6
 
 
 def test_an_observer_that_learns_the_leader_fetches_from_it() -> None:
     """KIP-595: observers find the leader by asking, since nobody announces it to them."""
-    bench = Bench(voters=(2, 3, 4))
-    bench.step(TimePassed())
-    one, request = next(iter(bench.core.outstanding.items()))
+    rig = CoreRig(voters=(2, 3, 4))
+    rig.step(TimePassed())
+    one, request = next(iter(rig.core.outstanding.items()))
     assert isinstance(request.request, FetchRequest)
     answer = FetchResponse(
         leader=LeaderAndEpoch(Epoch(5), NodeId(4), endpoint(4)), error=ErrorCode.fenced_leader_epoch
     )
-    bench.step(ResponseReceived(one, answer))
-    assert (bench.role, bench.epoch) == ("follower", 5)
-    assert bench.sent(FetchRequest)[0][0].peer.id == 4
+    rig.step(ResponseReceived(one, answer))
+    assert (rig.role, rig.epoch) == ("follower", 5)
+    assert rig.sent(FetchRequest)[0][0].peer.id == 4
 
 
 # ---- check quorum (KAFKA-15489)
@@ -462,36 +462,36 @@ def test_an_observer_that_learns_the_leader_fetches_from_it() -> None:
 
 def test_two_followers_and_the_leader_are_a_majority_of_five() -> None:
     """KIP-595 as amended: the timer begins again with each majority, the leader counted."""
-    bench = leading(FIVE)
-    bench.step(TimePassed(), 2_000)
-    bench.fetch(2)
-    bench.fetch(4)
-    bench.step(TimePassed(), 2_999)
-    assert bench.role == "leader"
-    bench.step(TimePassed(), 1)
-    assert bench.role == "resigned"
+    rig = leading(FIVE)
+    rig.step(TimePassed(), 2_000)
+    rig.fetch(2)
+    rig.fetch(4)
+    rig.step(TimePassed(), 2_999)
+    assert rig.role == "leader"
+    rig.step(TimePassed(), 1)
+    assert rig.role == "resigned"
 
 
 def test_the_same_follower_again_and_again_is_no_majority_of_five() -> None:
-    bench = leading(FIVE)
+    rig = leading(FIVE)
     for _ in range(3):
-        bench.fetch(2)
-        bench.step(TimePassed(), 1_000)
-    assert bench.role == "resigned"
+        rig.fetch(2)
+        rig.step(TimePassed(), 1_000)
+    assert rig.role == "resigned"
 
 
 def test_who_is_no_voter_is_no_presence() -> None:
-    bench = leading()
+    rig = leading()
     for _ in range(3):
-        bench.fetch(4)
-        bench.step(TimePassed(), 1_000)
-    assert bench.role == "resigned"
+        rig.fetch(4)
+        rig.step(TimePassed(), 1_000)
+    assert rig.role == "resigned"
 
 
 def test_the_only_voter_needs_nobodys_presence() -> None:
-    bench = leading((1,))
-    bench.step(TimePassed(), 600_000)
-    assert bench.role == "leader"
+    rig = leading((1,))
+    rig.step(TimePassed(), 600_000)
+    assert rig.role == "leader"
 
 
 # ---- the first records of an epoch
@@ -499,10 +499,10 @@ def test_the_only_voter_needs_nobodys_presence() -> None:
 
 def test_the_first_record_says_who_leads_who_votes_and_who_voted() -> None:
     """KIP-595, LeaderChangeMessage: leader, voters, granting voters."""
-    bench = Bench()
-    bench.become_candidate()
-    bench.win_votes(3)
-    (record,) = bench.last.append[0].records()
+    rig = CoreRig()
+    rig.become_candidate()
+    rig.win_votes(3)
+    (record,) = rig.last.append[0].records()
     assert isinstance(record, LeaderChangeRecord)
     assert record.leader_id == 1
     assert [one.voter_id for one in record.voters] == [1, 2, 3]
@@ -511,17 +511,17 @@ def test_the_first_record_says_who_leads_who_votes_and_who_voted() -> None:
 
 def test_the_first_leader_brings_the_formatted_voters_into_the_log() -> None:
     """KIP-853: the 0-0 snapshot is never shipped, so its voters are written, in the batch of the LeaderChange."""
-    bench = Bench(log=LOG_START, election=ElectionState.primordial(), formatted=True)
-    bench.become_leader()
-    (first,) = bench.last.append
+    rig = CoreRig(log=LOG_START, election=ElectionState.primordial(), formatted=True)
+    rig.become_leader()
+    (first,) = rig.last.append
     assert [type(one) for one in first.records()] == [LeaderChangeRecord, KRaftVersionRecord, VotersRecord]
-    assert bench.core.log.voters.last_offset == 2
+    assert rig.core.log.voters.last_offset == 2
 
 
 def test_the_voters_are_written_once() -> None:
-    bench = Bench()
-    bench.become_leader()
-    assert [type(one) for one in bench.last.append[0].records()] == [LeaderChangeRecord]
+    rig = CoreRig()
+    rig.become_leader()
+    assert [type(one) for one in rig.last.append[0].records()] == [LeaderChangeRecord]
 
 
 # ---- state transitions that no request causes
@@ -529,9 +529,9 @@ def test_the_voters_are_written_once() -> None:
 
 def test_a_prospective_keeps_the_vote_of_its_epoch() -> None:
     """KIP-996: asking costs nothing that was promised."""
-    bench = Bench(election=ElectionState(Epoch(4), None, KEYS[2]))
-    while not isinstance(bench.core.role, Prospective):
-        bench.until_timeout()
-    assert bench.core.election.voted == KEYS[2]
-    bench.receive(bench.vote_request(3, epoch=4))
-    assert not bench.answered(VoteResponse).granted
+    rig = CoreRig(election=ElectionState(Epoch(4), None, KEYS[2]))
+    while not isinstance(rig.core.role, Prospective):
+        rig.until_timeout()
+    assert rig.core.election.voted == KEYS[2]
+    rig.receive(rig.vote_request(3, epoch=4))
+    assert not rig.answered(VoteResponse).granted

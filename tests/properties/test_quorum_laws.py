@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.records.batch import RecordBatch
-from tests.scenarios.driver import Replica, World
+from tests.scenarios.driver import ScriptedCluster, ScriptedNode
 from tests.sizes import size
 
 NODES = st.sampled_from([None, NodeId(1), NodeId(2), NodeId(3)])
@@ -24,7 +24,7 @@ PAUSES = st.sampled_from([0, 1, 3, 30, 300, 3_500])
 """Milliseconds in which things take their course."""
 
 
-class AnyOrder(World):
+class AnyOrder(ScriptedCluster):
     """What would happen at a set time waits until it is picked."""
 
     def __init__(self) -> None:
@@ -130,7 +130,7 @@ class QuorumMachine(RuleBasedStateMachine):
             for other in logs[index + 1 :]:
                 _log_matching(mine, other)
 
-    def _state_machine_safety(self, one: Replica) -> None:
+    def _state_machine_safety(self, one: ScriptedNode) -> None:
         """What is committed is the same everywhere, and was on two of the three disks when it was first called so."""
         for batch in _batches(one):
             if batch.end_offset <= (one.core.high_watermark or 0):
@@ -139,26 +139,26 @@ class QuorumMachine(RuleBasedStateMachine):
                     assert len(holders) >= 2, f"{one.name} calls {batch.base_offset} committed"
                 assert self.committed.setdefault(batch.base_offset, batch).data == batch.data
 
-    def _election_safety_and_leader_completeness(self, one: Replica) -> None:
+    def _election_safety_and_leader_completeness(self, one: ScriptedNode) -> None:
         epoch = one.core.election.epoch
         assert self.leaders.setdefault(epoch, one.id) == one.id
         for batch in self.committed.values():
             assert batch.epoch >= epoch or _holds(one, batch), f"{one.name} lacks {batch.base_offset}"
 
-    def _node(self, node: NodeId | None) -> Replica:
+    def _node(self, node: NodeId | None) -> ScriptedNode:
         leaders = [one for one in self._living() if one.core.leads]
         return leaders[-1] if node is None and leaders else self.world.replicas[node or NodeId(1)]
 
-    def _living(self) -> list[Replica]:
+    def _living(self) -> list[ScriptedNode]:
         return [one for one in self.world.replicas.values() if one.up]
 
 
-def _batches(replica: Replica) -> list[RecordBatch]:
+def _batches(replica: ScriptedNode) -> list[RecordBatch]:
     log = replica.log
     return log.read(log.start, log.end_offset, 1 << 30) if log.start < log.end_offset else []
 
 
-def _holds(replica: Replica, batch: RecordBatch) -> bool:
+def _holds(replica: ScriptedNode, batch: RecordBatch) -> bool:
     """In its log, or in the snapshot that its log begins behind."""
     return batch.end_offset <= replica.log.start or any(one.data == batch.data for one in _batches(replica))
 

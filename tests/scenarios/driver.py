@@ -90,10 +90,10 @@ _SEED = 3070
 """With this one, of nodes that start together, the lower id asks first."""
 
 
-class Replica:
+class ScriptedNode:
     """One node: up, paused or down; its log and its vote outlive it. What `carry_out` acts upon."""
 
-    def __init__(self, world: "World", config: QuorumConfig, log: SimLog) -> None:
+    def __init__(self, world: "ScriptedCluster", config: QuorumConfig, log: SimLog) -> None:
         self.world = world
         self.config = config
         self.log = log
@@ -103,7 +103,7 @@ class Replica:
         self.waiting: list[Event] = []
         self.knows_pre_votes = True
         self.flush_ms = FLUSH_MS
-        self._tokens: dict[Token, tuple[Replica, int, SendRequest]] = {}
+        self._tokens: dict[Token, tuple[ScriptedNode, int, SendRequest]] = {}
         self._wishes: dict[Token, str] = {}
         self._timer: int | None = None
 
@@ -226,7 +226,7 @@ class Replica:
         self._wishes[token] = text
         self.deliver(RequestReceived(token, request, CLUSTER_ID))
 
-    def take(self, token: Token, asker: "Replica", request: SendRequest) -> None:
+    def take(self, token: Token, asker: "ScriptedNode", request: SendRequest) -> None:
         if isinstance(request.request, VoteRequest) and request.request.pre_vote and not self.knows_pre_votes:
             failed = RequestFailed(request.correlation, PeerFailure.UNSUPPORTED)
             self.world.after(MESSAGE_MS, lambda: asker.deliver(failed))
@@ -235,13 +235,13 @@ class Replica:
         self.deliver(RequestReceived(token, request.request, asker.core.quorum_name))
 
 
-class World:
+class ScriptedCluster:
     """Time, the network, and the transcript."""
 
     def __init__(self) -> None:
         self.now_ms = 0
         self.lines: list[str] = []
-        self.replicas: dict[NodeId, Replica] = {}
+        self.replicas: dict[NodeId, ScriptedNode] = {}
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._count = 0
         self._cut: set[tuple[NodeId, NodeId]] = set()
@@ -272,45 +272,45 @@ class World:
             bootstrap=bootstrap,
             endpoints=(_endpoint(key.id),) if durable else (),
         )
-        self.replicas[key.id] = Replica(self, config, log)
+        self.replicas[key.id] = ScriptedNode(self, config, log)
 
     def spare(self, node_id: NodeId) -> None:
         """Formats a controller that is no voter yet (--no-initial-controllers)."""
         known = tuple(_endpoint(one) for one in self.replicas)
         self._add(ReplicaKey(node_id, random_uuid(self._ids)), SimLog(), durable=True, bootstrap=known)
 
-    def new_disk(self, node: Replica) -> None:
+    def new_disk(self, node: ScriptedNode) -> None:
         """It is formatted again as a spare: another directory id, and no voters."""
         key = ReplicaKey(node.id, random_uuid(self._ids))
         others = tuple(_endpoint(one) for one in self.replicas if one != node.id)
         node.config = attrs.evolve(node.config, replica=key, bootstrap=others)
         node.log, node.election = SimLog(), ElectionState.primordial()
 
-    def auto_join(self, node: Replica) -> None:
+    def auto_join(self, node: ScriptedNode) -> None:
         """From its next start on it makes itself a voter."""
         node.config = attrs.evolve(node.config, auto_join=True)
 
-    def elsewhere(self, node: Replica) -> None:
+    def elsewhere(self, node: ScriptedNode) -> None:
         """From its next start on it has another address than its former self."""
         node.config = attrs.evolve(
             node.config, endpoints=(Endpoint("CONTROLLER", f"other-{node.id}", 9000 + node.id),)
         )
 
-    def move(self, node: Replica) -> None:
+    def move(self, node: ScriptedNode) -> None:
         """From its next start on it has an address more (its controllers' listener stays where it is)."""
         extra = Endpoint("EXTRA", f"host-{node.id}", 19000 + node.id)
         node.config = attrs.evolve(node.config, endpoints=(_endpoint(node.id), extra))
 
-    def add_voter(self, leader: Replica, node: Replica) -> None:
+    def add_voter(self, leader: ScriptedNode, node: ScriptedNode) -> None:
         key = node.config.replica
         request = AddVoterRequest(voter=key, endpoints=(_endpoint(node.id),))
         leader.wish(self._token(), f"the operator, who wanted to add voter {node.id}", request)
 
-    def remove_voter(self, leader: Replica, key: ReplicaKey) -> None:
+    def remove_voter(self, leader: ScriptedNode, key: ReplicaKey) -> None:
         wish = f"the operator, who wanted to remove voter {key.id}"
         leader.wish(self._token(), wish, RemoveVoterRequest(voter=key))
 
-    def stranger(self, node: Replica, kind: str, epoch: Epoch, last: OffsetAndEpoch) -> None:
+    def stranger(self, node: ScriptedNode, kind: str, epoch: Epoch, last: OffsetAndEpoch) -> None:
         """A replica that is in nobody's voter set, and never was, asks for a vote or for records."""
         key = ReplicaKey(STRANGER, random_uuid(self._ids))
         request: Request
@@ -328,7 +328,7 @@ class World:
             request = VoteRequest(epoch=epoch, candidate=key, voter=voter, last=last, pre_vote=pre_vote)
         node.wish(self._token(), f"the stranger's {kind}", request)
 
-    def read(self, node: Replica) -> None:
+    def read(self, node: ScriptedNode) -> None:
         """A read arrives there."""
         self._count += 1
         node.deliver(ReadRequested(ReadId(self._count)))
@@ -344,7 +344,7 @@ class World:
             action()
         self.now_ms = until
 
-    def propose(self, node: Replica, count: int = 1) -> None:
+    def propose(self, node: ScriptedNode, count: int = 1) -> None:
         for _ in range(count):
             batch = RecordBatch.seal(
                 [NoOpRecord(version=0)],
@@ -366,7 +366,7 @@ class World:
         """Requests of this kind take so much longer, and are overtaken by others."""
         self._late[kind] = milliseconds
 
-    def luck(self, node: Replica, seed: int) -> None:
+    def luck(self, node: ScriptedNode, seed: int) -> None:
         node.core.rng = random.Random(seed)
 
     def twice(self) -> None:
@@ -385,7 +385,7 @@ class World:
         self._late.clear()
         self._twice = False
 
-    def connections_break(self, node: Replica, other: Replica | None = None) -> None:
+    def connections_break(self, node: ScriptedNode, other: ScriptedNode | None = None) -> None:
         """Everybody's requests to the node (or one peer's) fail at once; new ones may succeed."""
         for peer in self.replicas.values():
             if peer is node or not peer.up or (other is not None and peer is not other):
@@ -394,7 +394,7 @@ class World:
                 if pending.peer.id == node.id or pending.peer.endpoint == _endpoint(node.id):
                     peer.deliver(RequestFailed(correlation, PeerFailure.RESET))
 
-    def snapshot(self, node: Replica) -> None:
+    def snapshot(self, node: ScriptedNode) -> None:
         """A snapshot of all that is committed there; of the older ones the newest is kept too."""
         end = node.core.high_watermark or Offset(0)
         snapshot_id = OffsetAndEpoch(end, node.core.log.epochs.epoch_before(end))
@@ -414,7 +414,7 @@ class World:
         node.deliver(SnapshotCreated(snapshot_id))
         node.deliver(RetentionReached(node.core.log.snapshots[-2:][0]))
 
-    def wipe(self, node: Replica) -> None:
+    def wipe(self, node: ScriptedNode) -> None:
         """A new disk: formatted again, with another directory id."""
         fresh = SimLog()
         for held in node.log.summary().control[:2]:
@@ -425,7 +425,7 @@ class World:
         node.config = attrs.evolve(node.config, replica=key)
         node.log, node.election = fresh, ElectionState.primordial()
 
-    def recover(self, node: Replica) -> None:
+    def recover(self, node: ScriptedNode) -> None:
         """Makes a quorum of one from a dead node's log, as `quorate storage recover` does; the disk gets a new id."""
         end = node.log.summary().end
         key = ReplicaKey(node.id, random_uuid(self._ids))
@@ -451,16 +451,16 @@ class World:
         node.election = ElectionState(epoch, node.id, key)
         self.say(node, f"is recovered from its log, which ended at {end}, in epoch {epoch}")
 
-    def shut_down(self, node: Replica) -> None:
+    def shut_down(self, node: ScriptedNode) -> None:
         node.deliver(ShutdownRequested())
 
-    def low_disk(self, node: Replica, low: bool) -> None:
+    def low_disk(self, node: ScriptedNode, low: bool) -> None:
         node.deliver(SpaceChanged(low))
 
-    def pause(self, node: Replica) -> None:
+    def pause(self, node: ScriptedNode) -> None:
         node.paused = True
 
-    def resume(self, node: Replica) -> None:
+    def resume(self, node: ScriptedNode) -> None:
         node.paused = False
         waiting, node.waiting = node.waiting, []
         for event in waiting:
@@ -469,7 +469,7 @@ class World:
 
     # ---- time and network --------------------------------------------------------------------------------
 
-    def say(self, node: Replica, text: str) -> None:
+    def say(self, node: ScriptedNode, text: str) -> None:
         self.lines.append(f"{self.now_ms:6}  {node.name}: {text}")
 
     def at(self, when_ms: int, action: Callable[[], None]) -> None:
@@ -479,7 +479,7 @@ class World:
     def after(self, milliseconds: int, action: Callable[[], None]) -> None:
         self.at(self.now_ms + milliseconds, action)
 
-    def carry(self, sender: Replica, request: SendRequest) -> None:
+    def carry(self, sender: ScriptedNode, request: SendRequest) -> None:
         target = self.replicas[NodeId(request.peer.endpoint.port - 9000)]
         life = sender.life
         kind = next((name for name, form in KINDS.items() if isinstance(request.request, form)), "other")
@@ -505,7 +505,12 @@ class World:
             self.after(MESSAGE_MS + self._late[kind] + 5, arrive)
 
     def answer(
-        self, responder: Replica, asker: Replica, life: int, request: SendRequest, response: Response | None
+        self,
+        responder: ScriptedNode,
+        asker: ScriptedNode,
+        life: int,
+        request: SendRequest,
+        response: Response | None,
     ) -> None:
         def arrive() -> None:
             if (responder.id, asker.id) not in self._cut and asker.life == life:

@@ -34,7 +34,7 @@ import sys
 from collections.abc import Iterator
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
-from tests.scenarios.driver import Replica, World
+from tests.scenarios.driver import ScriptedCluster, ScriptedNode
 
 HERE = pathlib.Path(__file__).parent
 _RULE = "----"
@@ -52,7 +52,7 @@ def split(text: str) -> tuple[str, str]:
 
 def play(script: str) -> str:
     """The whole transcript."""
-    world = World()
+    world = ScriptedCluster()
     said: list[str] = []
     for line in script.splitlines():
         verb = line.split("#", 1)[0].strip()
@@ -67,10 +67,10 @@ def play(script: str) -> str:
     return "\n".join(said) + "\n"
 
 
-def _do(world: World, words: list[str]) -> Iterator[str]:
+def _do(world: ScriptedCluster, words: list[str]) -> Iterator[str]:
     verb, *rest = words
 
-    def node(index: int = 0) -> Replica:
+    def node(index: int = 0) -> ScriptedNode:
         return world.replicas[NodeId(int(rest[index]))]
 
     match verb:
@@ -128,7 +128,7 @@ def _do(world: World, words: list[str]) -> Iterator[str]:
             raise ValueError(f"no such verb: {verb}")
 
 
-def _arrange(world: World, verb: str, rest: list[str]) -> None:
+def _arrange(world: ScriptedCluster, verb: str, rest: list[str]) -> None:
     """What happens to messages, and what nobody of this world would do by itself."""
     match verb:
         case "lose":
@@ -148,11 +148,13 @@ def _arrange(world: World, verb: str, rest: list[str]) -> None:
             world.stranger(world.replicas[NodeId(int(node))], kind, Epoch(int(epoch)), last)
 
 
-def _change_members(world: World, verb: str, node: Replica, leader: Replica | None) -> None:
+def _change_members(
+    world: ScriptedCluster, verb: str, node: ScriptedNode, leader: ScriptedNode | None
+) -> None:
     match verb, leader:
-        case "add", Replica():
+        case "add", ScriptedNode():
             world.add_voter(leader, node)
-        case "remove", Replica():
+        case "remove", ScriptedNode():
             world.remove_voter(leader, leader.core.voters.keys.get(node.id) or node.config.replica)
         case "newdisk", None:
             world.new_disk(node)
@@ -168,13 +170,13 @@ def _change_members(world: World, verb: str, node: Replica, leader: Replica | No
             raise ValueError(f"{verb}: by whom?")
 
 
-def _voters(node: Replica) -> str:
+def _voters(node: ScriptedNode) -> str:
     voters = node.core.voters.voters.values()
     places = (f"{one.voter_id} at {', '.join(map(str, one.endpoints))}" for one in voters)
     return f"        {node.name}: " + "; ".join(places)
 
 
-def _status(node: Replica) -> str:
+def _status(node: ScriptedNode) -> str:
     if not node.up:
         return f"        {node.name}: down"
     core = node.core

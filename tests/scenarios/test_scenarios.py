@@ -8,7 +8,7 @@ from tests.scenarios.runner import play, scenarios, split
 
 
 @pytest.mark.parametrize("path", scenarios(), ids=lambda path: path.stem)
-def test_the_transcript_is_as_reviewed(path: pathlib.Path) -> None:
+def test_each_scenario_produces_its_recorded_transcript(path: pathlib.Path) -> None:
     script, expected = split(path.read_text())
 
     assert play(script) == expected, (

@@ -44,7 +44,7 @@ CLASSES: Final = (
         "a vote, or the epoch, is not durable before what rests on it: an answer, a record",
         "PySyncObj#84, #201, #202; raftos",
         ("vote_not_persisted", "answer_sent_before_vote_is_written", "epoch_written_after_its_first_record"),
-        ("everybody_restarts",),
+        ("all_nodes_restart",),
     ),
     BugClass(
         2,
@@ -123,7 +123,7 @@ CLASSES: Final = (
             "two_changes_at_once",
             "two_changes_in_one_record",
         ),
-        ("no_change_before_the_epochs_first_commit", "one_change_at_a_time"),
+        ("no_change_before_the_epochs_first_commit", "one_voter_change_at_a_time"),
     ),
     BugClass(
         13,
@@ -140,7 +140,7 @@ CLASSES: Final = (
             "directory_id_ignored",
             "observer_elected",
         ),
-        ("change_is_undone", "voter_removed", "wiped_voter"),
+        ("uncommitted_voter_change_is_undone", "voter_removed", "wiped_voter"),
     ),
     BugClass(
         14,

@@ -17,7 +17,7 @@ from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.roles import Candidate, Leader, Prospective
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterHistory, VoterSet
 from quorate.metadata.records import VotersRecord
-from tests.scenarios.driver import Replica, World
+from tests.scenarios.driver import ScriptedCluster, ScriptedNode
 from tests.sim.planted_bugs import planted
 
 # ---- what is looked for ----------------------------------------------------------------------------------
@@ -31,7 +31,7 @@ def voters_in(log: LogSummary, below: int) -> set[ReplicaKey]:
     return {ReplicaKey(NodeId(one.voter_id), one.voter_directory_id) for one in sets[-1].voters}
 
 
-def problem(world: World) -> str | None:
+def problem(world: ScriptedCluster) -> str | None:
     """Records that are committed twice differently; voters that are not the log's; candidates that have no vote."""
     committed: dict[int, bytes] = {}
     for one in world.replicas.values():
@@ -63,7 +63,7 @@ class _Story:
     """A cluster that is told what to do, and looked at every few milliseconds."""
 
     def __init__(self, seed: int, voters: int) -> None:
-        self.world = World()
+        self.world = ScriptedCluster()
         self.world.nodes(voters)
         self.rng = random.Random(f"story {seed}")
         self.problem: str | None = None
@@ -76,15 +76,15 @@ class _Story:
             self.world.run(5)
             self.problem = self.problem or problem(self.world)
 
-    def node(self, number: int) -> Replica:
+    def node(self, number: int) -> ScriptedNode:
         return self.world.replicas[NodeId(number)]
 
-    def leader(self) -> Replica:
+    def leader(self) -> ScriptedNode:
         """Of the newest epoch."""
         leaders = [one for one in self.world.replicas.values() if one.up and one.core.leads]
         return max(leaders, key=lambda one: one.core.election.epoch)
 
-    def cut(self, one: Replica, *others: Replica) -> None:
+    def cut(self, one: ScriptedNode, *others: ScriptedNode) -> None:
         for other in others:
             self.world.cut(one.id, other.id)
             self.world.cut(other.id, one.id)

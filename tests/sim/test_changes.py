@@ -22,7 +22,7 @@ EXPECTED = (
 )
 
 
-def test_the_worlds_show_changes_that_are_made_refused_and_undone() -> None:
+def test_simulations_cover_committed_rejected_and_undone_voter_changes() -> None:
     marks: Counter[str] = Counter()
     for seed in (2, 17, 34):
         options = attrs.evolve(KINDS["changing"](seed), wipe_every_ms=500, restore_every_ms=500)
@@ -33,7 +33,7 @@ def test_the_worlds_show_changes_that_are_made_refused_and_undone() -> None:
     assert set(EXPECTED) <= set(marks)
 
 
-def test_some_of_the_ordinary_worlds_have_each_kind() -> None:
+def test_default_seeds_include_voter_changes_restored_disks_and_slow_links() -> None:
     drawn = [KINDS["any"](seed) for seed in range(200)]
 
     assert sum(options.members_every_ms is not None for options in drawn) > 40
@@ -60,7 +60,7 @@ def followers_of(world: World) -> tuple[SimNode, SimNode, SimNode]:
     return leader, one, other
 
 
-def test_an_old_disk_of_a_voter_breaks_its_promise_which_is_why_it_must_be_replaced_instead() -> None:
+def test_restoring_a_voters_old_disk_loses_committed_records() -> None:
     """No Raft can know it: what it acknowledged is gone, and it does not say so. See tests/README.md."""
     world = World(1, WorldOptions(propose_every_ms=None))
     keep_writing(world)
@@ -81,7 +81,7 @@ def test_an_old_disk_of_a_voter_breaks_its_promise_which_is_why_it_must_be_repla
         world.run_until(10_000)
 
 
-def test_a_voter_with_a_new_directory_instead_is_nobody_until_it_is_added() -> None:
+def test_a_voter_with_a_new_directory_cannot_vote_until_it_is_added() -> None:
     """The way out for who has nothing but an old disk: without the leader's disk nobody is elected, nothing is lost."""
     world = World(1, WorldOptions(propose_every_ms=None))
     keep_writing(world)

@@ -11,19 +11,19 @@ from tests.sim.classes import CLASSES, PAGE, BugClass, page, seeds_on
 AGAIN: Final = "python -m tests.sim.classes --rewrite"
 
 
-def test_all_classes_are_there_and_each_has_a_bug() -> None:
+def test_every_bug_class_has_a_planted_bug() -> None:
     assert [one.number for one in CLASSES] == list(range(1, 26))
     assert [one.number for one in CLASSES if not one.bugs] == []
 
 
 @pytest.mark.parametrize("one", CLASSES, ids=lambda one: str(one.number))
-def test_what_a_class_names_exists(one: BugClass) -> None:
+def test_bug_classes_cite_existing_bugs_and_transcripts(one: BugClass) -> None:
     assert [name for name in one.bugs if name not in BY_NAME] == []
     assert set(one.transcripts) <= {path.stem for path in scenarios()}
     assert one.seen_in
 
 
-def test_a_bug_belongs_to_a_class_or_to_a_law() -> None:
+def test_every_planted_bug_belongs_to_a_class_or_an_invariant() -> None:
     in_classes = {name for one in CLASSES for name in one.bugs}
 
     assert [bug.name for bug in BUGS if bug.name not in in_classes and bug.only is None] == SPARE
@@ -33,7 +33,7 @@ SPARE: Final = ["vote_without_comparing_logs"]
 """The rule that all of Raft rests on (5.4.1): nobody we know of has got it wrong."""
 
 
-def test_the_page_says_what_is_declared_and_no_bug_was_caught_too_late() -> None:
+def test_the_bug_classes_page_is_current_and_its_seeds_are_within_bounds() -> None:
     text = PAGE.read_text()
     seeds = seeds_on(text)
 

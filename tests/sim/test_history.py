@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from quorate.lab.sim.history import Ending, History, Kind, Observed, Operation
 
 
-class Story:
+class HistoryBuilder:
     """A history built step by step; every step takes one moment."""
 
     def __init__(self) -> None:
@@ -29,7 +29,7 @@ class Story:
         operation.seen = (int(str(seen[0])), str(seen[1])) if seen else None
         operation.stale = stale
 
-    def is_fine(self, *effects: str) -> bool:
+    def is_linearizable(self, *effects: str) -> bool:
         return self.history.problem({"t": effects}) is None
 
 
@@ -37,142 +37,142 @@ def created(operation: Operation) -> Sequence[str]:
     return ("created", operation.value, *["partition"] * operation.count)
 
 
-def test_what_was_done_one_after_the_other_is_fine() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    change = story.do(Kind.SET)
-    story.read(1, change.value)
-    story.do(Kind.GROW, count=3)
-    story.do(Kind.DELETE)
-    story.do(Kind.SET, Ending.REFUSED)
-    story.read()
+def test_the_checker_accepts_a_sequential_history() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    change = built.do(Kind.SET)
+    built.read(1, change.value)
+    built.do(Kind.GROW, count=3)
+    built.do(Kind.DELETE)
+    built.do(Kind.SET, Ending.REFUSED)
+    built.read()
 
-    assert story.is_fine(*created(create), change.value, "partition", "partition", "deleted")
-
-
-def test_what_was_acknowledged_and_is_not_in_the_log_is_no_history() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    story.do(Kind.DELETE)
-
-    assert not story.is_fine(*created(create))
-    assert story.is_fine(*created(create), "deleted")
+    assert built.is_linearizable(*created(create), change.value, "partition", "partition", "deleted")
 
 
-def test_what_is_in_the_log_and_nobody_did_is_no_history() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
+def test_the_checker_rejects_an_acknowledged_write_missing_from_the_log() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    built.do(Kind.DELETE)
 
-    assert not story.is_fine(*created(create), "deleted")
+    assert not built.is_linearizable(*created(create))
+    assert built.is_linearizable(*created(create), "deleted")
 
 
-def test_a_delete_whose_outcome_nobody_learned_may_have_happened_or_not() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    story.begin(Kind.DELETE)
+def test_the_checker_rejects_a_logged_write_that_no_client_sent() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
 
-    assert story.is_fine(*created(create))
-    assert story.is_fine(*created(create), "deleted")
+    assert not built.is_linearizable(*created(create), "deleted")
+
+
+def test_a_delete_with_an_unknown_outcome_may_or_may_not_take_effect() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    built.begin(Kind.DELETE)
+
+    assert built.is_linearizable(*created(create))
+    assert built.is_linearizable(*created(create), "deleted")
 
 
 def test_two_deletes_cannot_both_have_deleted_one_topic() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    story.do(Kind.DELETE)
-    story.do(Kind.DELETE)
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    built.do(Kind.DELETE)
+    built.do(Kind.DELETE)
 
-    assert not story.is_fine(*created(create), "deleted")
+    assert not built.is_linearizable(*created(create), "deleted")
 
 
-def test_of_two_at_once_the_later_one_may_come_first_but_not_of_two_in_turn() -> None:
-    at_once, in_turn = Story(), Story()
+def test_only_concurrent_operations_may_be_reordered() -> None:
+    at_once, in_turn = HistoryBuilder(), HistoryBuilder()
     first, second = at_once.begin(Kind.CREATE), at_once.begin(Kind.SET)
     at_once.end(second, Ending.REFUSED)
     at_once.end(first)
     third = at_once.do(Kind.SET)
-    assert at_once.is_fine(*created(first), third.value)
+    assert at_once.is_linearizable(*created(first), third.value)
 
     create = in_turn.do(Kind.CREATE)
     one, other = in_turn.do(Kind.SET), in_turn.do(Kind.SET)
-    assert not in_turn.is_fine(*created(create), other.value, one.value)
+    assert not in_turn.is_linearizable(*created(create), other.value, one.value)
 
 
-def test_an_old_answer_is_forgiven_only_where_it_is_allowed_to_be_old() -> None:
+def test_a_stale_read_is_accepted_only_where_stale_reads_are_allowed() -> None:
     for stale in (True, False):
-        story = Story()
-        create = story.do(Kind.CREATE)
-        story.read(stale=stale)
+        built = HistoryBuilder()
+        create = built.do(Kind.CREATE)
+        built.read(stale=stale)
 
-        assert story.is_fine(*created(create)) is stale
+        assert built.is_linearizable(*created(create)) is stale
 
 
-def test_a_read_of_what_comes_later_is_never_fine() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    story.read(1, "100002")
-    change = story.do(Kind.SET)
+def test_the_checker_rejects_a_read_of_a_future_write() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    built.read(1, "100002")
+    change = built.do(Kind.SET)
     change.value = "100002"
 
-    assert not story.is_fine(*created(create), "100002")
+    assert not built.is_linearizable(*created(create), "100002")
 
 
-def test_refused_for_a_topic_that_was_always_there_is_no_history() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    story.do(Kind.SET, Ending.REFUSED)
+def test_the_checker_rejects_unknown_topic_for_a_topic_that_existed() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    built.do(Kind.SET, Ending.REFUSED)
 
-    assert not story.is_fine(*created(create))
-
-
-def test_the_size_of_a_topic_is_looked_at_too() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE, count=2)
-    story.do(Kind.GROW, Ending.REFUSED, count=2)
-    story.do(Kind.GROW, count=3)
-    late = story.do(Kind.GROW, Ending.REFUSED, count=5)
-
-    assert not story.is_fine(*created(create), "partition")
-    story.history.operations.remove(late)
-    assert story.is_fine(*created(create), "partition")
+    assert not built.is_linearizable(*created(create))
 
 
-def test_a_read_that_shows_half_of_a_topic_is_held_to_that_half() -> None:
+def test_the_checker_compares_partition_counts() -> None:
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE, count=2)
+    built.do(Kind.GROW, Ending.REFUSED, count=2)
+    built.do(Kind.GROW, count=3)
+    late = built.do(Kind.GROW, Ending.REFUSED, count=5)
+
+    assert not built.is_linearizable(*created(create), "partition")
+    built.history.operations.remove(late)
+    assert built.is_linearizable(*created(create), "partition")
+
+
+def test_a_partial_read_is_checked_on_the_fields_that_it_shows() -> None:
     for observed, seen, fine in (
         (Observed.PARTITIONS, (2, "9"), True),
         (Observed.PARTITIONS, (3, "9"), False),
         (Observed.VALUE, (9, "100001"), True),
         (Observed.VALUE, (9, "100002"), False),
     ):
-        story = Story()
-        create = story.do(Kind.CREATE, count=2)
-        story.read(*seen, stale=False)
-        story.history.operations[-1].observed = observed
+        built = HistoryBuilder()
+        create = built.do(Kind.CREATE, count=2)
+        built.read(*seen, stale=False)
+        built.history.operations[-1].observed = observed
 
-        assert story.is_fine(*created(create)) is fine
+        assert built.is_linearizable(*created(create)) is fine
 
 
-def test_a_probe_says_whether_the_topic_is_there_and_changes_nothing() -> None:
+def test_a_probe_is_checked_as_a_read_of_the_topics_existence() -> None:
     for ending, fine in ((Ending.REFUSED, True), (Ending.DONE, False)):
-        story = Story()
-        assert story.do(Kind.PROBE).ending is Ending.DONE
-        create = story.do(Kind.CREATE)
-        story.do(Kind.PROBE, ending)
+        built = HistoryBuilder()
+        assert built.do(Kind.PROBE).ending is Ending.DONE
+        create = built.do(Kind.CREATE)
+        built.do(Kind.PROBE, ending)
 
-        assert story.is_fine(*created(create)) is fine
+        assert built.is_linearizable(*created(create)) is fine
 
 
 def test_a_contradiction_is_reported_with_its_context() -> None:
-    story = Story()
-    create = story.do(Kind.CREATE)
-    changes = [story.do(Kind.SET) for _ in range(200)]
-    story.read(1, changes[100].value, stale=False)
-    old = story.history.operations[-1]
-    changes += [story.do(Kind.SET) for _ in range(200)]
+    built = HistoryBuilder()
+    create = built.do(Kind.CREATE)
+    changes = [built.do(Kind.SET) for _ in range(200)]
+    built.read(1, changes[100].value, stale=False)
+    old = built.history.operations[-1]
+    changes += [built.do(Kind.SET) for _ in range(200)]
     effects = (*created(create), *(one.value for one in changes))
 
-    told = story.history.problem({"t": effects})
+    told = built.history.problem({"t": effects})
     assert told is not None
     assert f"cannot be: {old}" in told
     assert len(told.splitlines()) < 20
-    story.history.operations.remove(old)
-    assert story.is_fine(*effects)
+    built.history.operations.remove(old)
+    assert built.is_linearizable(*effects)

@@ -160,13 +160,13 @@ def agree(history: History, effects: Sequence[Effect]) -> bool:
 
 @settings(max_examples=400, deadline=None)
 @given(st.integers(0, 2**48))
-def test_both_checkers_say_the_same(seed: int) -> None:
+def test_the_checker_agrees_with_an_exhaustive_search(seed: int) -> None:
     history, effects = small_history(random.Random(seed))
 
     assert agree(history, effects), "\n".join([*map(str, history.operations), str(effects)])
 
 
-def test_the_small_histories_are_of_both_kinds() -> None:
+def test_the_generated_histories_include_valid_and_invalid_ones() -> None:
     verdicts = [
         is_explained(history.operations, effects)
         for history, effects in (small_history(random.Random(seed)) for seed in range(400))
@@ -258,7 +258,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_a_checker_that_is_wrong_differs(name: str) -> None:
+def test_a_mutated_checker_disagrees_with_the_exhaustive_search(name: str) -> None:
     """Else the histories above would not tell a right checker from a wrong one."""
     target, attribute, mutant = MUTANTS[name]
     with patch.object(target, attribute, mutant):

@@ -34,7 +34,7 @@ def run(seed: int, steps: int = 4_000) -> tuple[str | None, Counter[str]]:
     return outcome.violation, met
 
 
-def test_no_broker_is_ended_whatever_happens() -> None:
+def test_no_simulated_response_would_crash_a_kafka_broker() -> None:
     met: Counter[str] = Counter()
     for seed in SEEDS:
         violation, marks = run(seed)
@@ -51,7 +51,7 @@ def is_noticed(words: str, limit: int = 80) -> bool:
     return any(words in violation for violation in violations if violation is not None)
 
 
-def test_a_watermark_below_that_of_an_earlier_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_strict_broker_detects_a_decreasing_high_watermark(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every second leader lags in what it tells."""
 
     def told(core: RaftCore, role: Leader) -> Offset | None:
@@ -62,17 +62,17 @@ def test_a_watermark_below_that_of_an_earlier_leader(monkeypatch: pytest.MonkeyP
     assert is_noticed("is to go from")
 
 
-def test_records_that_are_not_committed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_strict_broker_detects_uncommitted_records(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(replication, "_limit", lambda core, is_voter: core.log.end.offset)
     assert is_noticed("is committed")
 
 
-def test_a_leader_without_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_strict_broker_detects_a_leader_without_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.metadata.raft.messages_codec._nodes", lambda leader: ())
     assert is_noticed("without an address")
 
 
-def test_another_leader_of_an_epoch_that_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_strict_broker_detects_two_leaders_in_one_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every second answer names another one."""
     answers = itertools.count()
 

@@ -37,7 +37,7 @@ NEEDED: Final = [bug for bug in BUGS if bug.only is not None]
 
 
 @pytest.mark.parametrize("bug", NEEDED, ids=lambda bug: bug.name)
-def test_only_this_law_finds_the_bug(bug: PlantedBug) -> None:
+def test_each_invariant_catches_a_bug_that_the_others_miss(bug: PlantedBug) -> None:
     needed = law(bug.only or "")
 
     caught = first_caught(bug, start=known_seed(bug))
@@ -49,7 +49,7 @@ def test_only_this_law_finds_the_bug(bug: PlantedBug) -> None:
 
 
 @pytest.mark.parametrize("text", FIRST)
-def test_what_follows_from_others_is_broken_first(text: str) -> None:
+def test_each_implied_invariant_is_violated_first_by_its_planted_bug(text: str) -> None:
     name, start, _ = FIRST[text]
     expected, bug = law(text), BY_NAME[name]
 
@@ -58,7 +58,7 @@ def test_what_follows_from_others_is_broken_first(text: str) -> None:
         assert any(one is expected for one in broken), f"{name} never breaks the law {text!r} first"
 
 
-def test_there_is_no_other_law() -> None:
+def test_every_invariant_has_a_planted_bug() -> None:
     needed = {law(bug.only) for bug in NEEDED if bug.only is not None} | {law(text) for text in FIRST}
 
     assert [f"{one.where}: {one.text}" for one in LAWS if one not in needed] == []
@@ -80,13 +80,13 @@ def test_every_invariant_is_a_function_of_its_own() -> None:
     assert len(set(listed)) == len(listed) >= 15
 
 
-def test_laws_are_distinguished_by_their_texts() -> None:
+def test_invariants_are_distinguished_by_their_messages() -> None:
     for one in LAWS:
         said = one.text.replace(GAP, "n1")
         assert [other for other in LAWS if other.is_broken_in(said)] == [one]
 
 
-def test_a_law_that_is_set_aside_is_the_only_one_that_is() -> None:
+def test_disabling_one_invariant_leaves_the_others_enabled() -> None:
     epoch, watermark = law("the epoch went back"), law("the high watermark went back")
 
     def check(broken: Law) -> None:
@@ -100,7 +100,7 @@ def test_a_law_that_is_set_aside_is_the_only_one_that_is() -> None:
         check(epoch)
 
 
-def test_no_two_laws_begin_alike() -> None:
+def test_an_invariant_lookup_rejects_an_ambiguous_or_unknown_prefix() -> None:
     with pytest.raises(ValueError, match="laws begin with"):
         law(GAP)
     with pytest.raises(ValueError, match="0 laws"):

@@ -43,7 +43,7 @@ def test_an_observer_that_restarts_with_an_empty_log_catches_up() -> None:
     assert world.laws.committed_end - broker.machine.applied <= 5
 
 
-def test_a_hundred_observers_follow() -> None:
+def test_a_hundred_observers_follow_without_a_violation() -> None:
     outcome = World(1, WorldOptions(observers=100, propose_every_ms=5, resign_every_ms=1000)).run(12_000)
 
     assert outcome.violation is None

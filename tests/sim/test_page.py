@@ -70,7 +70,7 @@ def test_the_page_holds_the_run_and_loads_nothing() -> None:
     assert all(begins <= (ends or outcome.simulated_ms) for begins, ends, *_ in data["cuts"])
 
 
-def test_the_last_state_of_each_node_is_what_its_core_has() -> None:
+def test_the_last_recorded_state_of_each_node_matches_its_core() -> None:
     world, recording, outcome, _ = recorded(5, KINDS["bare"](5), 800)
     data = data_of(page(recording, outcome, ""))
 
@@ -82,7 +82,7 @@ def test_the_last_state_of_each_node_is_what_its_core_has() -> None:
         assert last[11] == node.core.high_watermark
 
 
-def test_the_page_marks_the_violation_and_whom_it_names() -> None:
+def test_the_page_marks_the_violation_and_the_nodes_involved() -> None:
     with planted_bugs.majority_off_by_one():
         for seed in range(1, 20):
             _, recording, outcome, _ = recorded(seed, WorldOptions(voters=4), 400)

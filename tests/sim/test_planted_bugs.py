@@ -29,13 +29,13 @@ def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
 
 
 @pytest.mark.parametrize("bug", {bug.where: bug for bug in BUGS}.values(), ids=lambda bug: bug.where)
-def test_the_same_worlds_without_the_bug_are_lawful(bug: PlantedBug) -> None:
+def test_the_same_seeds_pass_without_the_planted_bug(bug: PlantedBug) -> None:
     """Else the tests above would pass for another reason."""
     for seed in size([known_seed(bug)], full=sorted({*range(1, 6), known_seed(bug)})):
         assert violation(bug, seed) is None, seed
 
 
-def test_asking_before_the_flush_has_ended_is_safe_as_long_as_old_flushes_are_not_believed() -> None:
+def test_fetching_during_a_flush_is_safe_if_stale_flushes_are_ignored() -> None:
     """The ground that one of the bugs stands on is no bug itself: the generation is what makes it safe."""
     seeds = range(1, size(8, full=30) + 1)
     with planted_bugs.probing_for_divergence():
@@ -58,7 +58,7 @@ def test_a_disk_that_forgets_what_it_flushed_is_caught() -> None:
         assert world.run().violation is not None
 
 
-def test_there_are_enough_of_them() -> None:
+def test_at_least_70_distinct_bugs_are_planted() -> None:
     names = {bug.name for bug in BUGS}
     assert len(names) == len(BUGS) >= 70
     assert planted_in_services.busy_failovers in {bug.worlds for bug in BUGS}

@@ -30,7 +30,7 @@ def replayed(command: str) -> Outcome:
     return world.run(arguments.steps)
 
 
-def test_a_failing_world_is_shrunk_to_one_with_fewer_faults_that_its_command_replays() -> None:
+def test_a_failing_run_shrinks_to_fewer_faults_and_its_command_replays_it() -> None:
     with planted_bugs.truncation_below_the_high_watermark():
         outcome, options = failing(draw_plain)
 
@@ -48,7 +48,7 @@ def test_a_failing_world_is_shrunk_to_one_with_fewer_faults_that_its_command_rep
 
 
 @pytest.mark.full
-def test_a_world_that_fails_after_healing_needs_fewer_steps_before() -> None:
+def test_a_run_that_fails_after_healing_shrinks_to_fewer_steps() -> None:
     with planted_in_membership.removed_too_early():
         options = planted_in_membership.undone_changes
         outcome, drawn = failing(options)
@@ -59,7 +59,7 @@ def test_a_world_that_fails_after_healing_needs_fewer_steps_before() -> None:
     assert shrunk.outcome.steps <= outcome.steps * 3 // 4
 
 
-def test_what_breaks_between_two_events_is_replayed_too() -> None:
+def test_a_violation_between_two_events_is_replayed() -> None:
     """No step of a node completes a snapshot."""
     with patch.object(memory._MemorySnapshotWriter, "finish", lambda writer: check(False, "it breaks")):
         options = WorldOptions(snapshot_every_ms=500)
@@ -71,7 +71,7 @@ def test_what_breaks_between_two_events_is_replayed_too() -> None:
         assert World(1, options).run(shrunk.outcome.steps).violation == outcome.violation == "it breaks"
 
 
-def test_shrinking_ends_with_its_events() -> None:
+def test_shrinking_stops_when_its_event_budget_is_spent() -> None:
     with planted_bugs.majority_off_by_one():
         outcome, options = failing(draw_plain)
 
@@ -82,7 +82,7 @@ def test_shrinking_ends_with_its_events() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_any_world_can_be_said_on_the_command_line(seed: int) -> None:
+def test_the_command_line_can_express_the_options_of_any_seed(seed: int) -> None:
     """From what one seed means to what another one means: nearly everything differs."""
     wanted = draw(seed + 1000)
 
@@ -107,7 +107,7 @@ def test_each_named_fault_is_off_by_default() -> None:
         (["--html", "x.html", "--count", "2"], "--html shows one world"),
     ],
 )
-def test_what_makes_no_sense_is_refused_with_what_would(
+def test_invalid_arguments_are_refused_with_the_valid_choices(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit):
@@ -116,15 +116,15 @@ def test_what_makes_no_sense_is_refused_with_what_would(
     assert said in capsys.readouterr().err
 
 
-def test_the_seconds_of_old_are_events_now() -> None:
+def test_the_old_shrink_s_flag_maps_to_the_event_budget() -> None:
     assert parse(["--shrink-s", "30"]).shrink_events == parse([]).shrink_events
 
 
-def test_a_value_is_set_by_name() -> None:
+def test_with_value_sets_an_option_by_name() -> None:
     assert with_value(WorldOptions(), "delay_ms", (1, 5)).delay_ms == (1, 5)
     assert with_value(WorldOptions(), "crash_every_ms", 10).crash_every_ms == 10
 
 
-def test_a_law_is_identified_regardless_of_the_node_that_broke_it() -> None:
+def test_a_violation_is_identified_regardless_of_node_and_epoch() -> None:
     assert law_of("n1 leads epoch 3 and is not a voter") == law_of("n20 leads epoch 4 and is not a voter")
     assert law_of("n1 leads epoch 3 and is not a voter") != law_of("n1 leads epoch 3 without records")

@@ -67,7 +67,7 @@ SEEDS = range(size(12, full=60))
 """Fixed, so that a change shows here first; `.ci/run` draws fresh ones."""
 
 
-def test_every_kept_seed_says_what_it_showed() -> None:
+def test_every_kept_seed_has_a_kind_and_a_description() -> None:
     text = (pathlib.Path(__file__).parent / "seeds.txt").read_text()
     lines = [line.split(maxsplit=2) for line in text.splitlines() if not line.startswith("#")]
 
@@ -76,14 +76,14 @@ def test_every_kept_seed_says_what_it_showed() -> None:
 
 
 @pytest.mark.parametrize(("seed", "kind"), [*((seed, "any") for seed in SEEDS), *KEPT])
-def test_a_world_stays_safe_and_gets_going_again(seed: int, kind: str) -> None:
+def test_a_simulated_cluster_stays_safe_and_recovers_after_healing(seed: int, kind: str) -> None:
     outcome = World(seed, KINDS[kind](seed)).run()
 
     replay = f"python -m tests.sim --seed {seed} --kind {kind} --steps {outcome.steps} --trace"
     assert outcome.violation is None, f"{replay}: {outcome.violation}"
 
 
-def test_a_cluster_that_keeps_eligible_leaders_is_as_safe() -> None:
+def test_a_cluster_with_eligible_leader_replicas_stays_safe() -> None:
     marks: Counter[str] = Counter()
     for seed in range(12):
         outcome = World(seed, KINDS["eligible"](seed)).run()
@@ -96,7 +96,7 @@ def test_a_cluster_that_keeps_eligible_leaders_is_as_safe() -> None:
     assert marks["an ISR is empty"]
 
 
-def test_the_same_seed_is_the_same_world_in_every_process() -> None:
+def test_a_seed_gives_the_same_trace_in_every_process() -> None:
     command = [
         sys.executable,
         "-m",
@@ -130,7 +130,7 @@ def test_many_resets_and_restarts_of_followers_never_unseat_a_healthy_leader(
     assert {node.core.election.epoch for node in world.nodes if node.up} == {1}
 
 
-def test_an_idle_leader_is_not_unseated_either() -> None:
+def test_connection_resets_never_unseat_an_idle_leader() -> None:
     """Nothing is answered before its time is over, so with a reset every now and then no Fetch ever succeeds."""
     world = flap(6, voters=3, mean_ms=60, propose_every_ms=None, restarts=0.0)
 
@@ -157,7 +157,7 @@ def test_the_gap_without_a_leader_is_short(
     assert gaps[-1] <= at_most_ms
 
 
-def test_whole_clusters_show_what_can_happen_to_clients_brokers_and_disks() -> None:
+def test_whole_cluster_seeds_cover_client_broker_and_disk_events() -> None:
     marks: Counter[str] = Counter()
     for seed in (145, 229, *range(100, 130)):  # the first ones show what is seldom seen
         options = KINDS["whole"](seed)
@@ -178,7 +178,7 @@ def test_whole_clusters_show_what_can_happen_to_clients_brokers_and_disks() -> N
     assert set(EXPECTED_OF_WHOLE_CLUSTERS) <= set(marks)
 
 
-def test_the_worlds_show_all_kinds_of_faults() -> None:
+def test_the_seeds_cover_every_kind_of_fault() -> None:
     """A simulator that never cuts a log proves nothing about cutting logs."""
     marks: Counter[str] = Counter()
     for seed in range(60):

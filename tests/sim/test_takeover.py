@@ -28,7 +28,7 @@ def takeover_ms(seed: int) -> int:
 
 
 @pytest.mark.parametrize("without", [None, "head_start_ms", "has_successor"])
-def test_each_rule_lets_the_ready_controller_take_over(
+def test_either_takeover_rule_lets_a_caught_up_controller_lead(
     without: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if without is not None:
@@ -37,7 +37,9 @@ def test_each_rule_lets_the_ready_controller_take_over(
     assert max(map(takeover_ms, SEEDS)) < 1000
 
 
-def test_without_both_the_cluster_waits_for_the_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_both_takeover_rules_the_cluster_waits_for_the_replay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(takeover, "head_start_ms", lambda *_: 0)
     monkeypatch.setattr(takeover, "has_successor", lambda *_: False)
 
@@ -45,7 +47,7 @@ def test_without_both_the_cluster_waits_for_the_replay(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("seed", range(size(2, full=4)))
-def test_the_laws_hold_if_all_replay_slowly(seed: int) -> None:
+def test_the_invariants_hold_if_all_controllers_replay_slowly(seed: int) -> None:
     world = World(
         seed, WorldOptions(brokers=1, clients=2, propose_every_ms=None, crash_every_ms=1500, crash_all=0.3)
     )

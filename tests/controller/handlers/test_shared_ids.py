@@ -67,21 +67,21 @@ def test_a_voter_comes_back_with_another_disk_whatever_brokers_there_are() -> No
 def test_who_follows_the_quorum_and_may_be_a_spare_controller() -> None:
     """Kafka's brokers ask in another form. Who is silent for a fetch timeout is gone."""
     behind, registration = Behind(), Sent(REGISTER)
-    bench = leads(behind)
-    behind.now_ms = lambda: bench.now_ms  # type: ignore[method-assign]
+    rig = leads(behind)
+    behind.now_ms = lambda: rig.now_ms  # type: ignore[method-assign]
     server = serving(behind)
     server.handle(registration.call)
     (pending,) = behind.submitted
     assert pending.observers() == set()
 
-    bench.fetch(2)
-    bench.fetch(4)
-    bench.fetch(5)
+    rig.fetch(2)
+    rig.fetch(4)
+    rig.fetch(5)
     assert pending.observers() == {KEYS[4], KEYS[5]}
     server.handle(Sent(asking()).call)
     assert pending.observers() == {KEYS[4]}
 
-    bench.now_ms += bench.core.config.fetch_timeout_ms
+    rig.now_ms += rig.core.config.fetch_timeout_ms
     assert pending.observers() == set()
 
 

@@ -182,7 +182,7 @@ def in_real_time(seconds: float = LONGEST_S) -> Iterator[None]:
 
 
 @attrs.define
-class Bench:
+class NodeRig:
     """A node and all that it touches."""
 
     clock: Clock
@@ -300,12 +300,12 @@ async def running(
     voters: tuple[int, ...] = (ME,),
     written: Sequence[RecordBatch] = (),
     snapshot_id: OffsetAndEpoch | None = None,
-    prepare: Callable[[Bench], None] = lambda bench: None,
+    prepare: Callable[[NodeRig], None] = lambda rig: None,
     snapshot_bytes: int = 1 << 40,
     floor_bytes: int = 0,
     cache: ImageCache | None = None,
     check_files: Callable[[], None] = lambda: None,
-) -> AsyncIterator[Bench]:
+) -> AsyncIterator[NodeRig]:
     """Node 1 of these voters, over a log with these batches, already durable."""
     log, elections, peers, machine = Disk(), Elections(), Peers(), Machine()
     members = members_of(*voters)
@@ -336,14 +336,14 @@ async def running(
         cache=cache,
         check_files=check_files,
     )
-    bench = Bench(clock, node, log, elections, peers, machine)
-    prepare(bench)
+    rig = NodeRig(clock, node, log, elections, peers, machine)
+    prepare(rig)
     with patch.object(disk_calls, "PATIENCE_S", LONGEST_S):  # a busy machine must not suspend the node
         async with trio.open_nursery() as nursery:
-            await nursery.start(bench._run)
+            await nursery.start(rig._run)
             await trio.testing.wait_all_tasks_blocked()
             try:
-                yield bench
+                yield rig
             finally:
                 log.release()
                 elections.may_end.set()

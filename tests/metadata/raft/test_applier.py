@@ -16,7 +16,7 @@ from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_bytes
 from tests.metadata.raft.node_rig import Machine
-from tests.paper.rig import Bench
+from tests.paper.rig import CoreRig
 
 
 def no_ops(base: int, records: int) -> RecordBatch:
@@ -46,15 +46,15 @@ def test_a_fetched_snapshot_ends_the_replay_of_the_log_that_it_replaces() -> Non
 
 def test_the_state_machine_is_told_the_leaders_high_watermark_beyond_the_own_log() -> None:
     """Otherwise it would count as caught up after its first Fetch."""
-    bench, log, told = Bench(election=ElectionState(Epoch(1), NodeId(2)), log=point(0, 0)), MemoryLog(), []
+    rig, log, told = CoreRig(election=ElectionState(Epoch(1), NodeId(2)), log=point(0, 0)), MemoryLog(), []
     machine = Machine()
     machine.on_committed = lambda batches, high_watermark: told.append(high_watermark)
-    applier = Applier(bench.core, log, machine, SnapshotSchedule(1, 0), None, lambda: 0)
-    ((sent, _),) = bench.sent(FetchRequest)
+    applier = Applier(rig.core, log, machine, SnapshotSchedule(1, 0), None, lambda: 0)
+    ((sent, _),) = rig.sent(FetchRequest)
     leader = LeaderAndEpoch(Epoch(1), NodeId(2))
     response = FetchResponse(leader=leader, high_watermark=Offset(500), batches=(no_ops(0, 10),))
 
-    effects = bench.step(ResponseReceived(sent.correlation, response))
+    effects = rig.step(ResponseReceived(sent.correlation, response))
     log.append(effects.append, Offset(0))
     applier.committed = effects.committed
     applier.run_slice()

@@ -210,7 +210,7 @@ def test_a_single_voter_that_is_killed_between_two_effects_starts_again(tmp_path
     assert [killed_after(effects, tmp_path / str(effects)) for effects in range(whole)] == list(range(whole))
 
 
-def test_a_single_voter_whose_power_goes_in_the_midst_of_an_effect_starts_again() -> None:
+def test_a_single_voter_restarts_after_a_power_loss_during_any_effect() -> None:
     """At every operation on a file; of what was not flushed some is there, and some is not."""
     files, directory = FaultyFiles(), Path("/directory")
     formatted(files, directory)

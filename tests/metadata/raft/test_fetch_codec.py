@@ -122,7 +122,7 @@ def decoded(reader: RequestReader, frame: bytes) -> RequestFrame:
 
 
 @given(st.lists(st.tuples(requests(), VERSIONS, st.integers(0, 2**31 - 1)), min_size=1, max_size=12))
-def test_a_row_of_fetches_is_written_and_read_as_the_general_codec_does(
+def test_a_sequence_of_fetches_encodes_and_decodes_like_the_general_codec(
     asked: list[tuple[FetchRequest, int, int]],
 ) -> None:
     writer, reader = form(), RequestReader()
@@ -133,7 +133,7 @@ def test_a_row_of_fetches_is_written_and_read_as_the_general_codec_does(
 
 
 @given(requests(), requests(), st.data())
-def test_a_changed_byte_in_a_row_of_fetches_is_seen_or_refused_alike(
+def test_a_corrupted_fetch_decodes_or_fails_like_the_general_codec(
     request: FetchRequest, other: FetchRequest, data: st.DataObject
 ) -> None:
     reader = RequestReader()
@@ -148,7 +148,7 @@ def test_a_changed_byte_in_a_row_of_fetches_is_seen_or_refused_alike(
 
 
 @given(st.lists(st.tuples(answers(), VERSIONS, st.integers(0, 2**31 - 1)), min_size=1, max_size=12))
-def test_a_row_of_answers_is_understood_as_the_general_codec_does(
+def test_a_sequence_of_responses_decodes_like_the_general_codec(
     answered: list[tuple[FetchResponse, int, int]],
 ) -> None:
     reader = form()
@@ -160,7 +160,7 @@ def test_a_row_of_answers_is_understood_as_the_general_codec_does(
 
 
 @given(st.lists(st.tuples(answers(), VERSIONS, st.integers(0, 2**31 - 1)), min_size=1, max_size=12))
-def test_a_row_of_answers_is_written_as_the_general_codec_does(
+def test_a_sequence_of_responses_encodes_like_the_general_codec(
     answered: list[tuple[FetchResponse, int, int]],
 ) -> None:
     writer = AnswerWriter()
@@ -171,7 +171,7 @@ def test_a_row_of_answers_is_written_as_the_general_codec_does(
 
 
 @given(answers(), answers(), st.data())
-def test_a_changed_byte_in_a_row_of_answers_is_seen_or_refused_alike(
+def test_a_corrupted_response_decodes_or_fails_like_the_general_codec(
     answer: FetchResponse, other: FetchResponse, data: st.DataObject
 ) -> None:
     reader = form()
@@ -189,7 +189,7 @@ def test_a_changed_byte_in_a_row_of_answers_is_seen_or_refused_alike(
     )
 
 
-def test_the_short_way_is_taken_from_the_second_answer_and_the_third_fetch_on(
+def test_the_fast_path_starts_at_the_second_response_and_the_third_fetch(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     went: list[str] = []
@@ -232,7 +232,7 @@ def test_the_short_way_is_taken_from_the_second_answer_and_the_third_fetch_on(
     ]
 
 
-def test_other_requests_of_a_connection_are_read_as_ever() -> None:
+def test_other_requests_decode_like_the_general_codec() -> None:
     reader = RequestReader()
     other = encode_request(wire.DescribeQuorumRequest(topics=()), 2, 5, CLIENT)[4:]
     for _ in range(3):
@@ -240,7 +240,7 @@ def test_other_requests_of_a_connection_are_read_as_ever() -> None:
 
 
 @pytest.mark.parametrize("version", range(APIS[FETCH].first, NEWEST + 1))
-def test_a_follower_of_another_make_is_read_as_ever(version: int) -> None:
+def test_a_kafka_brokers_fetch_decodes_like_the_general_codec(version: int) -> None:
     """Kafka's brokers ask without a high watermark, for two partitions perhaps, or with bytes behind the end."""
     reader = RequestReader()
     partition = wire.FetchPartition(partition=0, fetch_offset=5, partition_max_bytes=1 << 20)

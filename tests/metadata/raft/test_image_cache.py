@@ -80,12 +80,12 @@ def test_an_unpacked_image_continues_like_the_original(history: list[AnyDataReco
     assert ends[0] == ends[1]
 
 
-def test_other_bytes_need_another_form() -> None:
+def test_the_packed_bytes_are_pinned_to_the_cache_format_version() -> None:
     assert (FORM, hashlib.sha256(b"".join(pack_image(image_at(10)))).hexdigest()[:12]) == (2, "6b4ede11cd1b")
 
 
 @pytest.mark.parametrize("log", [log_of(), log_of(end=10), log_of(snapshot=10)])
-async def test_a_log_that_has_its_last_record_uses_it(cache: ImageCache, log: LogState) -> None:
+async def test_the_cache_loads_if_the_log_has_its_last_record(cache: ImageCache, log: LogState) -> None:
     found = result_of(cache.load(log))
     assert found == Cached(image_at(10), 77, 4)
     assert found.image.provenance == image_at(10).provenance
@@ -94,12 +94,14 @@ async def test_a_log_that_has_its_last_record_uses_it(cache: ImageCache, log: Lo
 @pytest.mark.parametrize(
     "log", [log_of(end=9), log_of(epoch=3), log_of(snapshot=11), log_of(epoch=1, snapshot=10)]
 )
-async def test_any_other_log_removes_it(cache: ImageCache, log: LogState, tmp_path: Path) -> None:
+async def test_the_cache_is_deleted_if_the_log_does_not_match(
+    cache: ImageCache, log: LogState, tmp_path: Path
+) -> None:
     assert result_of(cache.load(log)) is None
     assert RealFiles().names(tmp_path) == []
 
 
-async def test_a_log_that_is_truncated_meanwhile_does_not_use_it(cache: ImageCache) -> None:
+async def test_the_cache_is_ignored_if_the_log_is_truncated_during_the_load(cache: ImageCache) -> None:
     log = log_of()
     steps = cache.load(log)
     next(steps)
@@ -107,11 +109,11 @@ async def test_a_log_that_is_truncated_meanwhile_does_not_use_it(cache: ImageCac
     assert result_of(steps) is None
 
 
-async def test_another_owner_does_not_use_it(cache: ImageCache, tmp_path: Path) -> None:
+async def test_the_cache_of_another_owner_is_ignored(cache: ImageCache, tmp_path: Path) -> None:
     assert result_of(ImageCache(RealFiles(), tmp_path, "recovered").load(log_of())) is None
 
 
-async def test_every_damage_is_noticed(cache: ImageCache, tmp_path: Path) -> None:
+async def test_a_damaged_cache_is_ignored(cache: ImageCache, tmp_path: Path) -> None:
     path = tmp_path / "image.cache"
     whole = path.read_bytes()
     for at, byte in [*enumerate(whole)][::3]:
@@ -133,7 +135,7 @@ async def test_a_failed_write_keeps_the_old_cache(
 
 
 @pytest.mark.parametrize(("records", "pause_s"), [(0, 2), (5, 14)])
-async def test_it_is_written_slowly_while_the_log_grows(
+async def test_the_cache_is_written_slowly_while_the_log_grows(
     cache: ImageCache, monkeypatch: pytest.MonkeyPatch, records: int, pause_s: int
 ) -> None:
     pauses = []
@@ -148,7 +150,7 @@ async def test_it_is_written_slowly_while_the_log_grows(
     assert set(pauses[1:]) == {pause_s / 128}
 
 
-async def test_it_gives_way_on_a_full_disk(cache: ImageCache, tmp_path: Path) -> None:
+async def test_the_cache_is_deleted_on_a_full_disk(cache: ImageCache, tmp_path: Path) -> None:
     await ImageCache(RealFiles(), tmp_path, "mine", floor_bytes=2**60).write(Cached(image_at(15), 0))
     assert RealFiles().names(tmp_path) == []
 
@@ -186,12 +188,12 @@ async def test_a_node_replays_from_its_cache_or_else_from_its_snapshot(
     await trio.to_thread.run_sync(
         trio.run, cache.write, Cached(image_at(6, epoch), 3_000_000, snapshot_end=0)
     )  # a clock that runs
-    async with running(mock_clock, written=row(8), snapshot_id=point(4, 1), cache=cache) as bench:
-        await bench.until_leader()
-        events = [one for one in bench.machine.told if not one.startswith("leader")]
-        assert events[:2] == [loaded, f"committed {start}..{bench.log.end_offset}"]
+    async with running(mock_clock, written=row(8), snapshot_id=point(4, 1), cache=cache) as rig:
+        await rig.until_leader()
+        events = [one for one in rig.machine.told if not one.startswith("leader")]
+        assert events[:2] == [loaded, f"committed {start}..{rig.log.end_offset}"]
         # The snapshot at 4 was finished after the cache: only two of its six records count for the next one.
-        assert bench.node.snapshots.schedule.bytes_since // 100_000 == (10 if start == 6 else 0)
+        assert rig.node.snapshots.schedule.bytes_since // 100_000 == (10 if start == 6 else 0)
 
 
 @pytest.mark.parametrize(("cached", "written"), [(None, []), (6, [(8, False)]), (8, [])])
@@ -201,7 +203,7 @@ async def test_an_older_cache_is_replaced_before_a_snapshot_outdates_it(
     found = []
 
     def is_finished() -> bool:
-        return point(8, 1) in bench.log.summary().snapshots
+        return point(8, 1) in rig.log.summary().snapshots
 
     class Watched(ImageCache):
         async def write(self, cached: Cached, applied: Any = None) -> None:
@@ -211,10 +213,10 @@ async def test_an_older_cache_is_replaced_before_a_snapshot_outdates_it(
     cache = Watched(RealFiles(), tmp_path, "mine")
     if cached is not None:
         await trio.to_thread.run_sync(trio.run, ImageCache.write, cache, Cached(image_at(cached, 1), 0))
-    async with running(mock_clock, written=row(8), snapshot_bytes=1, cache=cache) as bench:
-        await bench.until_leader()
-        bench.machine.source = SnapshotSource.of(image_at(8, 1))
-        await bench.pass_ms(1_000)
-        bench.node.request_turn()
-        await bench.passes_until(is_finished)
+    async with running(mock_clock, written=row(8), snapshot_bytes=1, cache=cache) as rig:
+        await rig.until_leader()
+        rig.machine.source = SnapshotSource.of(image_at(8, 1))
+        await rig.pass_ms(1_000)
+        rig.node.request_turn()
+        await rig.passes_until(is_finished)
     assert found == written

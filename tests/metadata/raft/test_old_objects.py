@@ -17,7 +17,7 @@ def topics(count: int) -> TopicsImage:
     return attrs.evolve(TopicsImage.EMPTY, topics=Map(dict.fromkeys(range(count))))
 
 
-async def test_only_many_records_with_changed_topics_freeze(
+async def test_objects_are_frozen_only_after_many_records_that_change_topics(
     autojump_clock: trio.abc.Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     same = topics(2000)

@@ -32,7 +32,7 @@ from quorate.metadata.raft.messages_codec import response_to_wire
 from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records.features import KRAFT_VERSION
 from tests.metadata.network.streams import Client
-from tests.paper.rig import KEYS, Bench
+from tests.paper.rig import KEYS, CoreRig
 
 Clock = trio.testing.MockClock
 
@@ -181,7 +181,7 @@ async def test_requests_that_wait_for_a_connection_share_it_and_leave_in_order()
         (FailureKind.NOT_KAFKA, PeerFailure.TIMED_OUT),
     ],
 )
-async def test_an_attempt_that_fails_fails_all_that_wait_and_is_not_made_again(
+async def test_a_failed_connection_attempt_fails_all_waiting_requests_without_a_retry(
     kind: FailureKind, told: PeerFailure
 ) -> None:
     async with linked() as links:
@@ -222,7 +222,7 @@ async def test_a_broken_connection_resets_pending_requests_and_the_next_request_
         assert await links.remotes[1].answer_next(response_to_wire(ANSWER)) == 4
 
 
-async def test_silence_is_a_timeout_and_keeps_the_connection(autojump_clock: Clock) -> None:
+async def test_a_request_without_a_response_times_out_and_keeps_the_connection(autojump_clock: Clock) -> None:
     async with connected() as (links, remote):
         began = trio.current_time()
         links.send(vote(2))
@@ -237,7 +237,7 @@ async def test_silence_is_a_timeout_and_keeps_the_connection(autojump_clock: Clo
         assert links.events[1:] == [ResponseReceived(Correlation(3), ANSWER)]
 
 
-async def test_what_the_peer_does_not_speak_is_reported_as_that() -> None:
+async def test_an_api_that_the_peer_lacks_fails_as_unsupported() -> None:
     async with linked() as links:
         links.offers = attrs.evolve(OFFERS, api_keys=offered({API_VERSIONS}))
         links.send(vote(1))
@@ -246,7 +246,7 @@ async def test_what_the_peer_does_not_speak_is_reported_as_that() -> None:
         assert links.events == failed(1, why=PeerFailure.UNSUPPORTED)
 
 
-async def test_an_answer_that_makes_no_sense_is_no_sign_of_a_dead_process() -> None:
+async def test_a_malformed_response_counts_as_a_timeout() -> None:
     async with connected() as (links, remote):
         links.send(vote(2))
         await remote.answer_next(WireVoteResponse())  # no topic in it
@@ -256,7 +256,7 @@ async def test_an_answer_that_makes_no_sense_is_no_sign_of_a_dead_process() -> N
 
 
 @pytest.mark.parametrize(("features", "spoken"), [(OFFERS.supported_features, (0, 1)), ((), None)])
-async def test_what_a_peer_speaks_is_known_from_its_greeting(
+async def test_a_peers_kraft_versions_come_from_its_api_versions_response(
     features: tuple[SupportedFeatureKey, ...], spoken: tuple[int, int] | None
 ) -> None:
     async with linked() as links:
@@ -267,7 +267,7 @@ async def test_what_a_peer_speaks_is_known_from_its_greeting(
         assert links.events == [ResponseReceived(Correlation(1), VersionsResponse(kraft_versions=spoken))]
 
 
-async def test_who_asks_again_at_the_moment_of_a_loss_gets_a_new_connection() -> None:
+async def test_a_retry_at_the_moment_of_a_reset_gets_a_new_connection() -> None:
     """So does the core: only if the second attempt fails too does it suspect the leader."""
 
     class AsksAgain(MemoryLinks):
@@ -291,7 +291,7 @@ async def test_who_asks_again_at_the_moment_of_a_loss_gets_a_new_connection() ->
 # --- for people -----------------------------------------------------------------------------------------
 
 
-async def test_a_peer_of_another_cluster_is_complained_of_once() -> None:
+async def test_a_peer_of_another_cluster_is_logged_once() -> None:
     async with connected() as (links, remote):
         with structlog.testing.capture_logs() as logs:
             for number in (2, 3):
@@ -307,7 +307,7 @@ async def test_a_peer_of_another_cluster_is_complained_of_once() -> None:
         assert links.last_said() == {Address("peer.example", 9093): logs[0]["why"]}
 
 
-async def test_a_peer_that_takes_this_node_for_a_stranger_says_what_to_do() -> None:
+async def test_an_authorization_failure_at_a_peer_is_logged_with_a_remedy() -> None:
     async with connected() as (links, remote):
         with structlog.testing.capture_logs() as logs:
             links.send(vote(2))
@@ -318,7 +318,7 @@ async def test_a_peer_that_takes_this_node_for_a_stranger_says_what_to_do() -> N
         assert "super.users" in logs[0]["why"]
 
 
-async def test_what_each_peer_said_last_can_be_reported() -> None:
+async def test_the_last_outcome_at_each_peer_is_reported() -> None:
     other = Peer(NodeId(3), Endpoint("CONTROLLER", "other.example", 9093))
     async with connected() as (links, remote):
         links.refuses = ConnectFailed(FailureKind.REFUSED, "nothing listens there")
@@ -372,7 +372,7 @@ async def test_one_peer_that_cannot_be_reached_does_not_hold_up_another(mock_clo
         nursery.cancel_scope.cancel()
 
 
-async def test_a_link_that_nobody_wants_is_forgotten_and_made_again(autojump_clock: Clock) -> None:
+async def test_an_idle_link_is_dropped_and_recreated_on_demand(autojump_clock: Clock) -> None:
     async with connected() as (links, remote):
         await remote.stream.aclose()
         await trio.sleep(61)
@@ -383,14 +383,14 @@ async def test_a_link_that_nobody_wants_is_forgotten_and_made_again(autojump_clo
         assert await links.remotes[1].answer_next(response_to_wire(ANSWER)) == 2
 
 
-async def test_cancelled_it_closes_its_connections() -> None:
+async def test_cancelling_the_links_closes_their_connections() -> None:
     async with connected() as (_, remote):
         pass
 
     assert await remote.is_closed()
 
 
-async def test_before_it_runs_nothing_can_be_sent() -> None:
+async def test_sending_before_run_raises() -> None:
     with pytest.raises(RuntimeError, match="before run"):
         MemoryLinks().send(vote(1))
 
@@ -411,7 +411,7 @@ async def outcome_of_dialling(port: int) -> Event:
     return event
 
 
-async def test_a_dead_process_refuses() -> None:
+async def test_a_request_to_a_closed_port_fails_as_refused() -> None:
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))  # and does not listen
         assert await outcome_of_dialling(bound.getsockname()[1]) == RequestFailed(
@@ -419,7 +419,7 @@ async def test_a_dead_process_refuses() -> None:
         )
 
 
-async def test_a_process_that_dies_meanwhile_resets() -> None:
+async def test_a_request_to_a_dying_process_fails_as_reset() -> None:
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
 
     async def take_and_drop() -> None:
@@ -462,7 +462,7 @@ async def sent_to(links: MemoryLinks, *, must_identify: bool = False) -> list[Ev
     ],
     ids=["itself", "another node", "another disk", "silent", "silent at a guessed place", "of another log"],
 )
-async def test_only_who_is_looked_for_is_asked(
+async def test_a_request_is_sent_only_to_the_expected_replica(
     offers: ApiVersionsResponse, must_identify: bool, spoken_to: bool
 ) -> None:
     async with linked() as links:
@@ -474,10 +474,12 @@ async def test_only_who_is_looked_for_is_asked(
 
 
 @pytest.mark.parametrize(("offers", "spoken_to"), [(says(3), True), (says(4), False), (OFFERS, True)])
-async def test_any_voter_will_do(offers: ApiVersionsResponse, spoken_to: bool) -> None:
+async def test_a_request_for_any_voter_is_sent_only_to_a_voter(
+    offers: ApiVersionsResponse, spoken_to: bool
+) -> None:
     async with linked() as links:
         links.offers = offers
-        links.send(vote(1, attrs.evolve(PEER, replica=None, voters=Bench().core.voters)))
+        links.send(vote(1, attrs.evolve(PEER, replica=None, voters=CoreRig().core.voters)))
         await trio.testing.wait_all_tasks_blocked()
         assert links.events == (
             [] if spoken_to else [RequestFailed(Correlation(1), PeerFailure.WRONG_REPLICA)]

@@ -16,41 +16,41 @@ from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from tests.metadata.raft.log.building import point
-from tests.metadata.raft.node_rig import Bench, Clock, in_real_time, running
+from tests.metadata.raft.node_rig import Clock, NodeRig, in_real_time, running
 
 
-def snapshot_of(bench: Bench, end: int, *, records: Iterable[AnyRecord] = (NoOpRecord(),)) -> OffsetAndEpoch:
+def snapshot_of(rig: NodeRig, end: int, *, records: Iterable[AnyRecord] = (NoOpRecord(),)) -> OffsetAndEpoch:
     """The state machine is ready to be written down as it was there."""
-    snapshot_id = point(end, bench.epoch)
-    bench.machine.source = SnapshotSource(snapshot_id, 0, iter(records))
+    snapshot_id = point(end, rig.epoch)
+    rig.machine.source = SnapshotSource(snapshot_id, 0, iter(records))
     return snapshot_id
 
 
-async def until_held(bench: Bench, snapshot_id: OffsetAndEpoch) -> int:
+async def until_held(rig: NodeRig, snapshot_id: OffsetAndEpoch) -> int:
     """How many turns of others fit in until it is there; its last flush is a thread's."""
     reads: list[bool] = []
     with in_real_time():
-        while snapshot_id not in bench.log.summary().snapshots:
-            bench.node.confirm_read(reads.append)
-            await bench.pass_ms(20)
+        while snapshot_id not in rig.log.summary().snapshots:
+            rig.node.confirm_read(reads.append)
+            await rig.pass_ms(20)
     return len(reads)
 
 
 async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
     mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-        monkeypatch.setattr(bench.node, "_report_replay", lambda: None)
-        bench.node.core.replaying, records = True, iter([NoOpRecord()])
-        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records)
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
+        monkeypatch.setattr(rig.node, "_report_replay", lambda: None)
+        rig.node.core.replaying, records = True, iter([NoOpRecord()])
+        snapshot_id = snapshot_of(rig, rig.log.end_offset, records=records)
         for _ in range(3):
-            bench.node.request_turn()
-            await bench.pass_ms(1_000)
+            rig.node.request_turn()
+            await rig.pass_ms(1_000)
         assert next(records, None) is not None
 
-        bench.node.core.replaying = False
-        await until_held(bench, snapshot_id)
+        rig.node.core.replaying = False
+        await until_held(rig, snapshot_id)
 
 
 @pytest.mark.parametrize(
@@ -61,21 +61,21 @@ async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
 ) -> None:
     monkeypatch.setattr("time.thread_time", mock_clock.current_time)
     monkeypatch.setattr("quorate.metadata.slices.MAX_PAUSE_S", math.inf)
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
         batch_ms = SNAPSHOT_BATCH.max_records
         times: list[int] = []
 
         def records() -> Iterator[AnyRecord]:
-            bench.node.snapshots.schedule.applied(log_bytes)
+            rig.node.snapshots.schedule.applied(log_bytes)
             for _ in range(5 * batch_ms):
                 times.append(now_ms())
-                bench.clock.jump(0.001)
+                rig.clock.jump(0.001)
                 yield NoOpRecord()
 
-        snapshot_id = snapshot_of(bench, bench.log.end_offset, records=records())
-        await bench.pass_ms(1_000)  # it had been asked before there was anything to write
-        turns = await until_held(bench, snapshot_id)
+        snapshot_id = snapshot_of(rig, rig.log.end_offset, records=records())
+        await rig.pass_ms(1_000)  # it had been asked before there was anything to write
+        turns = await until_held(rig, snapshot_id)
 
         assert times[4 * batch_ms + 1] - times[batch_ms + 1] == pytest.approx(
             3 * batch_ms * slowdown, rel=0.02
@@ -83,29 +83,29 @@ async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
         assert turns >= 3 * batch_ms * (slowdown - 2) // 20
 
 
-async def test_what_is_not_committed_and_flushed_goes_into_no_snapshot(mock_clock: Clock) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
-        bench.log.hold()
-        bench.write("a")
+async def test_no_snapshot_includes_uncommitted_or_unflushed_records(mock_clock: Clock) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
+        rig.log.hold()
+        rig.write("a")
         await trio.testing.wait_all_tasks_blocked()
-        snapshot_id = snapshot_of(bench, bench.log.end_offset)
+        snapshot_id = snapshot_of(rig, rig.log.end_offset)
         for _ in range(5):
-            await bench.pass_ms(1_000)
-            bench.node.confirm_read(lambda leads: None)
+            await rig.pass_ms(1_000)
+            rig.node.confirm_read(lambda leads: None)
         await trio.testing.wait_all_tasks_blocked()
-        assert snapshot_id not in bench.log.summary().snapshots
+        assert snapshot_id not in rig.log.summary().snapshots
 
-        bench.log.release()
-        await until_held(bench, snapshot_id)  # still wanted, and possible now
+        rig.log.release()
+        await until_held(rig, snapshot_id)  # still wanted, and possible now
 
 
-async def until_failed(bench: Bench, failures: int) -> int:
+async def until_failed(rig: NodeRig, failures: int) -> int:
     """The time at which the node has counted so many failures."""
     with in_real_time():
-        while bench.node.snapshots.failures < failures:
-            bench.node.request_turn()
-            await bench.pass_ms(100)
+        while rig.node.snapshots.failures < failures:
+            rig.node.request_turn()
+            await rig.pass_ms(100)
     return now_ms()
 
 
@@ -115,40 +115,40 @@ async def until_failed(bench: Bench, failures: int) -> int:
 async def test_a_snapshot_that_fails_is_reported_and_written_later(
     mock_clock: Clock, error: Exception
 ) -> None:
-    async with running(mock_clock, snapshot_bytes=1) as bench:
-        await bench.until_leader()
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
 
         def records() -> Iterator[AnyRecord]:
             yield NoOpRecord()
             raise error
 
-        before, times = bench.log.summary().snapshots, []
+        before, times = rig.log.summary().snapshots, []
         with capture_logs() as lines:
             for failures in (1, 2, 3):
-                snapshot_of(bench, bench.log.end_offset, records=records())
-                times.append(await until_failed(bench, failures))
+                snapshot_of(rig, rig.log.end_offset, records=records())
+                times.append(await until_failed(rig, failures))
 
         assert [(one["why"], one["retry_ms"]) for one in lines] == [
             (str(error), ms) for ms in (1000, 2000, 4000)
         ]
         assert times[2] - times[1] >= 2_000
-        assert bench.log.summary().snapshots == before
-        end = bench.log.end_offset
-        bench.write("a")
-        await bench.hears_of_all_below(end + 1)
-        await until_held(bench, snapshot_of(bench, end + 1))
-        assert bench.fault is None
+        assert rig.log.summary().snapshots == before
+        end = rig.log.end_offset
+        rig.write("a")
+        await rig.hears_of_all_below(end + 1)
+        await until_held(rig, snapshot_of(rig, end + 1))
+        assert rig.fault is None
 
 
 async def test_a_snapshot_waits_for_room_above_the_free_space_floor(mock_clock: Clock) -> None:
-    async with running(mock_clock, snapshot_bytes=1, floor_bytes=10_000) as bench:
-        await bench.until_leader()
-        bench.log.room = 10_010
-        snapshot_id = snapshot_of(bench, bench.log.end_offset)
+    async with running(mock_clock, snapshot_bytes=1, floor_bytes=10_000) as rig:
+        await rig.until_leader()
+        rig.log.room = 10_010
+        snapshot_id = snapshot_of(rig, rig.log.end_offset)
         with capture_logs() as lines:
-            await until_failed(bench, 1)
+            await until_failed(rig, 1)
 
         assert "quorate.free.space.floor.bytes" in lines[0]["why"]
-        assert not bench.node.core.disk_low
-        bench.log.room = 20_000
-        await until_held(bench, snapshot_id)
+        assert not rig.node.core.disk_low
+        rig.log.room = 20_000
+        await until_held(rig, snapshot_id)

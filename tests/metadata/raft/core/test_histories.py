@@ -23,13 +23,13 @@ def history(epochs: list[int]) -> EpochHistory:
 
 
 @given(EPOCHS)
-def test_the_epoch_before_an_offset_is_that_of_the_record_there(epochs: list[int]) -> None:
+def test_epoch_before_returns_the_epoch_of_the_preceding_record(epochs: list[int]) -> None:
     made = history(epochs)
     assert [made.epoch_before(Offset(end)) for end in range(len(epochs) + 1)] == [0, *epochs]
 
 
 @given(EPOCHS, st.integers(0, 40))
-def test_truncation_is_the_history_of_the_shorter_log(epochs: list[int], cut: int) -> None:
+def test_a_truncated_epoch_history_equals_that_of_the_shorter_log(epochs: list[int], cut: int) -> None:
     cut = min(cut, len(epochs))
     assert history(epochs).truncated_to(Offset(cut)) == history(epochs[:cut])
 
@@ -43,7 +43,7 @@ def test_the_end_for_an_epoch_is_the_last_record_at_or_below_it(epochs: list[int
 
 
 @given(EPOCHS, st.integers(0, 40), st.integers(0, 40))
-def test_forgetting_a_prefix_keeps_what_lies_behind_it_now_or_later(
+def test_dropping_a_prefix_keeps_the_epochs_of_later_records(
     epochs: list[int], start: int, until: int
 ) -> None:
     """The log may be forgotten up to its very end, by a replica whose newest snapshot ends there."""
@@ -73,7 +73,7 @@ def voters(*numbers: int) -> VotersRecord:
     ).record()
 
 
-def test_the_last_voters_in_the_log_are_in_force_and_a_cut_brings_back_the_ones_before() -> None:
+def test_the_last_voter_set_applies_and_truncation_restores_the_previous_one() -> None:
     made = VoterHistory.of(
         [
             (Offset(1), KRaftVersionRecord(k_raft_version=1)),

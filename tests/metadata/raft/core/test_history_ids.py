@@ -27,84 +27,84 @@ from quorate.metadata.raft.messages_codec import (
 )
 from tests.metadata.raft.core.test_recovery_ids import REQUESTS, fetch_of
 from tests.metadata.raft.log.building import batch
-from tests.paper.rig import KEYS, LOG, Bench, endpoint
+from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 RESTORED = uuid.UUID(int=1001)
 LEADER = LeaderAndEpoch(Epoch(3), NodeId(2), endpoint(2))
 ALL_REQUESTS = REQUESTS | {
-    "fetch": lambda bench: fetch_of(KEYS[2], epoch=5000),
-    "update": lambda bench: UpdateVoterRequest(
+    "fetch": lambda rig: fetch_of(KEYS[2], epoch=5000),
+    "update": lambda rig: UpdateVoterRequest(
         epoch=Epoch(3), voter=KEYS[2], endpoints=(endpoint(2),), kraft_versions=(0, 1)
     ),
 }
 
 
-def following(history_id: int | None, **options) -> Bench:
-    return Bench(election=ElectionState(Epoch(3), NodeId(2), history_id=history_id), **options)
+def following(history_id: int | None, **options) -> CoreRig:
+    return CoreRig(election=ElectionState(Epoch(3), NodeId(2), history_id=history_id), **options)
 
 
-def answer_fetch(bench: Bench, **fields):
-    ((sent, _),) = bench.sent(FetchRequest)
-    response = FetchResponse(leader=LEADER, recovery_id=bench.core.config.recovery_id, **fields)
-    return bench.step(
+def answer_fetch(rig: CoreRig, **fields):
+    ((sent, _),) = rig.sent(FetchRequest)
+    response = FetchResponse(leader=LEADER, recovery_id=rig.core.config.recovery_id, **fields)
+    return rig.step(
         ResponseReceived(sent.correlation, response_from_wire(response_to_wire(response), "CONTROLLER"))
     )
 
 
 def test_the_first_leader_stores_the_time_of_its_first_batch_once_that_is_committed() -> None:
-    bench = Bench(election=ElectionState(LOG.epoch, origin=LOG.offset))
-    bench.become_leader()
-    (first,) = bench.last.append
-    bench.flushed()
-    assert bench.core.election.history_id is None
+    rig = CoreRig(election=ElectionState(LOG.epoch, origin=LOG.offset))
+    rig.become_leader()
+    (first,) = rig.last.append
+    rig.flushed()
+    assert rig.core.election.history_id is None
 
-    assert bench.fetch(2).election.history_id == first.append_time_ms
-    bench.fetch(3, offset=10, last_epoch=3)
-    assert bench.answered(FetchResponse).history_id == first.append_time_ms
+    assert rig.fetch(2).election.history_id == first.append_time_ms
+    rig.fetch(3, offset=10, last_epoch=3)
+    assert rig.answered(FetchResponse).history_id == first.append_time_ms
 
 
 def test_a_later_leader_derives_the_id_from_the_first_leaders_batch() -> None:
-    bench = Bench(
+    rig = CoreRig(
         election=ElectionState(LOG.epoch, origin=Offset(0)), epochs=(EpochStart(LOG.epoch, Offset(0), 77),)
     )
-    bench.become_leader()
-    bench.flushed()
-    bench.receive(
+    rig.become_leader()
+    rig.flushed()
+    rig.receive(
         attrs.evolve(
-            fetch_of(KEYS[2], bench.epoch), offset=Offset(11), last_fetched_epoch=bench.epoch, history_id=77
+            fetch_of(KEYS[2], rig.epoch), offset=Offset(11), last_fetched_epoch=rig.epoch, history_id=77
         )
     )
 
-    assert bench.core.election.history_id == 77
+    assert rig.core.election.history_id == 77
 
 
 def test_a_log_of_an_earlier_release_gets_no_id() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
 
-    assert bench.fetch(2).election is None
+    assert rig.fetch(2).election is None
 
 
 def test_a_follower_stores_the_id_with_its_first_records_and_keeps_it_in_later_epochs() -> None:
-    bench = following(None)
-    effects = answer_fetch(bench, history_id=77, batches=(batch(10, 3),))
+    rig = following(None)
+    effects = answer_fetch(rig, history_id=77, batches=(batch(10, 3),))
     assert (effects.election.history_id, len(effects.append)) == (77, 1)
 
-    assert bench.receive(bench.vote_request(3, epoch=9)).election.history_id == 77
+    assert rig.receive(rig.vote_request(3, epoch=9)).election.history_id == 77
 
 
 @pytest.mark.parametrize("kind", ALL_REQUESTS)
 def test_a_request_of_another_history_is_rejected_unread(kind: str) -> None:
-    bench = following(77)
-    before = bench.core.election, bench.core.role
-    request = request_from_wire(request_to_wire(attrs.evolve(ALL_REQUESTS[kind](bench), history_id=78), "c"))
-    effects = bench.step(RequestReceived(Token(9), request, "c"))
+    rig = following(77)
+    before = rig.core.election, rig.core.role
+    request = request_from_wire(request_to_wire(attrs.evolve(ALL_REQUESTS[kind](rig), history_id=78), "c"))
+    effects = rig.step(RequestReceived(Token(9), request, "c"))
 
-    assert (bench.core.election, bench.core.role) == before
+    assert (rig.core.election, rig.core.role) == before
     assert effects.warnings == ["refuses requests for history 78 of this cluster: this is history 77"]
     if kind == "fetch":
-        assert (bench.answered(FetchResponse).error, bench.answered(FetchResponse).history_id) == (
+        assert (rig.answered(FetchResponse).error, rig.answered(FetchResponse).history_id) == (
             ErrorCode.inconsistent_topic_id,
             77,
         )
@@ -113,19 +113,19 @@ def test_a_request_of_another_history_is_rejected_unread(kind: str) -> None:
 
 
 @pytest.mark.parametrize(("own", "theirs"), [(77, 77), (77, None), (None, 77)])
-def test_a_replica_without_an_id_votes_and_is_voted_for(own: int | None, theirs: int | None) -> None:
-    bench = following(own)
-    bench.receive(attrs.evolve(bench.vote_request(3, epoch=9), history_id=theirs))
+def test_a_replica_without_a_history_id_takes_part_in_elections(own: int | None, theirs: int | None) -> None:
+    rig = following(own)
+    rig.receive(attrs.evolve(rig.vote_request(3, epoch=9), history_id=theirs))
 
-    assert bench.core.election.voted == KEYS[3]
+    assert rig.core.election.voted == KEYS[3]
 
 
 def test_a_voter_without_the_first_batch_names_no_leader_to_a_replica_with_an_id() -> None:
     """The replica may know another leader of the same epoch."""
-    bench = Bench(election=ElectionState(LOG.epoch, NodeId(2), origin=LOG.offset))
-    bench.receive(attrs.evolve(fetch_of(KEYS[4]), history_id=77))
+    rig = CoreRig(election=ElectionState(LOG.epoch, NodeId(2), origin=LOG.offset))
+    rig.receive(attrs.evolve(fetch_of(KEYS[4]), history_id=77))
 
-    assert bench.answered(FetchResponse).leader == LeaderAndEpoch(Epoch(0))
+    assert rig.answered(FetchResponse).leader == LeaderAndEpoch(Epoch(0))
 
 
 @pytest.mark.parametrize(
@@ -141,10 +141,10 @@ def test_a_voter_without_the_first_batch_names_no_leader_to_a_replica_with_an_id
 def test_only_an_observer_discards_its_log_and_only_for_a_later_restore(
     me, recovery_id, theirs, warning
 ) -> None:
-    bench = following(77, me=me, recovery_id=recovery_id)
-    effects = answer_fetch(bench, history_id=theirs, batches=(batch(10, 3),))
+    rig = following(77, me=me, recovery_id=recovery_id)
+    effects = answer_fetch(rig, history_id=theirs, batches=(batch(10, 3),))
 
-    assert (effects.append, bench.core.election.history_id) == ([], 77)
+    assert (effects.append, rig.core.election.history_id) == ([], 77)
     assert effects.superseded_by == (RESTORED if warning is None else None)
     assert [warning in text for text in effects.warnings] == ([] if warning is None else [True])
 

@@ -23,25 +23,25 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
-from tests.paper.rig import KEYS, LOG, Bench, endpoint
+from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 LEADER = LeaderAndEpoch(LOG.epoch, NodeId(2), endpoint(2))
 
 
-def observer(me: int = 4, **settings: object) -> Bench:
+def observer(me: int = 4, **settings: object) -> CoreRig:
     """An observer with an address, that may join and has found the leader; its Fetch is under way."""
-    bench = Bench(me=me)
+    rig = CoreRig(me=me)
     changes = {"auto_join": True, "endpoints": (endpoint(me),), **settings}
-    bench.core.config = attrs.evolve(bench.core.config, **changes)
-    answer_fetch(bench, error=ErrorCode.not_leader_or_follower)
-    bench.until_timeout()
-    assert bench.role == "follower"
-    return bench
+    rig.core.config = attrs.evolve(rig.core.config, **changes)
+    answer_fetch(rig, error=ErrorCode.not_leader_or_follower)
+    rig.until_timeout()
+    assert rig.role == "follower"
+    return rig
 
 
-def answer_fetch(bench: Bench, **fields: object) -> None:
-    ((asked, _),) = bench.sent(FetchRequest)
-    bench.step(ResponseReceived(asked.correlation, FetchResponse(leader=LEADER, **fields)))  # type: ignore[arg-type]
+def answer_fetch(rig: CoreRig, **fields: object) -> None:
+    ((asked, _),) = rig.sent(FetchRequest)
+    rig.step(ResponseReceived(asked.correlation, FetchResponse(leader=LEADER, **fields)))  # type: ignore[arg-type]
 
 
 def batch_of(voters: VoterSet) -> RecordBatch:
@@ -51,32 +51,32 @@ def batch_of(voters: VoterSet) -> RecordBatch:
 
 
 @pytest.mark.parametrize("was_voter", [False, True])
-def test_the_file_keeps_it(tmp_path: Path, was_voter: bool) -> None:
+def test_the_quorum_state_file_keeps_was_voter(tmp_path: Path, was_voter: bool) -> None:
     file = QuorumStateFile(RealFiles(), tmp_path)
     file.write(ElectionState(Epoch(7), NodeId(2), KEYS[1], was_voter=was_voter))
     assert file.read() == ElectionState(Epoch(7), NodeId(2), KEYS[1])
     assert file.read().was_voter is was_voter
 
 
-def test_a_voter_remembers_from_its_first_step_on_and_in_every_later_election() -> None:
-    bench = Bench()
-    assert bench.last.election is not None
-    assert bench.last.election.was_voter
-    bench.become_leader()
-    assert bench.core.election.was_voter
+def test_a_voter_stores_was_voter_at_its_first_step_and_in_later_elections() -> None:
+    rig = CoreRig()
+    assert rig.last.election is not None
+    assert rig.last.election.was_voter
+    rig.become_leader()
+    assert rig.core.election.was_voter
 
 
-def test_an_observer_has_nothing_to_remember() -> None:
-    bench = Bench(me=4)
-    assert bench.last.election is None
-    assert not bench.core.election.was_voter
+def test_an_observer_does_not_store_was_voter() -> None:
+    rig = CoreRig(me=4)
+    assert rig.last.election is None
+    assert not rig.core.election.was_voter
 
 
-def test_it_asks_once_it_has_fetched_and_not_for_an_answer_that_waits_for_its_own_fetch() -> None:
-    bench = observer()
-    assert not bench.sent(AddVoterRequest)
-    answer_fetch(bench)
-    ((asked, request),) = bench.sent(AddVoterRequest)
+def test_auto_join_sends_add_voter_after_a_fetch_without_awaiting_the_commit() -> None:
+    rig = observer()
+    assert not rig.sent(AddVoterRequest)
+    answer_fetch(rig)
+    ((asked, request),) = rig.sent(AddVoterRequest)
     assert (asked.peer.id, request.voter, request.endpoints) == (2, KEYS[4], (endpoint(4),))
     assert not request.ack_when_committed
 
@@ -86,72 +86,72 @@ def test_it_asks_once_it_has_fetched_and_not_for_an_answer_that_waits_for_its_ow
     [{"auto_join": False}, {"endpoints": ()}, {"endpoints": (Endpoint("OTHER", "host-4", 9004),)}],
     ids=["not wanted", "no address", "no address on that listener"],
 )
-def test_it_does_not_ask(settings: dict[str, object]) -> None:
-    bench = observer(**settings)
-    answer_fetch(bench)
-    assert not bench.sent(AddVoterRequest)
+def test_auto_join_sends_nothing_if_disabled_or_without_an_address(settings: dict[str, object]) -> None:
+    rig = observer(**settings)
+    answer_fetch(rig)
+    assert not rig.sent(AddVoterRequest)
 
 
-def test_it_asks_again_after_a_while_and_says_the_same_once() -> None:
-    bench = observer()
-    answer_fetch(bench)
+def test_auto_join_retries_after_a_backoff_and_logs_the_error_once() -> None:
+    rig = observer()
+    answer_fetch(rig)
     said = []
     for _ in range(3):
-        ((asked, _),) = bench.sent(AddVoterRequest)
-        asked_ms = bench.now_ms
+        ((asked, _),) = rig.sent(AddVoterRequest)
+        asked_ms = rig.now_ms
         refusal = AddVoterResponse(leader=LEADER, error=ErrorCode.request_timed_out, message="is catching up")
-        bench.step(ResponseReceived(asked.correlation, refusal))
-        said += bench.last.notes
-        while not bench.sent(AddVoterRequest):
-            if bench.sent(FetchRequest):
-                bench.now_ms += bench.core.config.fetch_max_wait_ms
-                answer_fetch(bench)
+        rig.step(ResponseReceived(asked.correlation, refusal))
+        said += rig.last.notes
+        while not rig.sent(AddVoterRequest):
+            if rig.sent(FetchRequest):
+                rig.now_ms += rig.core.config.fetch_max_wait_ms
+                answer_fetch(rig)
             else:
-                bench.until_timeout()
-        assert bench.now_ms - asked_ms >= bench.core.config.fetch_timeout_ms
+                rig.until_timeout()
+        assert rig.now_ms - asked_ms >= rig.core.config.fetch_timeout_ms
     assert [one for one in said if "catching up" in one] == [
         f"asked to add voter {KEYS[4]}, and will again: REQUEST_TIMED_OUT: is catching up"
     ]
 
 
-def test_a_former_disk_at_its_own_address_is_removed_first() -> None:
-    bench = Bench(me=4)
-    me = ReplicaKey(NodeId(3), random_uuid(bench.core.rng))
-    bench.core.config = attrs.evolve(bench.core.config, replica=me, auto_join=True, endpoints=(endpoint(3),))
-    bench.core.id = me.id
-    answer_fetch(bench, error=ErrorCode.not_leader_or_follower)
-    bench.until_timeout()
-    answer_fetch(bench)
-    ((asked, request),) = bench.sent(RemoveVoterRequest)
+def test_auto_join_first_removes_the_old_directory_at_its_own_address() -> None:
+    rig = CoreRig(me=4)
+    me = ReplicaKey(NodeId(3), random_uuid(rig.core.rng))
+    rig.core.config = attrs.evolve(rig.core.config, replica=me, auto_join=True, endpoints=(endpoint(3),))
+    rig.core.id = me.id
+    answer_fetch(rig, error=ErrorCode.not_leader_or_follower)
+    rig.until_timeout()
+    answer_fetch(rig)
+    ((asked, request),) = rig.sent(RemoveVoterRequest)
     assert request.voter == KEYS[3]
-    assert not bench.sent(AddVoterRequest)
+    assert not rig.sent(AddVoterRequest)
 
-    bench.step(ResponseReceived(asked.correlation, RemoveVoterResponse(leader=LEADER)))
-    left = VoterSet.of(one for one in bench.core.voters.voters.values() if one.voter_id != 3)
-    while not bench.sent(FetchRequest):
-        bench.until_timeout()
-    answer_fetch(bench, batches=(batch_of(left),))
-    while not bench.sent(AddVoterRequest):
-        bench.until_timeout()
-    assert bench.sent(AddVoterRequest)[0][1].voter == me
+    rig.step(ResponseReceived(asked.correlation, RemoveVoterResponse(leader=LEADER)))
+    left = VoterSet.of(one for one in rig.core.voters.voters.values() if one.voter_id != 3)
+    while not rig.sent(FetchRequest):
+        rig.until_timeout()
+    answer_fetch(rig, batches=(batch_of(left),))
+    while not rig.sent(AddVoterRequest):
+        rig.until_timeout()
+    assert rig.sent(AddVoterRequest)[0][1].voter == me
 
 
-def test_who_was_added_by_a_record_that_is_cut_off_never_voted() -> None:
-    bench = observer()
+def test_truncating_a_voters_addition_clears_was_voter() -> None:
+    rig = observer()
     mine = Voter(
         voter_id=NodeId(4),
         voter_directory_id=KEYS[4].directory_id,  # type: ignore[arg-type]
         endpoints=(endpoint(4),),
         kraft_version_feature=VersionRange(min_supported_version=0, max_supported_version=1),
     )
-    answer_fetch(bench, batches=(batch_of(VoterSet.of([*bench.core.voters.voters.values(), mine])),))
-    assert bench.core.is_voter
-    assert bench.last.election is not None
-    assert bench.last.election.was_voter
+    answer_fetch(rig, batches=(batch_of(VoterSet.of([*rig.core.voters.voters.values(), mine])),))
+    assert rig.core.is_voter
+    assert rig.last.election is not None
+    assert rig.last.election.was_voter
 
-    bench.flushed()
-    answer_fetch(bench, diverging=OffsetAndEpoch(LOG.offset, LOG.epoch))
-    assert bench.core.log.end == LOG
-    assert not bench.core.is_voter
-    assert bench.last.election is not None
-    assert not bench.last.election.was_voter
+    rig.flushed()
+    answer_fetch(rig, diverging=OffsetAndEpoch(LOG.offset, LOG.epoch))
+    assert rig.core.log.end == LOG
+    assert not rig.core.is_voter
+    assert rig.last.election is not None
+    assert not rig.last.election.was_voter

@@ -9,17 +9,17 @@ from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS, STEP_MS, Pace
 from quorate.metadata.raft.core.roles import Leader
 from tests.metadata.raft.core.test_addresses import fail, leading, next_fetch
-from tests.paper.rig import KEYS, Bench
+from tests.paper.rig import KEYS, CoreRig
 
 
-def observe(bench: Bench, max_wait_ms: int = 500, behind: int = 0) -> None:
-    end = Offset(bench.core.log.end.offset - behind)
-    bench.receive(
+def observe(rig: CoreRig, max_wait_ms: int = 500, behind: int = 0) -> None:
+    end = Offset(rig.core.log.end.offset - behind)
+    rig.receive(
         FetchRequest(
             replica=KEYS[4],
-            epoch=bench.epoch,
+            epoch=rig.epoch,
             offset=end,
-            last_fetched_epoch=bench.epoch,
+            last_fetched_epoch=rig.epoch,
             max_wait_ms=max_wait_ms,
             max_bytes=1000,
             high_watermark=end,
@@ -27,57 +27,57 @@ def observe(bench: Bench, max_wait_ms: int = 500, behind: int = 0) -> None:
     )
 
 
-def waits(bench: Bench) -> bool:
-    assert isinstance(bench.core.role, Leader)
-    return bench.core.role.progress[KEYS[4]].parked is not None
+def waits(rig: CoreRig) -> bool:
+    assert isinstance(rig.core.role, Leader)
+    return rig.core.role.progress[KEYS[4]].parked is not None
 
 
-def responses(bench: Bench, commits: int, every_ms: int, max_wait_ms: int = 500) -> int:
+def responses(rig: CoreRig, commits: int, every_ms: int, max_wait_ms: int = 500) -> int:
     count = 0
-    observe(bench, max_wait_ms)
+    observe(rig, max_wait_ms)
     for _ in range(commits):
-        bench.propose()
-        bench.flushed()
-        bench.now_ms += every_ms
-        bench.fetch(2)
-        if not waits(bench):
+        rig.propose()
+        rig.flushed()
+        rig.now_ms += every_ms
+        rig.fetch(2)
+        if not waits(rig):
             count += 1
-            observe(bench, max_wait_ms)
+            observe(rig, max_wait_ms)
     return count
 
 
 @pytest.mark.parametrize(
     ("every_ms", "max_wait_ms", "expected"), [(20, 500, 400), (1, 500, 10), (1, STEP_MS, 400)]
 )
-def test_only_frequent_commits_reach_a_patient_observer_in_steps(
+def test_observers_with_a_long_max_wait_are_paced_only_when_commits_are_frequent(
     every_ms: int, max_wait_ms: int, expected: int
 ) -> None:
-    bench = leading()
-    responses(bench, 30, every_ms, max_wait_ms)
-    assert responses(bench, 400, every_ms, max_wait_ms) == expected
+    rig = leading()
+    responses(rig, 30, every_ms, max_wait_ms)
+    assert responses(rig, 400, every_ms, max_wait_ms) == expected
 
 
 @pytest.fixture
-def busy() -> Bench:
-    bench = leading()
-    responses(bench, 40, 1)
-    assert waits(bench)
-    return bench
+def busy() -> CoreRig:
+    rig = leading()
+    responses(rig, 40, 1)
+    assert waits(rig)
+    return rig
 
 
-def test_the_last_commit_arrives_within_a_step(busy: Bench) -> None:
+def test_a_paced_observer_gets_the_last_commit_within_one_interval(busy: CoreRig) -> None:
     began = busy.now_ms
     while waits(busy):
         busy.until_timeout()
     assert busy.now_ms - began <= STEP_MS
 
 
-def test_an_observer_that_catches_up_does_not_wait(busy: Bench) -> None:
+def test_an_observer_that_catches_up_does_not_wait(busy: CoreRig) -> None:
     observe(busy, behind=35)
     assert not waits(busy)
 
 
-def test_a_resignation_is_not_held_back(busy: Bench) -> None:
+def test_a_resignation_reaches_paced_observers_at_once(busy: CoreRig) -> None:
     busy.step(TimePassed())
     effects = busy.step(ResignRequested(busy.epoch, "a test"))
     assert len([one for one in effects.send if isinstance(one, SendResponse)]) == 2, (
@@ -86,14 +86,14 @@ def test_a_resignation_is_not_held_back(busy: Bench) -> None:
 
 
 def test_an_observer_fetches_promptly_for_a_while_after_a_write() -> None:
-    bench = Bench(me=4)
-    request, waited = next_fetch(bench), []
-    bench.step(CommitAwaited())
+    rig = CoreRig(me=4)
+    request, waited = next_fetch(rig), []
+    rig.step(CommitAwaited())
     for later_ms in (0, PROMPT_FOR_MS):
-        bench.now_ms += later_ms
-        fail(bench, request, PeerFailure.REFUSED)
-        request = next_fetch(bench)
-        waited.append(bench.sent(FetchRequest)[0][1].max_wait_ms)
+        rig.now_ms += later_ms
+        fail(rig, request, PeerFailure.REFUSED)
+        request = next_fetch(rig)
+        waited.append(rig.sent(FetchRequest)[0][1].max_wait_ms)
     assert waited == [STEP_MS, 500]
 
 

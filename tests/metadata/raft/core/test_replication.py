@@ -5,56 +5,56 @@ import attrs
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.events import RetentionReached, SnapshotCreated, TimePassed
 from quorate.metadata.raft.core.messages import FetchResponse
-from tests.paper.rig import LOG, Bench
+from tests.paper.rig import LOG, CoreRig
 
 
-def leader_with_a_late_start() -> Bench:
+def leader_with_a_late_start() -> CoreRig:
     """Epoch 3 up to 10, then epoch 4; two snapshots of epoch 4 made it forget everything below 12."""
-    bench = Bench()
-    bench.become_leader()
-    bench.propose(1)
-    bench.propose(1)
-    bench.propose(1)
-    bench.flushed()
-    bench.fetch(2)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.propose(1)
+    rig.propose(1)
+    rig.propose(1)
+    rig.flushed()
+    rig.fetch(2)
     for end in (12, 13):
-        bench.step(SnapshotCreated(OffsetAndEpoch(Offset(end), bench.epoch)))
-    bench.step(RetentionReached(bench.core.log.snapshots[0]))
-    assert bench.core.log.start == 12
-    return bench
+        rig.step(SnapshotCreated(OffsetAndEpoch(Offset(end), rig.epoch)))
+    rig.step(RetentionReached(rig.core.log.snapshots[0]))
+    assert rig.core.log.start == 12
+    return rig
 
 
-def test_who_parted_from_the_log_below_its_start_gets_a_snapshot_wherever_it_ends() -> None:
+def test_a_replica_that_diverged_before_the_log_start_gets_a_snapshot() -> None:
     """A leader of epoch 3 that wrote alone, beyond where our log starts: no diverging epoch could make it cut anything,
     so it would ask, and be told the same, for ever."""
-    bench = leader_with_a_late_start()
+    rig = leader_with_a_late_start()
 
-    bench.fetch(3, offset=20, last_epoch=LOG.epoch)
+    rig.fetch(3, offset=20, last_epoch=LOG.epoch)
 
-    answer = bench.answered(FetchResponse)
-    assert answer.snapshot_id == OffsetAndEpoch(Offset(13), bench.epoch)
+    answer = rig.answered(FetchResponse)
+    assert answer.snapshot_id == OffsetAndEpoch(Offset(13), rig.epoch)
     assert answer.diverging is None
 
 
-def test_a_replica_in_the_epoch_of_the_log_start_learns_where_it_ended() -> None:
-    bench = leader_with_a_late_start()
-    end = bench.core.log.end
+def test_a_replica_in_the_epoch_of_the_log_start_gets_the_diverging_offset() -> None:
+    rig = leader_with_a_late_start()
+    end = rig.core.log.end
 
-    bench.fetch(3, offset=end.offset + 5, last_epoch=end.epoch)
+    rig.fetch(3, offset=end.offset + 5, last_epoch=end.epoch)
 
-    answer = bench.answered(FetchResponse)
+    answer = rig.answered(FetchResponse)
     assert answer.snapshot_id is None
     assert answer.diverging == end
 
 
-def test_a_sole_voter_without_flushes_has_committed_what_it_appended() -> None:
+def test_a_sole_voter_without_flushes_commits_on_append() -> None:
     """No flush will end that could tell it later."""
-    bench = Bench(voters=(1,))
-    bench.core.config = attrs.evolve(bench.core.config, durable=False)
-    bench.step(TimePassed(), later_ms=10_000)
-    assert bench.role == "leader"
-    assert bench.core.high_watermark == bench.core.log.end.offset
+    rig = CoreRig(voters=(1,))
+    rig.core.config = attrs.evolve(rig.core.config, durable=False)
+    rig.step(TimePassed(), later_ms=10_000)
+    assert rig.role == "leader"
+    assert rig.core.high_watermark == rig.core.log.end.offset
 
-    bench.propose(1)
+    rig.propose(1)
 
-    assert bench.last.committed == bench.core.log.end.offset
+    assert rig.last.committed == rig.core.log.end.offset

@@ -9,18 +9,18 @@ from tests.paper.test_raft import following
 
 
 @pytest.mark.parametrize(("leader", "least_ms", "most_ms"), [(3, 10, 24), (2, 80, 150)])
-def test_the_voter_after_the_lost_leader_asks_first(leader: int, least_ms: int, most_ms: int) -> None:
+def test_the_next_voter_by_id_suspects_a_lost_leader_first(leader: int, least_ms: int, most_ms: int) -> None:
     for seed in range(10):
-        bench = following(leader=leader)
-        bench.core.config = attrs.evolve(bench.core.config, suspects_in_order=True)
-        bench.core.rng.seed(seed)
-        bench.step(RequestFailed(bench.sent(FetchRequest)[0][0].correlation, PeerFailure.REFUSED))
-        assert least_ms <= bench.core.role.suspect_at_ms - bench.now_ms <= most_ms  # type: ignore[union-attr]
+        rig = following(leader=leader)
+        rig.core.config = attrs.evolve(rig.core.config, suspects_in_order=True)
+        rig.core.rng.seed(seed)
+        rig.step(RequestFailed(rig.sent(FetchRequest)[0][0].correlation, PeerFailure.REFUSED))
+        assert least_ms <= rig.core.role.suspect_at_ms - rig.now_ms <= most_ms  # type: ignore[union-attr]
 
 
 def test_a_follower_backs_off_after_the_third_broken_connection() -> None:
-    bench = following()
-    bench.core.role.has_fetched = True  # type: ignore[union-attr]
+    rig = following()
+    rig.core.role.has_fetched = True  # type: ignore[union-attr]
     for retries in (1, 1, 0):
-        bench.step(RequestFailed(bench.sent(FetchRequest)[0][0].correlation, PeerFailure.RESET))
-        assert len(bench.sent(FetchRequest)) == retries
+        rig.step(RequestFailed(rig.sent(FetchRequest)[0][0].correlation, PeerFailure.RESET))
+        assert len(rig.sent(FetchRequest)) == retries

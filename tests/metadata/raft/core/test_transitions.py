@@ -8,13 +8,13 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core.roles import Candidate, Unattached
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why, next_role
 from tests.metadata.raft.core.diagram import PAGE, page
-from tests.paper.rig import Bench
+from tests.paper.rig import CoreRig
 
 ALL = list(itertools.product(RoleName, Why))
 
 
 @pytest.mark.parametrize(("role", "why"), ALL, ids=lambda part: part.name)
-def test_a_pair_is_in_the_table_or_raises(role: RoleName, why: Why) -> None:
+def test_next_role_follows_the_table_and_raises_for_other_pairs(role: RoleName, why: Why) -> None:
     if (role, why) in TRANSITIONS:
         assert next_role(role, why) is TRANSITIONS[role, why]
     else:
@@ -23,26 +23,26 @@ def test_a_pair_is_in_the_table_or_raises(role: RoleName, why: Why) -> None:
 
 
 def test_an_illegal_transition_changes_nothing() -> None:
-    bench = Bench()
-    role, election = bench.core.role, bench.core.election
+    rig = CoreRig()
+    role, election = rig.core.role, rig.core.election
 
     with pytest.raises(InvariantViolated):
-        bench.core.become(Why.VOTES_WON, Candidate(5_000, {bench.core.id}), election, 2_000)
+        rig.core.become(Why.VOTES_WON, Candidate(5_000, {rig.core.id}), election, 2_000)
 
-    assert (bench.core.role, bench.core.election) == (role, election)
+    assert (rig.core.role, rig.core.election) == (role, election)
 
 
 def test_a_reason_leads_to_one_role_only() -> None:
-    bench = Bench()
-    role = bench.core.role
+    rig = CoreRig()
+    role = rig.core.role
 
     with pytest.raises(InvariantViolated, match="does not make"):
-        bench.core.become(Why.LEADER_FOUND, Unattached(None), bench.core.election, 2_000)
+        rig.core.become(Why.LEADER_FOUND, Unattached(None), rig.core.election, 2_000)
 
-    assert bench.core.role is role
+    assert rig.core.role is role
 
 
-def test_every_reason_is_used() -> None:
+def test_every_reason_appears_in_the_transition_table() -> None:
     assert {why for _, why in TRANSITIONS} == set(Why)
 
 
@@ -51,5 +51,5 @@ def test_only_a_majority_of_pre_votes_or_a_resigning_leader_makes_candidates() -
     assert into == {Why.PRE_VOTES_WON, Why.SUCCESSOR}
 
 
-def test_the_page_is_drawn_from_the_table() -> None:
+def test_the_transitions_page_matches_the_table() -> None:
     assert PAGE.read_text() == page(), "python -m tests.metadata.raft.core.diagram --rewrite"

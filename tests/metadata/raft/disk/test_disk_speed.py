@@ -23,15 +23,15 @@ def after(*spent_ms: float, slow_ms: int = 100) -> DiskSpeed:
         ([340] * 100 + [2] * 11, False),  # it has recovered
     ],
 )
-def test_the_median_of_the_last_flushes_decides(spent_ms: list[float], slow: bool) -> None:
+def test_a_disk_is_slow_if_the_median_of_recent_flushes_is_high(spent_ms: list[float], slow: bool) -> None:
     assert after(*spent_ms).slow is slow
 
 
-def test_only_the_last_ones_count() -> None:
+def test_the_median_ignores_older_flushes() -> None:
     assert after(*[900] * 1000, *[3] * LOOKS_AT).median_ms == 3
 
 
-def test_it_is_reported_at_once_then_once_a_minute_and_when_it_is_over() -> None:
+def test_a_slow_disk_is_reported_at_once_then_every_minute_and_on_recovery() -> None:
     speed = after(*[340] * 5)
     text = "the disk is slow: it takes 340 ms for a flush (median of the last 20; more than 100)"
     assert speed.status_change(1_000) == text
@@ -43,10 +43,10 @@ def test_it_is_reported_at_once_then_once_a_minute_and_when_it_is_over() -> None
     assert speed.status_change(200_000) is None
 
 
-def test_a_quick_disk_is_no_news() -> None:
+def test_a_fast_disk_is_not_reported() -> None:
     assert after(*[1] * 50).status_change(1_000_000) is None
 
 
-def test_what_it_tells_those_who_ask() -> None:
+def test_the_observed_flush_time_needs_enough_samples() -> None:
     assert after(5).observed() == {}
     assert after(*[340] * 5).observed() == {OBSERVED_FLUSH: "340"}

@@ -109,7 +109,7 @@ def test_a_leader_never_waits_and_is_notified() -> None:
     run(scene)
 
 
-def test_a_disk_that_stalls_holds_nobody_up_and_is_not_waited_for_next_time() -> None:
+def test_a_stalled_flush_ends_the_inline_wait_and_disables_the_next() -> None:
     async def scene() -> None:
         reports, disk = Reports(), threading.Event()
         began = threading.Event()
@@ -129,7 +129,7 @@ def test_a_disk_that_stalls_holds_nobody_up_and_is_not_waited_for_next_time() ->
     run(scene)
 
 
-def test_each_stall_in_a_row_is_distrusted_for_twice_as_long_and_a_quick_disk_is_trusted_again() -> None:
+def test_consecutive_stalls_double_the_inline_wait_backoff_and_a_fast_flush_resets_it() -> None:
     async def scene() -> None:
         reports = Reports()
 
@@ -172,7 +172,7 @@ def test_a_flush_that_fails_ends_the_node(wait_inline: bool, durable: bool) -> N
     assert raised.group_contains(StorageFailed)
 
 
-def test_waiting_ends_with_the_flush() -> None:
+def test_waiting_for_the_flush_thread_returns_after_the_flush() -> None:
     """A log must not be cut under a flush."""
 
     async def scene() -> None:
@@ -193,7 +193,7 @@ def test_waiting_ends_with_the_flush() -> None:
     run(scene)
 
 
-def test_what_the_log_does_when_all_is_durable_holds_nobody_up_but_who_cuts_the_log() -> None:
+def test_work_after_a_flush_delays_only_truncation() -> None:
     async def scene() -> None:
         reports, slow, order = Reports(), threading.Event(), list[str]()
 

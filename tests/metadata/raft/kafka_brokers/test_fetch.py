@@ -93,7 +93,7 @@ def told(
 # --- what is asked
 
 
-def test_a_brokers_fetch_is_that_of_an_observer() -> None:
+def test_a_kafka_brokers_fetch_converts_to_an_observer_fetch() -> None:
     assert asks_in_kafkas_form(asking())
     assert fetch_from_kafka(asking()) == raft.FetchRequest(
         replica=BROKER,
@@ -106,14 +106,14 @@ def test_a_brokers_fetch_is_that_of_an_observer() -> None:
     )
 
 
-def test_who_cannot_say_what_it_knows_is_kept_account_of() -> None:
+def test_fetch_version_17_converts_without_a_high_watermark() -> None:
     """Fetch 17, as 3.9 sends it."""
     partition = attrs.evolve(asking().topics[0].partitions[0], high_watermark=wire.NOT_TRACKED)
     topic = wire.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
     assert fetch_from_kafka(attrs.evolve(asking(), topics=(topic,))).high_watermark is None
 
 
-def test_a_snapshot_is_asked_for_by_name() -> None:
+def test_fetch_snapshot_selects_kafkas_form_by_topic_name() -> None:
     assert asks_in_kafkas_form(asking_for_snapshot())
     assert not asks_in_kafkas_form(asking_for_snapshot("__quorate_metadata"))
     assert fetch_snapshot_from_kafka(asking_for_snapshot()) == raft.FetchSnapshotRequest(
@@ -121,13 +121,13 @@ def test_a_snapshot_is_asked_for_by_name() -> None:
     )
 
 
-def test_our_own_form_is_another_topic() -> None:
+def test_a_fetch_of_another_topic_does_not_select_kafkas_form() -> None:
     topic = attrs.evolve(asking().topics[0], topic_id=KEYS[1].directory_id)
     assert not asks_in_kafkas_form(attrs.evolve(asking(), topics=(topic,)))
     assert not asks_in_kafkas_form(attrs.evolve(asking(), topics=()))
 
 
-def test_a_strange_fetch_is_refused_in_a_way_that_ends_nobody() -> None:
+def test_a_malformed_fetch_is_rejected_with_an_error_that_brokers_survive() -> None:
     twice = attrs.evolve(asking(), topics=asking().topics * 2)
     with pytest.raises(RequestRejected) as refusal:
         fetch_from_kafka(twice)
@@ -172,7 +172,7 @@ def test_a_leader_change_is_written_as_kafka_reads_it() -> None:
     )
 
 
-def test_a_record_of_our_own_is_a_no_op_at_its_offset() -> None:
+def test_a_quorate_only_record_converts_to_a_no_op_at_its_offset() -> None:
     ours = QuorumRecoveryRecord(
         recovery_id=KEYS[1].directory_id,  # type: ignore[arg-type]
         previous_recovery_id=KEYS[2].directory_id,  # type: ignore[arg-type]
@@ -199,19 +199,19 @@ def test_a_record_of_our_own_is_a_no_op_at_its_offset() -> None:
     assert found.records == (AbortTransactionRecord(reason="why"), NoOpRecord(), level)
 
 
-def test_a_batch_that_begins_elsewhere_is_never_sent() -> None:
+def test_a_batch_that_does_not_start_at_the_fetch_offset_is_not_sent() -> None:
     _, partition = told(raft.FetchResponse(leader=LEADER, batches=(batch(10, 3, count=4),)), offset=12)
     assert (partition.records, partition.error_code) == (b"", ErrorCode.offset_out_of_range)
 
 
-def test_there_are_always_records_be_they_none() -> None:
+def test_an_error_response_has_empty_records_instead_of_null() -> None:
     for error in (ErrorCode.none, ErrorCode.not_leader_or_follower, ErrorCode.fenced_leader_epoch):
         _, partition = told(raft.FetchResponse(leader=LEADER, error=error))
         assert partition.records == b""
         assert partition.error_code is error
 
 
-def test_an_invalid_request_is_called_otherwise() -> None:
+def test_invalid_request_is_sent_as_unknown_server_error() -> None:
     _, partition = told(raft.FetchResponse(leader=LEADER, error=ErrorCode.invalid_request))
     assert partition.error_code is ErrorCode.unknown_server_error
 
@@ -224,23 +224,23 @@ def test_an_invalid_request_is_called_otherwise() -> None:
     ],
     ids=["no address", "the asker itself"],
 )
-def test_a_leader_that_would_end_the_broker_is_not_named(leader: raft.LeaderAndEpoch) -> None:
+def test_a_leader_that_would_crash_the_broker_is_reported_as_unknown(leader: raft.LeaderAndEpoch) -> None:
     answer, partition = told(raft.FetchResponse(leader=leader, error=ErrorCode.not_leader_or_follower))
     assert (partition.current_leader.leader_id, partition.current_leader.leader_epoch) == (-1, 4)
     assert answer.node_endpoints == ()
 
 
-def test_what_is_not_known_is_minus_one_and_not_less_than_before() -> None:
+def test_an_unknown_high_watermark_is_sent_as_minus_one() -> None:
     _, partition = told(raft.FetchResponse(leader=LEADER, high_watermark=None))
     assert partition.high_watermark == -1
 
 
-def test_a_snapshot_is_named_instead_of_records() -> None:
+def test_a_fetch_response_carries_the_snapshot_id_instead_of_records() -> None:
     _, partition = told(raft.FetchResponse(leader=LEADER, snapshot_id=point(8, 3)), offset=0)
     assert (partition.snapshot_id.end_offset, partition.snapshot_id.epoch) == (8, 3)
 
 
-def test_a_part_of_a_snapshot() -> None:
+def test_a_snapshot_response_carries_position_size_and_bytes() -> None:
     response = raft.FetchSnapshotResponse(
         leader=LEADER, snapshot_id=OffsetAndEpoch(Offset(8), Epoch(3)), position=100, size=300, data=b"part"
     )
@@ -269,7 +269,7 @@ def test_a_batch_is_translated_once() -> None:
     assert kept.translated == 2
 
 
-def test_only_so_much_is_kept_the_newest_and_always_the_last() -> None:
+def test_the_translation_cache_evicts_the_oldest_batches_and_keeps_the_last() -> None:
     one, two, three = batch(10, 3), batch(12, 3), batch(14, 3)
     kept = KafkaBatches(limit=2 * len(in_kafkas_form(one)) + 1)
     for each in (one, two, one, three):  # the second was looked at last

@@ -24,7 +24,7 @@ from quorate.metadata.records.kafka_format import decode_batches
 from tests.metadata.raft.kafka_brokers.test_fetch import BROKER, LEADER, asking, asking_for_snapshot
 from tests.metadata.raft.kafka_brokers.test_snapshots import CountingLog, holding
 from tests.metadata.raft.log.building import batch, point, snapshot_batches
-from tests.paper.rig import KEYS, Bench
+from tests.paper.rig import KEYS, CoreRig
 
 CLUSTER = "c"
 ID = point(8, 3)
@@ -33,8 +33,8 @@ ID = point(8, 3)
 class Node:
     """Notes what reaches the core."""
 
-    def __init__(self, bench: Bench) -> None:
-        self.core = bench.core
+    def __init__(self, rig: CoreRig) -> None:
+        self.core = rig.core
         self.received: list[tuple[Any, str | None, Callable[[Any], None]]] = []
 
     @property
@@ -73,7 +73,7 @@ class Sent:
 
 
 @attrs.define
-class Desk:
+class ServiceRig:
     node: Node
     serving: KafkaServing
     log: CountingLog
@@ -89,25 +89,27 @@ class Desk:
 
 
 @asynccontextmanager
-async def serving(tmp_path: Any, bench: Bench | None = None) -> AsyncIterator[Desk]:
-    node, log = Node(bench or Bench()), holding(ID)
+async def serving(tmp_path: Any, rig: CoreRig | None = None) -> AsyncIterator[ServiceRig]:
+    node, log = Node(rig or CoreRig()), holding(ID)
     stands: Any = node
     made = KafkaServing(stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.run)
-        yield Desk(node, made, log)
+        yield ServiceRig(node, made, log)
         nursery.cancel_scope.cancel()
 
 
-async def test_a_fetch_reaches_the_core_as_an_observers(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
+async def test_a_brokers_fetch_reaches_the_core_as_an_observer_fetch(tmp_path: Any) -> None:
+    async with serving(tmp_path) as served:
         for version in (17, 18):
-            sent = desk.send(asking(), version)
-            request, cluster_id, _ = desk.node.received[-1]
+            sent = served.send(asking(), version)
+            request, cluster_id, _ = served.node.received[-1]
             assert (request.replica, request.offset, cluster_id) == (BROKER, 10, CLUSTER)
             assert request.high_watermark == (None if version == 17 else -1)
             assert sent.frames == []
-            desk.reply(raft.FetchResponse(leader=LEADER, high_watermark=Offset(12), batches=(batch(10, 3),)))
+            served.reply(
+                raft.FetchResponse(leader=LEADER, high_watermark=Offset(12), batches=(batch(10, 3),))
+            )
             (topic,) = sent.answer.responses
             assert topic.topic_id == METADATA_TOPIC_ID
             (found,) = decode_batches(topic.partitions[0].records)
@@ -116,17 +118,19 @@ async def test_a_fetch_reaches_the_core_as_an_observers(tmp_path: Any) -> None:
 
 
 @pytest.mark.parametrize("version", [16, 17, 18])
-async def test_every_version_that_brokers_send_names_where_the_leader_is(tmp_path: Any, version: int) -> None:
-    async with serving(tmp_path) as desk:
-        sent = desk.send(asking(), version)
-        desk.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.not_leader_or_follower))
+async def test_every_fetch_version_of_brokers_returns_the_leaders_endpoint(
+    tmp_path: Any, version: int
+) -> None:
+    async with serving(tmp_path) as served:
+        sent = served.send(asking(), version)
+        served.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.not_leader_or_follower))
         assert [(n.node_id, n.host) for n in sent.answer.node_endpoints] == [(2, "host-2")]
 
 
 async def test_the_leaders_address_is_that_of_the_brokers_listener(tmp_path: Any) -> None:
     """The quorum's own listener is the first; a broker may come by another, with other addresses."""
-    bench = Bench()
-    voters = bench.core.log.voters
+    rig = CoreRig()
+    voters = rig.core.log.voters
     moved = attrs.evolve(
         voters.last,
         voters={
@@ -134,24 +138,24 @@ async def test_the_leaders_address_is_that_of_the_brokers_listener(tmp_path: Any
             for id, one in voters.last.voters.items()
         },
     )
-    bench.core.log.voters = voters.with_record(Offset(5), moved.record())
-    async with serving(tmp_path, bench) as desk:
-        sent = desk.send(asking(), listener="FOR_BROKERS")
-        desk.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.fenced_leader_epoch))
+    rig.core.log.voters = voters.with_record(Offset(5), moved.record())
+    async with serving(tmp_path, rig) as served:
+        sent = served.send(asking(), listener="FOR_BROKERS")
+        served.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.fenced_leader_epoch))
         assert [(n.node_id, n.host) for n in sent.answer.node_endpoints] == [(2, "other-2")]
-        sent = desk.send(asking(), listener="SOMETHING_ELSE")
-        desk.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.fenced_leader_epoch))
+        sent = served.send(asking(), listener="SOMETHING_ELSE")
+        served.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.fenced_leader_epoch))
         assert [(n.node_id, n.host) for n in sent.answer.node_endpoints] == [(2, "host-2")]
 
 
-async def test_who_knows_a_later_epoch_is_answered_after_a_pause(
+async def test_a_fetch_with_a_later_epoch_is_rejected_after_a_delay(
     tmp_path: Any, autojump_clock: trio.testing.MockClock
 ) -> None:
     """It would ask again at once, for ever."""
-    async with serving(tmp_path) as desk:
-        sent = desk.send(asking())
+    async with serving(tmp_path) as served:
+        sent = served.send(asking())
         began = trio.current_time()
-        desk.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.unknown_leader_epoch))
+        served.reply(raft.FetchResponse(leader=LEADER, error=ErrorCode.unknown_leader_epoch))
         await trio.lowlevel.checkpoint()
         assert sent.frames == []
         await trio.sleep(0.09)
@@ -161,24 +165,24 @@ async def test_who_knows_a_later_epoch_is_answered_after_a_pause(
         assert trio.current_time() - began < 0.2
 
 
-async def test_another_cluster(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
-        sent = desk.send(attrs.evolve(asking(), cluster_id="other"))
-        assert desk.node.received[-1][1] == "other"
-        desk.reply(None)
+async def test_a_fetch_from_another_cluster_gets_inconsistent_cluster_id(tmp_path: Any) -> None:
+    async with serving(tmp_path) as served:
+        sent = served.send(attrs.evolve(asking(), cluster_id="other"))
+        assert served.node.received[-1][1] == "other"
+        served.reply(None)
         assert sent.answer.error_code is ErrorCode.inconsistent_cluster_id
 
 
 async def test_after_a_recovery_kafkas_brokers_still_know_the_cluster_by_its_id(tmp_path: Any) -> None:
-    bench = Bench(recovery_id=KEYS[2].directory_id)
-    async with serving(tmp_path, bench) as desk:
-        desk.send(asking())
-        assert desk.node.received[-1][1] == bench.core.quorum_name != CLUSTER
-        desk.send(attrs.evolve(asking(), cluster_id="other"))
-        assert desk.node.received[-1][1] == "other"
+    rig = CoreRig(recovery_id=KEYS[2].directory_id)
+    async with serving(tmp_path, rig) as served:
+        served.send(asking())
+        assert served.node.received[-1][1] == rig.core.quorum_name != CLUSTER
+        served.send(attrs.evolve(asking(), cluster_id="other"))
+        assert served.node.received[-1][1] == "other"
 
 
-async def test_a_voter_does_not_fetch_in_kafkas_form(tmp_path: Any) -> None:
+async def test_a_voters_fetch_in_kafkas_form_is_rejected(tmp_path: Any) -> None:
     """The high watermark would count bytes on its disk that are not ours."""
     as_voter = attrs.evolve(asking(), replica_state=wire.FetchReplicaState(replica_id=KEYS[2].id))
     partition = attrs.evolve(
@@ -186,15 +190,15 @@ async def test_a_voter_does_not_fetch_in_kafkas_form(tmp_path: Any) -> None:
         replica_directory_id=KEYS[2].directory_id,  # type: ignore[arg-type]
     )
     topic = wire.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
-    async with serving(tmp_path) as desk:
-        sent = desk.send(attrs.evolve(as_voter, topics=(topic,)))
-        assert desk.node.received == []
+    async with serving(tmp_path) as served:
+        sent = served.send(attrs.evolve(as_voter, topics=(topic,)))
+        assert served.node.received == []
         assert sent.answer.error_code is ErrorCode.unknown_topic_id
 
 
-async def test_a_strange_fetch_is_answered_and_not_hung_up_on(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
-        sent = desk.send(attrs.evolve(asking(), topics=asking().topics * 2))
+async def test_a_malformed_fetch_gets_an_error_and_keeps_its_connection(tmp_path: Any) -> None:
+    async with serving(tmp_path) as served:
+        sent = served.send(attrs.evolve(asking(), topics=asking().topics * 2))
         assert sent.answer.error_code is ErrorCode.unknown_server_error
 
 
@@ -217,9 +221,9 @@ async def test_a_large_response_is_cut_and_converted_in_slices(
     tmp_path: Any, monkeypatch: pytest.MonkeyPatch, records: int, batches: int, sent_records: int
 ) -> None:
     monkeypatch.setattr("time.thread_time", itertools.count(step=0.00002).__next__)  # 100 records a slice
-    async with serving(tmp_path) as desk:
-        sent = desk.send(asking())
-        desk.reply(long_log(records, batches))
+    async with serving(tmp_path) as served:
+        sent = served.send(asking())
+        served.reply(long_log(records, batches))
         turns = 0
         while not sent.frames:
             turns += 1
@@ -229,21 +233,21 @@ async def test_a_large_response_is_cut_and_converted_in_slices(
     assert turns >= sent_records // 110
 
 
-async def test_a_broker_that_asks_again_is_answered_from_the_cache(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
-        first = desk.send(asking())
-        desk.reply(long_log(1_000, 8))
+async def test_a_repeated_fetch_is_served_from_the_cache(tmp_path: Any) -> None:
+    async with serving(tmp_path) as served:
+        first = served.send(asking())
+        served.reply(long_log(1_000, 8))
         await first.answered.wait()
-        again = desk.send(asking())
-        desk.reply(long_log(1_000, 8))
+        again = served.send(asking())
+        served.reply(long_log(1_000, 8))
 
         assert again.frames == first.frames
 
 
 async def test_nothing_is_converted_for_a_broker_that_has_left(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
-        sent = desk.send(asking())
-        desk.reply(long_log(1_000, 1))
+    async with serving(tmp_path) as served:
+        sent = served.send(asking())
+        served.reply(long_log(1_000, 1))
         sent.call.connected = lambda: False
         await trio.testing.wait_all_tasks_blocked()
 
@@ -272,15 +276,15 @@ def may(error: ErrorCode = ErrorCode.none) -> raft.FetchSnapshotResponse:
 async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(
     tmp_path: Any, autojump_clock: trio.testing.MockClock
 ) -> None:
-    async with serving(tmp_path) as desk:
+    async with serving(tmp_path) as served:
         whole = b""
         while True:
             partition = attrs.evolve(asking_for_snapshot().topics[0].partitions[0], position=len(whole))
             topic = attrs.evolve(asking_for_snapshot().topics[0], partitions=(partition,))
-            sent = desk.send(attrs.evolve(asking_for_snapshot(), topics=(topic,), max_bytes=50))
-            request = desk.node.received[-1][0]
+            sent = served.send(attrs.evolve(asking_for_snapshot(), topics=(topic,), max_bytes=50))
+            request = served.node.received[-1][0]
             assert (request.replica, request.snapshot_id, request.position) == (BROKER, ID, 0)
-            desk.reply(may())
+            served.reply(may())
             await sent.answered.wait()
             part = sent.answer.topics[0].partitions[0]
             assert (part.error_code, part.position) == (ErrorCode.none, len(whole))
@@ -293,22 +297,22 @@ async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(
         )
 
 
-async def test_what_the_core_refuses_is_not_read(tmp_path: Any) -> None:
-    async with serving(tmp_path) as desk:
-        sent = desk.send(asking_for_snapshot())
-        desk.reply(may(ErrorCode.snapshot_not_found))
+async def test_a_snapshot_that_the_core_rejects_is_not_read(tmp_path: Any) -> None:
+    async with serving(tmp_path) as served:
+        sent = served.send(asking_for_snapshot())
+        served.reply(may(ErrorCode.snapshot_not_found))
         assert sent.answer.topics[0].partitions[0].error_code is ErrorCode.snapshot_not_found
-        assert desk.log.read == []
+        assert served.log.read == []
 
 
-async def test_a_position_outside_of_the_snapshot(
+async def test_a_position_outside_the_snapshot_gets_position_out_of_range(
     tmp_path: Any, autojump_clock: trio.testing.MockClock
 ) -> None:
     partition = attrs.evolve(asking_for_snapshot().topics[0].partitions[0], position=10**6)
     topic = attrs.evolve(asking_for_snapshot().topics[0], partitions=(partition,))
-    async with serving(tmp_path) as desk:
-        sent = desk.send(attrs.evolve(asking_for_snapshot(), topics=(topic,)))
-        desk.reply(may())
+    async with serving(tmp_path) as served:
+        sent = served.send(attrs.evolve(asking_for_snapshot(), topics=(topic,)))
+        served.reply(may())
         await sent.answered.wait()
         part = sent.answer.topics[0].partitions[0]
         assert (part.error_code, part.unaligned_records) == (ErrorCode.position_out_of_range, b"")

@@ -73,7 +73,7 @@ async def serving(log: CountingLog, directory: pathlib.Path) -> AsyncIterator[Re
         nursery.cancel_scope.cancel()
 
 
-async def test_it_holds_what_ours_holds(
+async def test_a_converted_snapshot_holds_the_records_of_the_original(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     async with serving(holding(ID), tmp_path) as reader:
@@ -94,7 +94,7 @@ async def test_it_holds_what_ours_holds(
     assert {one.epoch for one in found} == {3}
 
 
-async def test_parts_make_the_whole_and_it_is_made_once(
+async def test_a_snapshot_read_in_parts_is_complete_and_converted_once(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     log = holding(ID)
@@ -106,7 +106,7 @@ async def test_parts_make_the_whole_and_it_is_made_once(
     assert log.read == [ID]
 
 
-async def test_its_bytes_are_deterministic(
+async def test_snapshot_conversion_is_deterministic(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     made = []
@@ -116,7 +116,9 @@ async def test_its_bytes_are_deterministic(
     assert made[0] == made[1]
 
 
-async def test_what_is_not_there(tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock) -> None:
+async def test_an_unknown_snapshot_or_position_returns_no_bytes(
+    tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
+) -> None:
     async with serving(holding(ID), tmp_path) as reader:
         assert await reader.ask(point(9, 3)) == (0, b"")
         size, _ = await reader.ask()
@@ -124,7 +126,7 @@ async def test_what_is_not_there(tmp_path: pathlib.Path, autojump_clock: trio.te
         assert await reader.ask(position=-1) == (size, b"")
 
 
-async def test_nothing_is_left_in_the_directory(
+async def test_snapshot_conversion_leaves_no_files_behind(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     async with serving(holding(ID), tmp_path) as reader:
@@ -132,7 +134,7 @@ async def test_nothing_is_left_in_the_directory(
         assert os.listdir(tmp_path) == []
 
 
-async def test_those_that_were_read_last_are_kept(
+async def test_the_most_recently_read_conversions_are_kept(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     ids = [point(8, 3), point(20, 3), point(30, 4)]
@@ -144,7 +146,7 @@ async def test_those_that_were_read_last_are_kept(
     assert log.read == [*ids, ids[0]]
 
 
-async def test_one_that_is_large_is_made_in_slices(
+async def test_a_large_snapshot_is_converted_in_slices(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whoever else is on the loop has its turn: elections must not notice."""
@@ -160,7 +162,7 @@ async def test_one_that_is_large_is_made_in_slices(
 
 
 @pytest.mark.parametrize("fault", ["no room", "no file"])
-async def test_a_conversion_that_fails_is_answered_and_tried_again(
+async def test_a_failed_conversion_returns_no_bytes_and_is_retried(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock, fault: str
 ) -> None:
     log, directory = holding(ID), tmp_path / "log"

@@ -33,14 +33,14 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     quorum_samples,
 )
 from tests.metadata.server.metrics.page import declared_in
-from tests.paper.rig import KEYS, Bench
+from tests.paper.rig import KEYS, CoreRig
 
 
-def values(bench: Bench) -> dict[Family, object]:
+def values(rig: CoreRig) -> dict[Family, object]:
     """By family; of those with labels, by labels."""
     found: dict[Family, object] = {}
     labelled: defaultdict[Family, dict[tuple[str, ...], object]] = defaultdict(dict)
-    for sample in quorum_samples(bench.core, bench.now_ms):
+    for sample in quorum_samples(rig.core, rig.now_ms):
         assert sample.family in declared_in(quorum_metrics)
         assert len(sample.labels) == len(sample.family.labels)
         if sample.labels:
@@ -59,7 +59,7 @@ def directory(node: int) -> str:
 
 
 def test_before_anything_happens() -> None:
-    told = values(Bench())
+    told = values(CoreRig())
 
     assert told[ROLE] == "unattached"
     assert (told[VOTER], told[VOTERS], told[EPOCH], told[LEADER], told[VOTED]) == (1, 3, 3, -1, -1)
@@ -75,13 +75,13 @@ def test_every_role_is_a_state() -> None:
 
 
 def test_an_observer_is_no_voter() -> None:
-    assert values(Bench(me=4))[VOTER] == 0
+    assert values(CoreRig(me=4))[VOTER] == 0
 
 
 def test_an_election_won() -> None:
-    bench = Bench()
-    bench.become_leader()
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    told = values(rig)
 
     assert (told[ROLE], told[EPOCH], told[LEADER], told[VOTED]) == ("leader", 4, 1, 1)
     assert [told[one] for one in (PRE_VOTES, ELECTIONS_STARTED, ELECTIONS_WON, ELECTIONS_LOST)] == [
@@ -91,16 +91,16 @@ def test_an_election_won() -> None:
         0,
     ]
     assert (told[LOG_END_EPOCH], told[BATCHES]) == (4, 1)
-    assert told[RECORDS] == bench.core.log.end.offset - 10
+    assert told[RECORDS] == rig.core.log.end.offset - 10
 
 
 def test_an_election_lost() -> None:
-    bench = Bench()
-    bench.become_candidate()
-    while bench.role == "candidate":
-        bench.until_timeout()
-        bench.answer_votes()
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_candidate()
+    while rig.role == "candidate":
+        rig.until_timeout()
+        rig.answer_votes()
+    told = values(rig)
 
     assert (told[ELECTIONS_STARTED], told[ELECTIONS_WON], told[ELECTIONS_LOST]) == (1, 0, 1)
     assert told[PRE_VOTES] == 2
@@ -108,26 +108,26 @@ def test_an_election_lost() -> None:
 
 
 def test_a_leadership_that_ended() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.step(ResignRequested(bench.epoch, "a test"))
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.step(ResignRequested(rig.epoch, "a test"))
+    told = values(rig)
 
     assert (told[ROLE], told[LEADERSHIPS_ENDED], told[LEADER]) == ("resigned", 1, -1)
     assert OBSERVERS not in told
 
 
 def test_what_the_leader_knows_of_the_others() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    start = bench.core.log.end.offset
-    bench.fetch(2)
-    bench.now_ms += 300
-    bench.propose(5)
-    bench.flushed()
-    bench.fetch(4, offset=start, last_epoch=4)
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    start = rig.core.log.end.offset
+    rig.fetch(2)
+    rig.now_ms += 300
+    rig.propose(5)
+    rig.flushed()
+    rig.fetch(4, offset=start, last_epoch=4)
+    told = values(rig)
     voter = ("2", directory(2), "voter")
     observer = ("4", directory(4), "observer")
 
@@ -136,45 +136,45 @@ def test_what_the_leader_knows_of_the_others() -> None:
     assert told[OBSERVERS] == 1
     assert (told[LOG_END], told[FLUSHED_END], told[HIGH_WATERMARK]) == (start + 5, start + 5, start)
 
-    bench.fetch(2)
-    told = values(bench)
+    rig.fetch(2)
+    told = values(rig)
     assert told[REPLICA_LAG] == {voter: 0, observer: 5}
     assert told[HIGH_WATERMARK] == start + 5
 
 
 def test_an_observer_that_is_gone_is_forgotten_and_a_voter_is_not() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    bench.fetch(2)
-    bench.fetch(4)
-    bench.now_ms += 300_000
-    assert values(bench)[OBSERVERS] == 1
-    bench.now_ms += 1
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    rig.fetch(2)
+    rig.fetch(4)
+    rig.now_ms += 300_000
+    assert values(rig)[OBSERVERS] == 1
+    rig.now_ms += 1
+    told = values(rig)
 
     assert told[OBSERVERS] == 0
     assert told[REPLICA_SILENCE] == {("2", directory(2), "voter"): 300.001}
 
 
 def test_what_is_not_flushed_yet() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    end = bench.core.log.end.offset
-    bench.propose(7)
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    end = rig.core.log.end.offset
+    rig.propose(7)
+    told = values(rig)
 
     assert (told[LOG_END], told[FLUSHED_END], told[BATCHES]) == (end + 7, end, 2)
     assert told[RECORDS] == end + 7 - 10
 
 
 def test_a_snapshot() -> None:
-    bench = Bench()
-    bench.become_leader()
-    bench.flushed()
-    bench.fetch(2)
-    bench.step(SnapshotCreated(OffsetAndEpoch(Offset(10), Epoch(3))))
-    told = values(bench)
+    rig = CoreRig()
+    rig.become_leader()
+    rig.flushed()
+    rig.fetch(2)
+    rig.step(SnapshotCreated(OffsetAndEpoch(Offset(10), Epoch(3))))
+    told = values(rig)
 
     assert (told[SNAPSHOT_END], told[SNAPSHOT_EPOCH]) == (10, 3)

@@ -16,7 +16,7 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, Progress
 from quorate.metadata.server.queries.quorum_status import quorum_status
-from tests.paper.rig import KEYS, LOG, Bench, endpoint
+from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 WALL_MS = 1_700_000_000_000
 FIRST, SECOND = uuid.UUID(int=1), uuid.UUID(int=2)
@@ -24,30 +24,30 @@ FIRST, SECOND = uuid.UUID(int=1), uuid.UUID(int=2)
 
 def test_no_time_lies_in_the_future_wherever_the_wall_clock_stands_now() -> None:
     """`kafka-metadata-quorum describe --replication --human-readable` stops at a time after its own now."""
-    bench = Bench()
-    bench.become_leader()
-    bench.fetch(2)
-    fetched_at = bench.now_ms
+    rig = CoreRig()
+    rig.become_leader()
+    rig.fetch(2)
+    fetched_at = rig.now_ms
     now = fetched_at + 40
 
     for wall_ms in (WALL_MS, WALL_MS - 60_000):
-        status = quorum_status(bench.core, now, wall_ms)
+        status = quorum_status(rig.core, now, wall_ms)
         by_id = {voter.replica.id: voter for voter in status.voters}
-        assert by_id[bench.core.id].last_fetch_ms == wall_ms
+        assert by_id[rig.core.id].last_fetch_ms == wall_ms
         assert by_id[2].last_fetch_ms == wall_ms - 40  # type: ignore[index]
         assert by_id[3].last_fetch_ms == -1  # type: ignore[index]
 
 
 def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_reported_no_more() -> None:
-    bench = Bench()
-    bench.become_leader()
-    role = bench.core.role
+    rig = CoreRig()
+    rig.become_leader()
+    role = rig.core.role
     assert isinstance(role, Leader)
-    silent_since, now = bench.now_ms, bench.now_ms + bench.core.config.fetch_timeout_ms
+    silent_since, now = rig.now_ms, rig.now_ms + rig.core.config.fetch_timeout_ms
 
     def observers(*heard: tuple[ReplicaKey, int | None]) -> list[ReplicaKey]:
         role.progress = {key: Progress(key, last_fetch_ms=last_ms) for key, last_ms in heard}
-        return [one.replica for one in quorum_status(bench.core, now, WALL_MS).observers]
+        return [one.replica for one in quorum_status(rig.core, now, WALL_MS).observers]
 
     old_3 = attrs.evolve(KEYS[3], directory_id=KEYS[4].directory_id)
     assert observers((KEYS[3], now), (old_3, silent_since)) == []
@@ -57,52 +57,52 @@ def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_reported_no_more(
 
 
 def test_who_does_not_lead_knows_who_votes_and_names_a_leader_that_it_hears() -> None:
-    bench = Bench()
-    status = quorum_status(bench.core, bench.now_ms, WALL_MS)
+    rig = CoreRig()
+    status = quorum_status(rig.core, rig.now_ms, WALL_MS)
     assert (status.leads, status.leader_id, status.epoch) == (False, -1, 3)
     assert [voter.replica for voter in status.voters] == [KEYS[1], KEYS[2], KEYS[3]]
     assert status.endpoints[KEYS[2].id] == (endpoint(2),)
 
-    bench.receive(BeginQuorumEpochRequest(epoch=bench.epoch, leader_id=KEYS[2].id, voter=KEYS[1]))
-    assert quorum_status(bench.core, bench.now_ms, WALL_MS).leader_id == 2
-    late = bench.now_ms + bench.core.config.fetch_timeout_ms
-    assert quorum_status(bench.core, late, WALL_MS).leader_id == -1
+    rig.receive(BeginQuorumEpochRequest(epoch=rig.epoch, leader_id=KEYS[2].id, voter=KEYS[1]))
+    assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == 2
+    late = rig.now_ms + rig.core.config.fetch_timeout_ms
+    assert quorum_status(rig.core, late, WALL_MS).leader_id == -1
 
 
 def test_a_leader_that_only_the_disk_remembers_is_not_named() -> None:
     """An old voter of a quorum that was recovered without it would speak for a quorum that is no more."""
-    bench = Bench(election=ElectionState(LOG.epoch, KEYS[2].id))
-    assert isinstance(bench.core.role, Follower)
-    assert quorum_status(bench.core, bench.now_ms, WALL_MS).leader_id == -1
-    (asked, _), *_ = bench.sent(FetchRequest)
+    rig = CoreRig(election=ElectionState(LOG.epoch, KEYS[2].id))
+    assert isinstance(rig.core.role, Follower)
+    assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == -1
+    (asked, _), *_ = rig.sent(FetchRequest)
     answer = FetchResponse(leader=LeaderAndEpoch(LOG.epoch, KEYS[2].id))
-    bench.step(ResponseReceived(asked.correlation, answer))
-    assert quorum_status(bench.core, bench.now_ms, WALL_MS).leader_id == 2
+    rig.step(ResponseReceived(asked.correlation, answer))
+    assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == 2
 
-    while bench.role != "prospective":  # it is missed
-        bench.until_timeout()
-    while bench.role == "prospective":  # nobody answers, so it is followed again
-        bench.until_timeout()
-    assert isinstance(bench.core.role, Follower)
-    assert quorum_status(bench.core, bench.now_ms, WALL_MS).leader_id == -1
+    while rig.role != "prospective":  # it is missed
+        rig.until_timeout()
+    while rig.role == "prospective":  # nobody answers, so it is followed again
+        rig.until_timeout()
+    assert isinstance(rig.core.role, Follower)
+    assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == -1
 
 
 def test_a_copied_voter_says_why_it_takes_no_part() -> None:
-    bench = Bench()
-    assert quorum_status(bench.core, bench.now_ms, WALL_MS).remarks == ()
+    rig = CoreRig()
+    assert quorum_status(rig.core, rig.now_ms, WALL_MS).remarks == ()
 
-    bench.core.twin.found_at = endpoint(1)
-    (remark,) = quorum_status(bench.core, bench.now_ms, WALL_MS).remarks
+    rig.core.twin.found_at = endpoint(1)
+    (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks
     assert remark.startswith(f"Controller 1 takes no part: another process at {endpoint(1)} is")
 
 
 def test_the_original_of_a_copy_names_it_as_long_as_it_is_heard() -> None:
-    copy = Bench(endpoints=(endpoint(5),), incarnation_id=FIRST)
+    copy = CoreRig(endpoints=(endpoint(5),), incarnation_id=FIRST)
     copy.find(KEYS[1], endpoint(1), incarnation_id=SECOND)
     ((told, request),) = copy.sent(UpdateVoterRequest)
     assert told.peer.endpoint == endpoint(1)
 
-    original = Bench(incarnation_id=SECOND)
+    original = CoreRig(incarnation_id=SECOND)
     original.lose(endpoint(1))
     original.become_leader()
     original.receive(request)
@@ -118,11 +118,11 @@ def test_the_original_of_a_copy_names_it_as_long_as_it_is_heard() -> None:
 
 
 def test_a_node_reports_its_full_disk_in_every_role() -> None:
-    leader, other = Bench(), Bench()
+    leader, other = CoreRig(), CoreRig()
     leader.become_leader()
-    for bench, effect in ((leader, "refuses writes"), (other, "fetches no records")):
-        assert quorum_status(bench.core, bench.now_ms, WALL_MS).remarks == ()
-        bench.core.disk_low = True
-        (remark,) = quorum_status(bench.core, bench.now_ms, WALL_MS).remarks
-        assert f"The disk of node {bench.core.id} is almost full" in remark
+    for rig, effect in ((leader, "refuses writes"), (other, "fetches no records")):
+        assert quorum_status(rig.core, rig.now_ms, WALL_MS).remarks == ()
+        rig.core.disk_low = True
+        (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks
+        assert f"The disk of node {rig.core.id} is almost full" in remark
         assert effect in remark
