@@ -138,7 +138,7 @@ class _Broker:
         )
         self._machine = BrokerMachine(publish=publishers.publish, leader_changed=self._leader_changed)
         self._parts: Assembled = assemble(
-            config, directory, self._machine, is_controller=False, rng=rng, login=login
+            config.quorum, directory, self._machine, is_controller=False, rng=rng, login=login
         )
         self._server = BrokerServer(
             config=config,

@@ -115,7 +115,7 @@ async def _run(
     active = _active(config, directory.meta.cluster_id, rng, policies)
     machine = ControllerMachine(active, wall_ms=wall_ms)
     parts = assemble(
-        config,
+        config.quorum,
         directory,
         machine,
         is_controller=True,

@@ -1,7 +1,7 @@
 """The request handler of a controller: passes each kind of request to its part (shell).
 
 every request                    is authorized first, also the one inside an Envelope
-Raft requests                    to the node, as flat messages; `kafka_brokers.service` serves the log in Kafka's form
+Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's form
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)
 writes, registrations            to the active controller, which answers when their records are committed
 reads                            from the committed image: the active controller first confirms its leadership, so its
@@ -11,35 +11,28 @@ reads                            from the committed image: the active controller
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-import attrs
-
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.state_machine import ControllerMachine
-from quorate.metadata.clock import wall_ms
-from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import ZERO_UUID, NodeId, ReplicaKey
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.request import Call, answer_read, handle_envelope
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
-from quorate.metadata.raft.core.messages import FetchResponse, Response
-from quorate.metadata.raft.disk.disk_speed import overdue
-from quorate.metadata.raft.fetch_codec import AnswerWriter
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
-from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.service import RAFT_REQUESTS
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
-from quorate.metadata.server.queries.api_versions import Speaker, answer_api_versions
+from quorate.metadata.server.queries.api_versions import answer_api_versions
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.large_queries import SlowReads
-from quorate.metadata.server.queries.quorum import answer_describe_quorum
-from quorate.metadata.server.queries.quorum_status import observers_heard, quorum_status
 from quorate.metadata.server.queries.service import SAME_EVERYWHERE, ImageReads, Reader
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
+from quorate.metadata.server.quorum_service import QuorumService
 from quorate.metadata.server.shared_ids import (
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
@@ -54,16 +47,6 @@ if TYPE_CHECKING:
 _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 """Half a heartbeat interval: a later response would overlap with the next heartbeat (as in Kafka)."""
 
-_RAFT_REQUESTS: Final = (
-    raft.VoteRequest,
-    raft.BeginQuorumEpochRequest,
-    raft.EndQuorumEpochRequest,
-    raft.FetchRequest,
-    raft.FetchSnapshotRequest,
-    raft.AddRaftVoterRequest,
-    raft.RemoveRaftVoterRequest,
-    raft.UpdateRaftVoterRequest,
-)
 _NEEDS_NO_ROOM: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
 """Accepted on a full disk too: a rejection would fence living brokers and save almost no space."""
 
@@ -73,32 +56,6 @@ _NAMING_NO_CONTROLLER: Final = (
     *SAME_EVERYWHERE,
 )
 """Reads whose response does not name the active controller: a client could not recognise a stale one."""
-
-
-class _FetchAnswers:
-    """Encodes equal Fetch responses once: followers with the same log end offset get the same one."""
-
-    def __init__(self) -> None:
-        self._writer = AnswerWriter()
-        self._last: tuple[FetchResponse, int, bytes] | None = None
-
-    def answer(self, call: Call, response: FetchResponse) -> None:
-        if self._last is not None:
-            known, version, alike = self._last
-            # The high watermark first: most responses differ in it.
-            if (
-                known.high_watermark == response.high_watermark
-                and version == call.api_version
-                and known == response
-            ):
-                call.answer_alike(response, alike)
-                return
-        frame = self._writer.write(response, call.api_version, call.correlation_id)
-        if frame is None:
-            frame = call.answer(response_to_wire(response))
-        else:
-            call.answer_written(response, frame)
-        self._last = None if frame is None else (response, call.api_version, frame)
 
 
 class ControllerServer:
@@ -122,7 +79,8 @@ class ControllerServer:
         self._cluster_id = cluster_id
         self._gate = RequestAuthorizer(config.authorizer, lambda: machine.caught_up_image, at_controller=True)
         self._migration_requests = migration_requests
-        self._fetched = _FetchAnswers()
+        self._quorum = QuorumService(node, lambda: self._shared_ids().values())
+        self._raft = self._quorum.raft
         describing = DescribingNode(
             node_id=config.node_id,
             static=config.static,
@@ -142,37 +100,30 @@ class ControllerServer:
         )
         of_migration = () if migration_requests is None else (migration.SteerMigrationRequest,)
         kinds: tuple[Any, ...] = (
-            *_RAFT_REQUESTS,
+            *RAFT_REQUESTS,
             envelope.EnvelopeRequest,
             *HANDLERS,
             *self._reads.kinds,
             *of_migration,
         )
         self.serves = frozenset(kind.api_key for kind in kinds)
-        own = node.core.config
-        self._speaker = Speaker(
-            replica_id=own.replica.id,
-            replica_directory_id=own.replica.directory_id or ZERO_UUID,
-            incarnation_id=own.incarnation_id or ZERO_UUID,
-            quorum_name=node.core.quorum_name,
-        )
 
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
     ) -> cluster.ApiVersionsResponse:
-        return answer_api_versions(
+        response = answer_api_versions(
             self._machine.image,
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
-            speaker=self._speaker,
         )
+        return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
         if not self._gate.admits(call):
             return
         request = call.request
         if call.raft_message is not None:
-            self._to_quorum(call)
+            self._raft.handle(call)
         elif not call.forwarded and is_about_loggers(request):
             permits = self._gate.permits(call)
             answer_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits))
@@ -182,8 +133,8 @@ class ControllerServer:
             self._kafka.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest) and (why := self._broker_with(request.voter_id)):
             call.reject(ErrorCode.invalid_request, why)
-        elif isinstance(request, _RAFT_REQUESTS):
-            self._to_quorum(call)
+        elif isinstance(request, RAFT_REQUESTS):
+            self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):
             handle_envelope(call, self.serves, lambda: self._machine.image.offset, self.handle)
         elif isinstance(request, migration.SteerMigrationRequest):
@@ -192,31 +143,12 @@ class ControllerServer:
         else:
             self._read(call)
 
-    def _to_quorum(self, call: Call) -> None:
-        def answer(response: Response | None) -> None:
-            try:  # as `Call.guard`, without its cost for every Fetch
-                if response is None:
-                    call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {self._cluster_id}")
-                elif isinstance(response, FetchResponse):
-                    self._fetched.answer(call, response)
-                else:
-                    call.answer(response_to_wire(response))
-            except Exception as error:  # noqa: BLE001  `fail` decides
-                call.fail(error)
-
-        try:
-            message = call.raft_message or request_from_wire(call.request)
-        except RequestRejected as refusal:
-            call.reject(refusal.code, refusal.message)
-        else:
-            self._node.receive(message, call.request.cluster_id, answer)
-
     # ---- one space of ids ----------------------------------------------------------------------------
 
     def _observers(self) -> frozenset[ReplicaKey]:
         """Without Apache Kafka's brokers, which are recognised by the form of their Fetch: its directory id need not be
         one that they register."""
-        return observers_heard(self._node.core, self._node.now_ms()) - self._kafka.brokers
+        return self._quorum.live_observers() - self._kafka.brokers
 
     def _broker_with(self, node_id: int) -> str | None:
         """Why a controller with this id may not become a voter. The Raft core does not know brokers.
@@ -234,7 +166,7 @@ class ControllerServer:
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
-        seen = self._node.flushes.speed.observed(self._node.flush_overdue_ms)
+        seen = self._quorum.observed_disk()
         if self._node.core.leads:
             seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
@@ -313,10 +245,4 @@ class ControllerServer:
         )
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
-        status = quorum_status(self._node.core, self._node.now_ms(), wall_ms())
-        remarks = [*status.remarks, *(self._shared_ids().values() if status.leads else ())]
-        if (waited_ms := self._node.flush_overdue_ms) is not None:
-            remarks.append(f"controller {self._node.core.id} has a stalled disk: {overdue(waited_ms)}")
-        if self._node.is_stalled and status.leads:
-            status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
-        return answer_describe_quorum(attrs.evolve(status, remarks=tuple(remarks)), call.request)
+        return self._quorum.describe_quorum(call.request)

@@ -43,6 +43,7 @@ from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
 from quorate.metadata.server.node_certificates import NodeCertificates
 
@@ -162,7 +163,7 @@ def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirec
 
 
 def assemble(
-    config: NodeConfig,
+    config: QuorumSettings,
     directory: OpenDirectory,
     machine: StateMachine,
     *,
@@ -179,7 +180,7 @@ def assemble(
         cluster_id=meta.cluster_id,
         recovery_id=meta.recovery_id,
         incarnation_id=random_uuid(rng),
-        listener=config.controller_listener_names[0],
+        listener=config.listener_name,
         endpoints=endpoints,
         kraft_versions=(SUPPORTED[KRAFT_VERSION].lowest, SUPPORTED[KRAFT_VERSION].highest),
         bootstrap=config.bootstrap_endpoints,
@@ -220,7 +221,7 @@ def assemble(
     return Assembled(directory=directory, node=node, links=links, login=login)
 
 
-def _image_cache(config: NodeConfig, directory: OpenDirectory) -> ImageCache:
+def _image_cache(config: QuorumSettings, directory: OpenDirectory) -> ImageCache:
     meta = directory.meta
     owner = f"{quorum_name(meta.cluster_id, meta.recovery_id)} in {uuid_to_text(meta.directory_id)}"
     return ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)

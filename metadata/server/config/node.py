@@ -55,6 +55,7 @@ from quorate.metadata.server.access.authorizer import (
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
+from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.settings import (
     Reader,
     SettingsWarning,
@@ -370,6 +371,13 @@ class NodeConfig:
         """Where the quorum is found, on the first controller listener."""
         name = self.controller_listener_names[0]
         return tuple(Endpoint(name, server.host, server.port) for server in self.bootstrap_servers)
+
+    @property
+    def quorum(self) -> QuorumSettings:
+        """The part that the Raft node needs."""
+        same = attrs.fields_dict(QuorumSettings).keys() - {"listener_name"}
+        values = {name: getattr(self, name) for name in same}
+        return QuorumSettings(listener_name=self.controller_listener_names[0], **values)
 
 
 def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:

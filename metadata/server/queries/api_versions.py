@@ -4,10 +4,7 @@ A broker shows of each API that it only forwards the versions that the active co
 lacks is hidden. Before a controller has been reached it shows its own.
 """
 
-import uuid
 from collections.abc import Iterable, Iterator
-
-import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
@@ -22,29 +19,17 @@ from quorate.metadata.protocol.table import APIS, offered
 from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
 
 
-@attrs.frozen(kw_only=True)
-class Speaker:
-    """Who answers, in the words of the answer."""
-
-    replica_id: int
-    replica_directory_id: uuid.UUID
-    incarnation_id: uuid.UUID
-    quorum_name: str
-
-
 def answer_api_versions(
     image: MetadataImage,
     keys: Iterable[int],
     *,
     kraft_version: int,
-    speaker: Speaker | None = None,
     controller: ApiVersionsResponse | None = None,
 ) -> ApiVersionsResponse:
     """For a service that serves these APIs.
 
-    `kraft_version` is finalized by the quorum and not in the image. `speaker`: which replica of the metadata log this
-    is. `controller`: what the active controller says
-    of itself, where forwardable APIs are forwarded to it.
+    `kraft_version` is finalized by the quorum and not in the image. `controller`: the active controller's own
+    response, if this node forwards requests to it.
     """
     versions = offered(keys)
     if controller is not None:
@@ -57,7 +42,6 @@ def answer_api_versions(
         ),
         finalized_features_epoch=image.offset,
         finalized_features=_finalized(image, kraft_version),
-        **({} if speaker is None else attrs.asdict(speaker)),
     )
 
 

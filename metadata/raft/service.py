@@ -1,0 +1,115 @@
+"""Serves Raft's requests: passes each call of a listener to the node, and sends the node's response (shell).
+
+A `Listener` with a `RaftService` is all that a replica needs to be reached by its peers. A server with more APIs keeps
+one inside its own service, and calls `handle` for Raft's requests.
+"""
+
+from typing import Final
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.network.request import Call
+from quorate.metadata.protocol import raft
+from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, SupportedFeatureKey
+from quorate.metadata.protocol.table import offered
+from quorate.metadata.raft.core.messages import FetchResponse, Response
+from quorate.metadata.raft.fetch_codec import AnswerWriter
+from quorate.metadata.raft.messages_codec import KRAFT_VERSION, request_from_wire, response_to_wire
+from quorate.metadata.raft.node import RaftNode
+
+RAFT_REQUESTS: Final = (
+    raft.VoteRequest,
+    raft.BeginQuorumEpochRequest,
+    raft.EndQuorumEpochRequest,
+    raft.FetchRequest,
+    raft.FetchSnapshotRequest,
+    raft.AddRaftVoterRequest,
+    raft.RemoveRaftVoterRequest,
+    raft.UpdateRaftVoterRequest,
+)
+
+
+class RaftService:
+    """A `request.Service` for `RAFT_REQUESTS`. It authorizes nobody: that is left to the server around it."""
+
+    def __init__(self, node: RaftNode) -> None:
+        self._node = node
+        self._config = node.core.config
+        self._quorum_name = node.core.quorum_name
+        self._fetch_responses = _FetchResponses()
+        self.serves = frozenset(kind.api_key for kind in RAFT_REQUESTS)
+
+    def api_versions(
+        self, listener_name: str, request: ApiVersionsRequest | None = None
+    ) -> ApiVersionsResponse:
+        """The leader reads the range of kraft.version from this response before it adds a voter (KIP-853)."""
+        lowest, highest = self._config.kraft_versions
+        return self.with_identity(
+            ApiVersionsResponse(
+                api_keys=offered((*self.serves, ApiVersionsRequest.api_key)),
+                supported_features=(
+                    SupportedFeatureKey(name=KRAFT_VERSION, min_version=lowest, max_version=highest),
+                ),
+            )
+        )
+
+    def with_identity(self, response: ApiVersionsResponse) -> ApiVersionsResponse:
+        """Adds the fields from which a peer learns which replica of which log it has reached."""
+        return attrs.evolve(
+            response,
+            replica_id=self._config.replica.id,
+            replica_directory_id=self._config.replica.directory_id or ZERO_UUID,
+            incarnation_id=self._config.incarnation_id or ZERO_UUID,
+            quorum_name=self._quorum_name,
+        )
+
+    def handle(self, call: Call) -> None:
+        """Passes one of `RAFT_REQUESTS` to the node."""
+
+        def respond(response: Response | None) -> None:
+            try:  # as `Call.guard`, without its cost for every Fetch
+                if response is None:
+                    call.reject(
+                        ErrorCode.inconsistent_cluster_id, f"this is cluster {self._config.cluster_id}"
+                    )
+                elif isinstance(response, FetchResponse):
+                    self._fetch_responses.send(call, response)
+                else:
+                    call.answer(response_to_wire(response))
+            except Exception as error:  # noqa: BLE001  `fail` decides
+                call.fail(error)
+
+        try:
+            message = call.raft_message or request_from_wire(call.request)
+        except RequestRejected as rejection:
+            call.reject(rejection.code, rejection.message)
+        else:
+            self._node.receive(message, call.request.cluster_id, respond)
+
+
+class _FetchResponses:
+    """Encodes equal Fetch responses once: followers with the same log end offset get the same one."""
+
+    def __init__(self) -> None:
+        self._writer = AnswerWriter()
+        self._last: tuple[FetchResponse, int, bytes] | None = None
+
+    def send(self, call: Call, response: FetchResponse) -> None:
+        if self._last is not None:
+            known, version, alike = self._last
+            # The high watermark first: most responses differ in it.
+            if (
+                known.high_watermark == response.high_watermark
+                and version == call.api_version
+                and known == response
+            ):
+                call.answer_alike(response, alike)
+                return
+        frame = self._writer.write(response, call.api_version, call.correlation_id)
+        if frame is None:
+            frame = call.answer(response_to_wire(response))
+        else:
+            call.answer_written(response, frame)
+        self._last = None if frame is None else (response, call.api_version, frame)

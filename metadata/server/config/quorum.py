@@ -1,0 +1,33 @@
+"""The settings that a Raft node needs, whatever its log holds and whichever file they were read from."""
+
+import pathlib
+
+import attrs
+
+from quorate.metadata.ids import Endpoint, NodeId
+
+
+@attrs.frozen(kw_only=True)
+class QuorumSettings:
+    """`NodeConfig` documents the fields of the same names."""
+
+    node_id: NodeId
+    listener_name: str
+    """The listener on which the voters are reached."""
+    bootstrap_endpoints: tuple[Endpoint, ...]
+    metadata_log_dir: pathlib.Path
+
+    election_timeout_ms: int
+    fetch_timeout_ms: int
+    election_backoff_max_ms: int
+    request_timeout_ms: int
+    retry_backoff_ms: int
+    fetch_max_bytes: int
+    fetch_snapshot_max_bytes: int
+
+    snapshot_after_bytes: int
+    snapshot_interval_ms: int
+    retention_bytes: int
+    retention_ms: int
+    free_space_floor_bytes: int
+    slow_flush_ms: int

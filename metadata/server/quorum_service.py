@@ -1,0 +1,43 @@
+"""What every server on this Raft offers, whatever its log holds: Raft's requests and DescribeQuorum (shell)."""
+
+from collections.abc import Callable, Iterable
+
+import attrs
+
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.protocol.raft import DescribeQuorumRequest, DescribeQuorumResponse
+from quorate.metadata.raft.disk.disk_speed import overdue
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.service import RaftService
+from quorate.metadata.server.queries.quorum import answer_describe_quorum
+from quorate.metadata.server.queries.quorum_status import observers_heard, quorum_status
+
+
+class QuorumService:
+    """A part of a server's `request.Service`. The server authorizes each call and decides when it may be served."""
+
+    def __init__(self, node: RaftNode, leader_remarks: Callable[[], Iterable[str]] = tuple) -> None:
+        """`leader_remarks`: problems that the leader's state machine knows of, for DescribeQuorum."""
+        self.raft = RaftService(node)
+        self._node = node
+        self._leader_remarks = leader_remarks
+
+    def describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
+        """A leader with a stalled disk does not call itself the leader: the quorum has continued without it."""
+        node = self._node
+        status = quorum_status(node.core, node.now_ms(), wall_ms())
+        remarks = [*status.remarks, *(self._leader_remarks() if status.leads else ())]
+        if (waited_ms := node.flush_overdue_ms) is not None:
+            remarks.append(f"controller {node.core.id} has a stalled disk: {overdue(waited_ms)}")
+        if node.is_stalled and status.leads:
+            status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
+        return answer_describe_quorum(attrs.evolve(status, remarks=tuple(remarks)), request)
+
+    def live_observers(self) -> frozenset[ReplicaKey]:
+        """The observers that fetched from this leader within the fetch timeout; none on other replicas."""
+        return observers_heard(self._node.core, self._node.now_ms())
+
+    def observed_disk(self) -> dict[str, str]:
+        """The speed of this node's disk, as the configs that `quorum status` asks for."""
+        return self._node.flushes.speed.observed(self._node.flush_overdue_ms)
