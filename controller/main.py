@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import structlog
 import trio
@@ -31,7 +31,7 @@ from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.directory import OpenDirectory
-from quorate.metadata.records import features
+from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.queries.large_queries import SlowReads
@@ -126,7 +126,8 @@ async def _run(
     )
     machine.node = parts.node
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
-    active.step(BootstrapRead(directory.bootstrap), now_ms())
+    # A foreign record among them fails when it is replayed.
+    active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     slow = SlowReads()
     snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
     kafka = KafkaServing(parts.node, snapshots, parts.cluster_id)

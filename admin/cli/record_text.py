@@ -16,8 +16,7 @@ import attrs
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records import (
-    CONTROL_RECORDS,
-    DATA_RECORDS,
+    ALL_RECORDS,
     UNCHANGED,
     AnyRecord,
     ConfigRecord,
@@ -41,8 +40,7 @@ def type_name(record: AnyRecord | type[AnyRecord]) -> str:
 
 def type_names() -> list[str]:
     """All record types of logs and snapshots."""
-    kinds: list[type[Any]] = [*DATA_RECORDS.values(), *CONTROL_RECORDS.values()]
-    return sorted(map(type_name, kinds))
+    return sorted(map(type_name, ALL_RECORDS))
 
 
 def record_document(record: AnyRecord) -> dict[str, Any]:

@@ -35,7 +35,7 @@ from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_direc
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import occupants
 from quorate.metadata.records import UserScramCredentialRecord
-from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features
+from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
 from quorate.metadata.server.config.files import read
 
 Role = Literal["controller", "broker"]
@@ -286,6 +286,7 @@ def format_spare(node: NodeFiles, cluster_id: str, rng: random.Random) -> None:
             listener=_CONTROLLER_LISTENER,
             is_controller=True,
             quorum=Quorum.NONE,
+            first_records=format_records(),
         ),
         rng,
     )
@@ -414,8 +415,6 @@ def _format(
         is_controller=is_controller,
         quorum=Quorum.INITIAL_CONTROLLERS if is_controller else Quorum.NONE,
         initial=voters,
-        metadata_version=metadata_version,
-        other_features=tuple(default_features(metadata_version).items()),
-        credentials=credentials,
+        first_records=(*format_records(metadata_version, default_features(metadata_version)), *credentials),
     )
     format_directory(plan, rng)

@@ -15,7 +15,7 @@ from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.topics import TopicImage
-from quorate.metadata.records.features import KRAFT_VERSION
+from quorate.metadata.records.control import KRAFT_VERSION
 
 T = TypeVar("T")
 

@@ -26,7 +26,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
-from quorate.metadata.raft.log.directory import KRAFT_VERSIONS, DirectoryInfo
+from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.history import quorum_records
 from quorate.metadata.raft.log.identity import MetaProperties
@@ -42,6 +42,7 @@ from quorate.metadata.raft.log.recovery import RecoveryReport, TornTail
 from quorate.metadata.records import Voter, kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.records.control import KRAFT_VERSIONS
 
 PARTITION: Final = f"{METADATA_TOPIC}-0"
 

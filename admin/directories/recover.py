@@ -33,11 +33,12 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity, Failure
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.core.voters import VoterSet
-from quorate.metadata.raft.log.directory import KRAFT_VERSIONS, DirectoryInfo
+from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import QuorumRecoveryRecord, Voter
+from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT
 
 RECOVER: Final = "recover"

@@ -30,8 +30,8 @@ from quorate.metadata.protocol.features import (
     UpdateFeaturesResponse,
 )
 from quorate.metadata.records import AnyDataRecord, FeatureLevelRecord, VersionRange
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
-    KRAFT_VERSION,
     METADATA_VERSION,
     METADATA_VERSIONS,
     NEEDED_METADATA_VERSION,

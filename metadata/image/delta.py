@@ -101,7 +101,9 @@ class MetadataDelta:
         """
         interpret = _INTERPRETERS.get(type(record))
         if interpret is None:
-            raise ReplayError(_at(offset, f"{type(record).__name__} never reaches the image"))
+            raise ReplayError(
+                _at(offset, f"the metadata image cannot replay a record of type {type(record).__name__}")
+            )
         try:
             interpret(self, record)
         except ReplayError as e:

@@ -9,12 +9,8 @@ from immutables import Map
 from quorate.metadata.image.patch import patched
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records import ClientQuotaRecord, FeatureLevelRecord, ProducerIdsRecord, QuotaEntity
-from quorate.metadata.records.features import (
-    KRAFT_VERSION,
-    LOWEST_METADATA_VERSION,
-    METADATA_VERSION,
-    METADATA_VERSIONS,
-)
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import LOWEST_METADATA_VERSION, METADATA_VERSION, METADATA_VERSIONS
 
 
 @attrs.frozen

@@ -35,7 +35,8 @@ from quorate.metadata.raft.core.messages import (
     VersionsResponse,
 )
 from quorate.metadata.raft.fetch_codec import FetchCodec
-from quorate.metadata.raft.messages_codec import KRAFT_VERSION, request_to_wire, response_from_wire
+from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
+from quorate.metadata.records.control import KRAFT_VERSION
 
 _FAILURES: Final = {
     FailureKind.REFUSED: PeerFailure.REFUSED,

@@ -16,8 +16,9 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsRes
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import FetchResponse, Response
 from quorate.metadata.raft.fetch_codec import AnswerWriter
-from quorate.metadata.raft.messages_codec import KRAFT_VERSION, request_from_wire, response_to_wire
+from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.records.control import KRAFT_VERSION
 
 RAFT_REQUESTS: Final = (
     raft.VoteRequest,

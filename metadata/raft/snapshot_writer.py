@@ -21,9 +21,10 @@ from quorate.metadata.raft.core.snapshots import SnapshotSchedule, max_snapshot_
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import AnyRecord, KRaftVersionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords
+from quorate.metadata.records.control import KRaftVersionRecord
+from quorate.metadata.records.declare import Record
 from quorate.metadata.slices import Slices
 
 _REST: Final = 24
@@ -43,7 +44,7 @@ class SnapshotSource:
     snapshot_id: OffsetAndEpoch
     append_time_ms: int
     """Wall clock, of the last batch in the image."""
-    records: Iterator[AnyRecord | EncodedRecords]
+    records: Iterator[Record | EncodedRecords]
     image: MetadataImage | None = None
 
     @classmethod

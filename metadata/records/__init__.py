@@ -1,8 +1,11 @@
 """Every record of the metadata log, each declared once: KRaft's names, numbers, versions and fields (pure).
 
-The modules by subject: `topics`, `nodes`, `settings`, `security`,
-`flow`, `migration`, `recovery`, `control`; `declare` holds the language they are written in. No bytes (see `codec`,
-`kafka_format`), no meaning (see `image.delta`), no choice of versions (see `features`).
+The declarations are in `topics`, `nodes`, `settings`, `security`, `flow`, `migration`, `recovery`, `control` and
+`opaque`, written with `declare`. `codec` and `kafka_format` encode them, `features` chooses their versions, and
+`image.delta` replays them.
+
+This module lists Kafka's data records, so `metadata/raft` does not import it. Raft imports `declare`, `control`,
+`batch`, `batching` and `codec`.
 """
 
 from collections.abc import Mapping
@@ -39,6 +42,7 @@ from quorate.metadata.records.nodes import (
     UnregisterBrokerRecord,
     UnregisterControllerRecord,
 )
+from quorate.metadata.records.opaque import OpaqueRecord
 from quorate.metadata.records.recovery import QuorumRecoveryRecord
 from quorate.metadata.records.security import (
     AccessControlEntryRecord,
@@ -100,7 +104,7 @@ AnyDataRecord: TypeAlias = (
 AnyControlRecord: TypeAlias = (
     LeaderChangeRecord | SnapshotHeaderRecord | SnapshotFooterRecord | KRaftVersionRecord | VotersRecord
 )
-AnyRecord: TypeAlias = AnyDataRecord | AnyControlRecord
+AnyRecord: TypeAlias = AnyDataRecord | AnyControlRecord | OpaqueRecord
 """Any record, as a union: a `match` over it can end with `assert_never`."""
 
 DATA_RECORDS: Final[Mapping[int, type[DataRecord]]] = {c.api_key: c for c in get_args(AnyDataRecord)}
@@ -109,8 +113,11 @@ CONTROL_RECORDS: Final[Mapping[int, type[ControlRecord]]] = {
     c.control_type: c for c in get_args(AnyControlRecord)
 }
 """Every control record by Kafka's control type."""
+ALL_RECORDS: Final[tuple[type[AnyRecord], ...]] = get_args(AnyRecord)
+"""Every record that a log or a snapshot can hold."""
 
 __all__ = [
+    "ALL_RECORDS",
     "CONTROL_RECORDS",
     "DATA_RECORDS",
     "NO_LEADER",
@@ -142,6 +149,7 @@ __all__ = [
     "MigrationOrderRecord",
     "MigrationState",
     "NoOpRecord",
+    "OpaqueRecord",
     "PartitionChangeRecord",
     "PartitionRecord",
     "ProducerIdsRecord",

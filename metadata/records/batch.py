@@ -19,7 +19,7 @@ from crc32c import crc32c
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.records import AnyRecord, VotersRecord
+from quorate.metadata.records import AnyRecord, Record, VotersRecord
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
 from quorate.metadata.values import value_class
 
@@ -94,14 +94,14 @@ class RecordBatch:
             self._check_voters(found)
         return found
 
-    def _check_voters(self, records: Sequence[AnyRecord]) -> None:
+    def _check_voters(self, records: Sequence[Record]) -> None:
         for record in records:
             if isinstance(record, VotersRecord) and len({one.voter_id for one in record.voters}) < len(
                 record.voters
             ):
                 raise MalformedRecord(f"the batch at {self.base_offset} names a voter twice")
 
-    def _misplaced(self, records: Sequence[AnyRecord]) -> MalformedRecord:
+    def _misplaced(self, records: Sequence[Record]) -> MalformedRecord:
         index, record = next(
             (index, record)
             for index, record in enumerate(records)
@@ -116,7 +116,7 @@ class RecordBatch:
     @classmethod
     def seal(
         cls,
-        records: Sequence[AnyRecord],
+        records: Sequence[Record],
         *,
         base_offset: Offset,
         epoch: Epoch,

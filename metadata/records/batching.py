@@ -11,7 +11,7 @@ from uuid import UUID
 import attrs
 
 from quorate.metadata.ids import Epoch, Offset
-from quorate.metadata.records import AnyRecord
+from quorate.metadata.records import Record
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 
@@ -46,7 +46,7 @@ LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
 
 
 def cut_into_batches(
-    records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit
+    records: Iterable[Record | EncodedRecords], limit: BatchLimit
 ) -> Iterator[EncodedRecords]:
     """The records in their order, encoded, in as few batches as the limit allows. It reads one record ahead.
 
@@ -68,7 +68,7 @@ def cut_into_batches(
         yield EncodedRecords(count, b"".join(pieces))
 
 
-def _pieces(records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit) -> Iterator[tuple[int, bytes]]:
+def _pieces(records: Iterable[Record | EncodedRecords], limit: BatchLimit) -> Iterator[tuple[int, bytes]]:
     for record in records:
         if not isinstance(record, EncodedRecords):
             yield 1, encode_records((record,))
@@ -78,7 +78,7 @@ def _pieces(records: Iterable[AnyRecord | EncodedRecords], limit: BatchLimit) ->
             yield from _pieces(decode_payload(record.payload), limit)
 
 
-def whole_or_cut(records: Sequence[AnyRecord]) -> Iterable[EncodedRecords]:
+def whole_or_cut(records: Sequence[Record]) -> Iterable[EncodedRecords]:
     """One batch if the records fit one, else several."""
     data = encode_records(records)
     if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
@@ -116,7 +116,7 @@ def sealed(
         yield batch
 
 
-def are_one_batch(records: Sequence[AnyRecord]) -> bool:
+def are_one_batch(records: Sequence[Record]) -> bool:
     """Whether these records fit one batch. It encodes them."""
     size = len(encode_records(records))
     return fits_one_batch(len(records), size, kafka_size(records, size))
@@ -127,7 +127,7 @@ def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
     return count <= MAX_BATCH_RECORDS and cbor_bytes <= ROOM and kafka_bytes <= ROOM
 
 
-def kafka_size(records: Sequence[AnyRecord], cbor_bytes: int) -> int:
+def kafka_size(records: Sequence[Record], cbor_bytes: int) -> int:
     """An upper bound for the size of these records in a batch of Kafka's form."""
     bound = _rough_size(len(records), cbor_bytes)
     if cbor_bytes <= _SMALL_BATCH and cbor_bytes <= _SMALL_RECORD * len(records):

@@ -18,7 +18,7 @@ from uuid import UUID
 import attrs
 
 from quorate.metadata.ids import uuid_from_bytes
-from quorate.metadata.records import CONTROL_RECORDS, DATA_RECORDS
+from quorate.metadata.records import ALL_RECORDS
 from quorate.metadata.records.declare import (
     INT_RANGES,
     MAX_STRING_BYTES,
@@ -326,7 +326,7 @@ def _slot(made: type[Any], name: str) -> Callable[[Any, Any], None]:
 
 FORMS: Final[Mapping[tuple[int, ...], RowForm]] = {
     (made.type_number, version): _form(made, made.type_number, made.fields(), version)
-    for made in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())
+    for made in ALL_RECORDS
     for version in range(made.versions[0], made.versions[1] + 1)
 }
 """(type number, version) -> form."""

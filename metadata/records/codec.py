@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, NoReturn, cast
 
 from cbor2 import CBORDecodeError, dumps, loads
 
-from quorate.metadata.records import AnyRecord
+from quorate.metadata.records import AnyRecord, Record
 from quorate.metadata.records.cbor_rows import FORMS, Unfit
 
 _MAX_DEPTH: Final = 8
@@ -44,7 +44,7 @@ class EncodedRecords(NamedTuple):
         return array_head(self.record_count) + self.data
 
 
-def encode_payload(records: Sequence[AnyRecord]) -> bytes:
+def encode_payload(records: Sequence[Record]) -> bytes:
     """The payload of a batch.
 
     Raises:
@@ -53,7 +53,7 @@ def encode_payload(records: Sequence[AnyRecord]) -> bytes:
     return dumps([_pack(record) for record in records], canonical=True)
 
 
-def encode_records(records: Sequence[AnyRecord]) -> bytes:
+def encode_records(records: Sequence[Record]) -> bytes:
     """The records as they stand inside a payload, for one that grows piece by piece (`join_payload`).
 
     Raises:
@@ -115,7 +115,7 @@ def _refuse_tag(*_: object) -> NoReturn:
 _NO_TAGS: Final = dict.fromkeys(_BUILT_IN_TAGS, _refuse_tag)
 
 
-def _pack(record: AnyRecord) -> list[Any]:
+def _pack(record: Record) -> list[Any]:
     form = FORMS.get((record.type_number, record.version))
     if form is None:
         raise MalformedRecord(f"{type(record).__name__} has no version {record.version}")

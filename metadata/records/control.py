@@ -5,7 +5,7 @@ version is the one that every record has, and the type numbers are negative.
 """
 
 import uuid
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from attrs import field
 
@@ -102,6 +102,10 @@ class VersionRange:
     min_supported_version: int = field(metadata=kafka(INT16, "The lowest level it supports."))
     max_supported_version: int = field(metadata=kafka(INT16, "The highest level it supports."))
 
+
+KRAFT_VERSION: Final = "kraft.version"
+KRAFT_VERSIONS: Final = VersionRange(min_supported_version=0, max_supported_version=1)
+"""The levels of kraft.version that this code supports."""
 
 _ENDPOINT = struct_of(
     Endpoint,

@@ -37,10 +37,10 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
     ZkMigrationStateRecord,
 )
+from quorate.metadata.records.control import KRAFT_VERSION, KRAFT_VERSIONS
 from quorate.metadata.records.flow import AbortTransactionRecord
 
 METADATA_VERSION: Final = "metadata.version"
-KRAFT_VERSION: Final = "kraft.version"
 ELR_VERSION: Final = "eligible.leader.replicas.version"
 GROUP_VERSION: Final = "group.version"
 SHARE_VERSION: Final = "share.version"
@@ -147,7 +147,9 @@ class SupportedRange:
 
 SUPPORTED: Final[Mapping[str, SupportedRange]] = {
     METADATA_VERSION: SupportedRange(lowest=21, highest=33),
-    KRAFT_VERSION: SupportedRange(lowest=0, highest=1),
+    KRAFT_VERSION: SupportedRange(
+        lowest=KRAFT_VERSIONS.min_supported_version, highest=KRAFT_VERSIONS.max_supported_version
+    ),
     ELR_VERSION: SupportedRange(lowest=0, highest=1),
     # Only brokers interpret these. The quorum stores their levels and rejects brokers that do not support them.
     GROUP_VERSION: SupportedRange(lowest=0, highest=1),

@@ -29,6 +29,7 @@ from quorate.metadata.records import (
     AnyDataRecord,
     AnyRecord,
     ControlRecord,
+    DataRecord,
     NoOpRecord,
     Record,
     SnapshotFooterRecord,
@@ -290,7 +291,7 @@ _BODIES: Final[Mapping[tuple[int, int], _Body]] = {
 }
 
 
-def encode_record(record: AnyDataRecord) -> bytes:
+def encode_record(record: DataRecord) -> bytes:
     """The value of a data record in Kafka's log. The record is one that `codec` accepts."""
     if not record.in_kafka:
         return _NO_OP

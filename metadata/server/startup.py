@@ -41,7 +41,8 @@ from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Superseded
 from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records import FeatureRange
-from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms

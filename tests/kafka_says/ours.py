@@ -7,9 +7,9 @@ from quorate.metadata.configs.keys import BROKER_KEYS, CLIENT_METRICS_KEYS, GROU
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.table import APIS
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
     DEFAULT_METADATA_VERSION,
-    KRAFT_VERSION,
     METADATA_VERSION,
     METADATA_VERSIONS,
     NEEDED_METADATA_VERSION,

@@ -55,6 +55,7 @@ from quorate.metadata.records import (
     ZkMigrationStateRecord,
     features,
 )
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.declare import INT_RANGES, ArrayOf, Field, Kind, Scalar, StructOf
 
 UUIDS = st.uuids(allow_nil=True)
@@ -377,7 +378,7 @@ class _World:
             incarnation_id=self.draw(UUIDS),
             zk_migration_ready=self.draw(st.booleans()),
             end_points=_end_points(self.some(["CONTROLLER"])),
-            features=_ranges(self.some([features.KRAFT_VERSION])),
+            features=_ranges(self.some([KRAFT_VERSION])),
         )
 
     def config(self) -> None:

@@ -25,14 +25,15 @@ from quorate.controller.handlers.credentials import scram_record
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records import UserScramCredentialRecord
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
     DEFAULT_METADATA_VERSION,
-    KRAFT_VERSION,
     METADATA_VERSION,
     NEEDED_METADATA_VERSION,
     SUPPORTED,
     default_features,
     describe_level,
+    format_records,
     parse_metadata_version,
 )
 from quorate.metadata.server.config.node import NodeConfig
@@ -129,9 +130,7 @@ def format_storage(
         quorum=_quorum(node, standalone, initial_controllers, no_initial_controllers),
         endpoint=controller_endpoint(node),
         initial=initial_voters(initial_controllers),
-        metadata_version=metadata_version,
-        other_features=others,
-        credentials=_credentials(add_scram),
+        first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
     )
     done = format_directory(plan, random.SystemRandom())
@@ -146,7 +145,7 @@ def format_storage(
         "metadata_version": metadata_version if plan.is_controller else None,
         "already_formatted": done.already,
     }
-    printer.show(document, _formatted_text(node, plan, already=done.already))
+    printer.show(document, _formatted_text(node, plan, metadata_version, already=done.already))
 
 
 def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
@@ -167,7 +166,7 @@ def _check_alone(*said: object) -> None:
         )
 
 
-def _formatted_text(node: NodeConfig, plan: FormatPlan, *, already: bool) -> str:
+def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *, already: bool) -> str:
     who = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
     if already:
         return f"{who} is already formatted; nothing was changed."
@@ -175,7 +174,7 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, *, already: bool) -> str
         return f"Formatted {who}."
     if plan.quorum is Quorum.NONE:
         return f"Formatted {who}. It gets its feature levels and users from the quorum that it joins."
-    return f"Formatted {who} with metadata.version {describe_level(plan.metadata_version)}."
+    return f"Formatted {who} with metadata.version {describe_level(metadata_version)}."
 
 
 def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:

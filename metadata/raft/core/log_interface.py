@@ -12,8 +12,8 @@ import attrs
 
 from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.declare import Record
 
 ANY_COUNT: Final = 2**63
 MAX_BATCHES_PER_READ: Final = 1_000
@@ -54,7 +54,7 @@ class LogSummary:
     """The start of each epoch, back to `start` or the oldest snapshot."""
     snapshots: tuple[OffsetAndEpoch, ...]
     """Ids of the complete snapshots, oldest first, including the bootstrap snapshot 0-0 if there is one."""
-    control: tuple[tuple[Offset, AnyRecord], ...]
+    control: tuple[tuple[Offset, Record], ...]
     """KRaftVersion and Voters records: those of the newest snapshot (at its end offset - 1), then the log's."""
 
 

@@ -35,8 +35,8 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.roles import AddressTrial, Follower, Leader, Twins, VoterChange
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet
-from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import VersionRange, Voter
 
 if TYPE_CHECKING:
     from quorate.metadata.raft.core.core import RaftCore

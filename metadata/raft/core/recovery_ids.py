@@ -30,17 +30,16 @@ from quorate.metadata.raft.core.messages import (
     Response,
 )
 from quorate.metadata.raft.core.roles import Follower
-from quorate.metadata.records import (
-    AbortTransactionRecord,
-    AnyRecord,
+from quorate.metadata.records import AbortTransactionRecord, QuorumRecoveryRecord
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import (
     KRaftVersionRecord,
     LeaderChangeRecord,
     LeaderChangeVoter,
-    QuorumRecoveryRecord,
     Voter,
     VotersRecord,
 )
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.declare import Record
 
 if TYPE_CHECKING:
     from quorate.metadata.raft.core.core import RaftCore
@@ -172,7 +171,7 @@ def first_batches(
     return control, audit
 
 
-def is_beginning(records: Sequence[AnyRecord]) -> bool:
+def is_beginning(records: Sequence[Record]) -> bool:
     """Whether a control batch starts an epoch without an election."""
     first = records[0]
     return isinstance(first, LeaderChangeRecord) and not first.granting_voters

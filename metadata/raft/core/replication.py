@@ -28,8 +28,8 @@ from quorate.metadata.raft.core.events import LogFlushed, PeerFailure, Token
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LogRead, Response
 from quorate.metadata.raft.core.roles import Follower, Leader, Parked, Progress, SnapshotReading, Unattached
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet
-from quorate.metadata.records import LeaderChangeRecord, LeaderChangeVoter, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import LeaderChangeRecord, LeaderChangeVoter, VotersRecord
 
 if TYPE_CHECKING:
     from quorate.metadata.raft.core.core import RaftCore

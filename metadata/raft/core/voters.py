@@ -13,7 +13,8 @@ import attrs
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey
-from quorate.metadata.records import AnyRecord, KRaftVersionRecord, Voter, VotersRecord
+from quorate.metadata.records.control import KRaftVersionRecord, Voter, VotersRecord
+from quorate.metadata.records.declare import Record
 
 BOOTSTRAP_OFFSET: Final = Offset(-1)
 """The offset of voters that were formatted (snapshot 0-0) and are not in the log yet."""
@@ -93,13 +94,13 @@ class VoterHistory:
     versions: tuple[tuple[Offset, int], ...] = ()
 
     @classmethod
-    def of(cls, records: Iterable[tuple[Offset, AnyRecord]]) -> "VoterHistory":
+    def of(cls, records: Iterable[tuple[Offset, Record]]) -> "VoterHistory":
         history = cls()
         for offset, record in records:
             history = history.with_record(offset, record)
         return history
 
-    def with_record(self, offset: Offset, record: AnyRecord) -> "VoterHistory":
+    def with_record(self, offset: Offset, record: Record) -> "VoterHistory":
         """Adds a control record appended at `offset`; other types of records change nothing."""
         match record:
             case VotersRecord():
@@ -127,7 +128,7 @@ class VoterHistory:
     def kraft_version(self) -> int:
         return self.versions[-1][1] if self.versions else 0
 
-    def records(self) -> tuple[AnyRecord, ...]:
+    def records(self) -> tuple[Record, ...]:
         """The records in force; none with static voters (kraft.version 0)."""
         if self.kraft_version == 0:
             return ()

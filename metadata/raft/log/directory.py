@@ -12,7 +12,6 @@ import random
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
 
 import attrs
 
@@ -51,20 +50,15 @@ from quorate.metadata.raft.log.recovery import RecoveryReport, Survey, survey, w
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from quorate.metadata.raft.log.snapshot_files import read_batches
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker, SnapshotComposer
-from quorate.metadata.records import (
-    AnyDataRecord,
-    DataRecord,
-    KRaftVersionRecord,
-    UserScramCredentialRecord,
-    VersionRange,
-    Voter,
-    VotersRecord,
-    features,
-)
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
-
-KRAFT_VERSIONS: Final = VersionRange(min_supported_version=0, max_supported_version=1)
+from quorate.metadata.records.control import (
+    KRAFT_VERSIONS,
+    KRaftVersionRecord,
+    Voter,
+    VotersRecord,
+)
+from quorate.metadata.records.declare import DataRecord
 
 
 class Quorum(enum.Enum):
@@ -87,10 +81,8 @@ class FormatPlan:
     quorum: Quorum
     endpoint: Endpoint | None = None
     initial: Sequence[InitialVoter] = ()
-    metadata_version: int = features.DEFAULT_METADATA_VERSION
-    other_features: Sequence[tuple[str, int]] = ()
-    credentials: Sequence[UserScramCredentialRecord] = ()
-    """The first SCRAM users: without them no client could authenticate to create others (KIP-900)."""
+    first_records: Sequence[DataRecord] = ()
+    """The records that the first leader appends to an empty log. Only a controller stores them."""
     ignore_formatted: bool = False
 
 
@@ -124,8 +116,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
                 return _already(plan, known)
             _remove_leftovers(files, plan.directory)
             if plan.is_controller:
-                records = features.format_records(plan.metadata_version, dict(plan.other_features))
-                bootstrap = first_snapshot(None, (*records, *plan.credentials))
+                bootstrap = first_snapshot(None, plan.first_records)
                 replace_file(files, plan.directory / BOOTSTRAP, bootstrap)
                 if voters is not None:
                     first = plan.directory / snapshot_name(LOG_START)
@@ -225,7 +216,7 @@ def _refused(plan: FormatPlan, why: str) -> FormatRefused:
     )
 
 
-def first_snapshot(voters: VotersRecord | None, records: Sequence[AnyDataRecord]) -> bytes:
+def first_snapshot(voters: VotersRecord | None, records: Sequence[DataRecord]) -> bytes:
     """The bytes of a snapshot 0-0 with the first voters, or with the cluster's first records."""
     composer = SnapshotComposer(LOG_START, wall_ms=0)
     kraft_version = None if voters is None else KRaftVersionRecord(k_raft_version=1)
@@ -246,7 +237,7 @@ class OpenDirectory:
     log: SegmentedLog
     elections: QuorumStateFile
     election: ElectionState
-    bootstrap: tuple[AnyDataRecord, ...]
+    bootstrap: tuple[DataRecord, ...]
     """The records that `storage format` wrote for the first leader of an empty log."""
     report: RecoveryReport
     lock: DirectoryLock
@@ -378,10 +369,10 @@ def _new_election_state(elections: QuorumStateFile, log: SegmentedLog) -> Electi
     return election
 
 
-def _read_bootstrap(files: Files, directory: Path) -> tuple[AnyDataRecord, ...]:
+def _read_bootstrap(files: Files, directory: Path) -> tuple[DataRecord, ...]:
     path = directory / BOOTSTRAP
     checker = SnapshotChecker(LOG_START)
-    records: list[AnyDataRecord] = []
+    records: list[DataRecord] = []
     with failing_storage("Reading the bootstrap records", path):
         try:
             file = files.open(path, "read")

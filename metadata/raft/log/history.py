@@ -15,8 +15,9 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary, SnapshotUse
 from quorate.metadata.raft.log.snapshot_format import CheckedSnapshot
-from quorate.metadata.records import AnyRecord, KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
+from quorate.metadata.records.declare import Record
 
 
 @attrs.frozen
@@ -24,7 +25,7 @@ class HeldSnapshot:
     """A complete snapshot, and its control records for the quorum."""
 
     id: OffsetAndEpoch
-    control: tuple[AnyRecord, ...]
+    control: tuple[Record, ...]
     byte_count: int
     time_ms: int
     """Wall clock, of its last record."""
@@ -34,7 +35,7 @@ class HeldSnapshot:
         return cls(checked.id, checked.control, byte_count, checked.last_contained_log_timestamp)
 
 
-def quorum_records(batch: RecordBatch) -> list[tuple[Offset, AnyRecord]]:
+def quorum_records(batch: RecordBatch) -> list[tuple[Offset, Record]]:
     """The KRaftVersion and Voters records of a control batch, with their offsets."""
     return [
         (Offset(batch.base_offset + index), record)
@@ -52,7 +53,7 @@ class LogHistory:
         self.start = Offset(0)
         self.end_offset = Offset(0)
         self._epochs = EpochHistory()
-        self._control: list[tuple[Offset, AnyRecord]] = []
+        self._control: list[tuple[Offset, Record]] = []
         self._snapshots: tuple[HeldSnapshot, ...] = ()
         # Cached with its snapshots: a worker thread may add a snapshot, which makes it stale.
         self._summary: tuple[tuple[HeldSnapshot, ...], LogSummary] | None = None
@@ -170,7 +171,7 @@ class LogHistory:
                 known.append(entry)
         return tuple(known)
 
-    def _all_control(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[tuple[Offset, AnyRecord], ...]:
+    def _all_control(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[tuple[Offset, Record], ...]:
         if not snapshots:
             return tuple(self._control)
         newest = snapshots[-1]

@@ -28,8 +28,8 @@ from quorate.metadata.raft.log.snapshot_format import (
     SnapshotChecker,
     SnapshotComposer,
 )
-from quorate.metadata.records import KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
+from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 
 _PLENTY: Final = 1 << 40
 

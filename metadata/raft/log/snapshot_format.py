@@ -17,16 +17,16 @@ import attrs
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
-from quorate.metadata.records import (
-    AnyRecord,
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
+from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
+from quorate.metadata.records.control import (
     KRaftVersionRecord,
     SnapshotFooterRecord,
     SnapshotHeaderRecord,
     VotersRecord,
 )
-from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
-from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
+from quorate.metadata.records.declare import Record
 
 
 class BadSnapshot(ValueError):
@@ -51,7 +51,7 @@ class SnapshotComposer:
         voters: VotersRecord | None = None,
     ) -> RecordBatch:
         check(self._next == 0, "a snapshot has one header, at its beginning")
-        records: list[AnyRecord] = [
+        records: list[Record] = [
             SnapshotHeaderRecord(
                 last_contained_log_timestamp=last_contained_log_timestamp,
                 end_offset=self._id.offset,
@@ -61,7 +61,7 @@ class SnapshotComposer:
         records.extend(record for record in (kraft_version, voters) if record is not None)
         return self._seal(len(records), encode_payload(records), is_control=True)
 
-    def data(self, records: Iterable[AnyRecord | EncodedRecords]) -> Iterator[RecordBatch]:
+    def data(self, records: Iterable[Record | EncodedRecords]) -> Iterator[RecordBatch]:
         """Cuts the records into batches, and seals each when it is taken."""
         check(self._next > 0, "a snapshot begins with its header")
         for part in cut_into_batches(records, SNAPSHOT_BATCH):
@@ -92,7 +92,7 @@ class CheckedSnapshot:
     """The metadata of a complete snapshot."""
 
     id: OffsetAndEpoch
-    control: tuple[AnyRecord, ...]
+    control: tuple[Record, ...]
     last_contained_log_timestamp: int
     data_records: int
 
@@ -106,7 +106,7 @@ class SnapshotChecker:
         self._data_records = 0
         self._digest = hashlib.sha256() if with_digest else None
         self._header: SnapshotHeaderRecord | None = None
-        self._control: tuple[AnyRecord, ...] = ()
+        self._control: tuple[Record, ...] = ()
         self._finished = False
 
     def add(self, batch: RecordBatch) -> None:
@@ -166,7 +166,7 @@ class SnapshotChecker:
         self._finished = True
 
 
-def _records_of(batch: RecordBatch) -> tuple[AnyRecord, ...]:
+def _records_of(batch: RecordBatch) -> tuple[Record, ...]:
     try:
         return batch.records()
     except MalformedRecord as error:

@@ -16,7 +16,8 @@ from quorate.metadata.protocol.cluster import (
     SupportedFeatureKey,
 )
 from quorate.metadata.protocol.table import APIS, offered
-from quorate.metadata.records.features import KRAFT_VERSION, SUPPORTED
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import SUPPORTED
 
 
 def answer_api_versions(

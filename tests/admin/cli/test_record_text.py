@@ -12,6 +12,7 @@ from quorate.metadata.records import (
     ConfigRecord,
     KRaftVersionRecord,
     NoOpRecord,
+    OpaqueRecord,
     PartitionChangeRecord,
     RegisterBrokerRecord,
     TopicRecord,
@@ -105,3 +106,7 @@ def test_a_batch_says_what_stands_in_its_head():
         "time": "2023-11-14T22:13:20.123+00:00",
         "bytes": len(batch.data),
     }
+
+
+def test_an_opaque_record_is_printed_in_base64():
+    assert record_line(8, OpaqueRecord(data=b"\x00\xff")) == "         8  OPAQUE_RECORD v0  data=AP8="

@@ -27,7 +27,8 @@ from quorate.metadata.records import (
     Voter,
     VotersRecord,
 )
-from quorate.metadata.records.features import KRAFT_VERSION, LIGHTWEIGHT, METADATA_VERSION, SHARE_VERSION
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION, SHARE_VERSION
 from tests.controller.cluster_state import ClusterState
 
 OWN_NODE = 3000

@@ -30,7 +30,7 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.messages_codec import response_to_wire
 from quorate.metadata.raft.peers import PeerLinks
-from quorate.metadata.records.features import KRAFT_VERSION
+from quorate.metadata.records.control import KRAFT_VERSION
 from tests.metadata.network.streams import Client
 from tests.paper.rig import KEYS, CoreRig
 

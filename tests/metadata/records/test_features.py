@@ -17,10 +17,10 @@ from quorate.metadata.records import (
     UnregisterControllerRecord,
     UserScramCredentialRecord,
 )
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
     DEFAULT_METADATA_VERSION,
     ELR_VERSION,
-    KRAFT_VERSION,
     METADATA_VERSION,
     METADATA_VERSIONS,
     SUPPORTED,

@@ -12,7 +12,7 @@ from typing import Any
 
 import attrs
 
-from quorate.metadata.records import CONTROL_RECORDS, DATA_RECORDS, ControlRecord
+from quorate.metadata.records import ALL_RECORDS, ControlRecord
 from quorate.metadata.records.codec import decode_payload, encode_payload
 from quorate.metadata.records.declare import ArrayOf, Field, Kind, Scalar, StructOf
 from quorate.metadata.records.kafka_format import encode_control, encode_record
@@ -56,7 +56,7 @@ def _least(fields: tuple[Field, ...]) -> dict[str, Any]:
 
 
 def examples() -> Iterator[tuple[str, Any]]:
-    for made in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values()):
+    for made in ALL_RECORDS:
         fields = made.fields()
         for version in range(made.versions[0], made.versions[1] + 1):
             yield f"{made.__name__} version {version}, full", made(version=version, **_all(fields, version))

@@ -1,0 +1,19 @@
+"""The record in which a state machine other than Kafka's metadata stores its own data."""
+
+from typing import ClassVar
+
+from attrs import field
+
+from quorate.metadata.records.declare import BYTES, DataRecord, ours
+from quorate.metadata.values import value_class
+
+
+@value_class(kw_only=True)
+class OpaqueRecord(DataRecord):
+    """Bytes that the log stores and replicates without interpreting them. The metadata image cannot replay them."""
+
+    api_key: ClassVar = 20_003
+    versions: ClassVar = (0, 0)
+    in_kafka: ClassVar = False
+
+    data: bytes = field(metadata=ours(BYTES, "The state machine's own encoding of one change."))
