@@ -13,7 +13,7 @@ import structlog
 from quorate.broker.config import BrokerConfig
 from quorate.broker.forwarder import Relay
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.table import decode_response, encode_request
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 

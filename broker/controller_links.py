@@ -20,7 +20,7 @@ from quorate.metadata.network.connection import (
     Connection,
     Failure,
     FailureKind,
-    OnReply,
+    OnResponse,
     connect,
 )
 from quorate.metadata.network.link_pool import LinkPool
@@ -36,8 +36,8 @@ Open = Callable[[Address], Awaitable[Connection]]
 class Sender(Protocol):
     """Sends requests to a controller."""
 
-    def send(self, endpoint: Endpoint, request: Any, on_reply: OnReply, *, timeout_ms: int) -> None:
-        """Sends; `on_reply` gets the response or a `connection.Failure`, exactly once."""
+    def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:
+        """Sends; `on_response` gets the response or a `connection.Failure`, exactly once."""
         ...
 
 
@@ -53,7 +53,7 @@ def opener(client_id: str, security: ClientSecurity | None = None) -> Open:
 @attrs.frozen
 class _Unsent:
     request: Any
-    on_reply: OnReply
+    on_response: OnResponse
     deadline: float
 
 
@@ -63,12 +63,12 @@ class ControllerLinks:
     def __init__(self, open_connection: Open, *, distrust_silence: bool = False) -> None:
         """`distrust_silence`: a link closes its connection when a request times out."""
         self._distrust_silence = distrust_silence
-        self._pool = LinkPool(open_connection, self._put, lambda unsent, failure: unsent.on_reply(failure))
+        self._pool = LinkPool(open_connection, self._put, lambda unsent, failure: unsent.on_response(failure))
         self.run = self._pool.run
 
-    def send(self, endpoint: Endpoint, request: Any, on_reply: OnReply, *, timeout_ms: int) -> None:
+    def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:
         """See `Sender`."""
-        unsent = _Unsent(request, on_reply, trio.current_time() + timeout_ms / 1000)
+        unsent = _Unsent(request, on_response, trio.current_time() + timeout_ms / 1000)
         self._pool.send(Address(endpoint.host, endpoint.port), unsent)
 
     def versions(self, endpoint: Endpoint) -> ApiVersionsResponse | None:
@@ -80,13 +80,13 @@ class ControllerLinks:
         left_ms = int((unsent.deadline - trio.current_time()) * 1000)
         if left_ms <= 0:
             text = f"connecting to {connection.address} took too long"
-            unsent.on_reply(Failure(kind=FailureKind.TIMED_OUT, written=False, text=text))
+            unsent.on_response(Failure(kind=FailureKind.TIMED_OUT, written=False, text=text))
             return
 
-        def on_reply(reply: Any) -> None:
-            unsent.on_reply(reply)
+        def on_response(reply: Any) -> None:
+            unsent.on_response(reply)
             silent = isinstance(reply, Failure) and reply.kind is FailureKind.TIMED_OUT
             if silent and self._distrust_silence:
                 connection.close()
 
-        connection.send(unsent.request, on_reply, timeout_ms=left_ms)
+        connection.send(unsent.request, on_response, timeout_ms=left_ms)

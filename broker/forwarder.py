@@ -34,9 +34,9 @@ from quorate.broker.step_driver import Driver
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
+from quorate.metadata.network.call import Call, ForwardingBroker, envelope_of
 from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.network.connection_limits import Limits
-from quorate.metadata.network.request import Call, ForwardingBroker, envelope_of
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
@@ -109,7 +109,7 @@ class Relay:
                 is_read=is_read,
             )
         )
-        if not call.answered:
+        if not call.responded:
             call.on_gone = lambda: self._abandon(ticket)
 
     def leader_changed(self, leader: LeaderAndEpoch) -> None:
@@ -143,7 +143,7 @@ class Relay:
             case Deliver():
                 waiting = self._waiting.pop(effect.ticket, None)
                 if waiting is not None:
-                    waiting.answer_frame(effect.response_data)
+                    waiting.relay_response(effect.response_data)
             case Refuse():
                 waiting = self._waiting.pop(effect.ticket, None)
                 if waiting is not None:
@@ -152,13 +152,13 @@ class Relay:
                 assert_never(effect)
 
     def _outcome_of(self, attempt: Attempt) -> Callable[[Any], None]:
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             if isinstance(reply, Failure):
                 self._driver.take(Failed(attempt, _failure(reply)))
             else:
                 self._driver.take(Answered(attempt, reply))
 
-        return on_reply
+        return on_response
 
 
 def _failure(reply: Failure) -> ForwardFailure:

@@ -155,7 +155,7 @@ class BrokerLife:
     def _send(
         self, attempt: int, request: Any, timeout_ms: int, accepted: Callable[[int, Any], Event]
     ) -> None:
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             if not self._follows_log:
                 # First: the lifecycle compares an accepted registration with what it has seen.
                 self._learn(reply)
@@ -172,7 +172,7 @@ class BrokerLife:
         where, more = f"{self._controller.host}:{self._controller.port}", ""
         if isinstance(request, brokers.BrokerRegistrationRequest):  # its response has no message
             more = f", which says why in its log and to `quorate brokers describe --id {request.broker_id}`"
-        self._sender.send(self._controller, request, on_reply, timeout_ms=timeout_ms)
+        self._sender.send(self._controller, request, on_response, timeout_ms=timeout_ms)
 
     def _learn(self, reply: Any) -> None:
         """Derives from a response what an image would show."""

@@ -16,7 +16,7 @@ from quorate.broker.forwarder import Relay
 from quorate.broker.log_dirs import describe_log_dirs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, answer_read
+from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
@@ -41,7 +41,7 @@ _OF_CLIENTS_OF_DATA: Final = frozenset(
 
 
 class BrokerServer:
-    """A `request.Service`."""
+    """A `call.Service`."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class BrokerServer:
         if isinstance(call.request, DescribeQuorumRequest) and self._quorum().leader_id < 0:
             # Without a leader this broker answers from its own view of the quorum.
             if self._gate.admits(call):
-                answer_read(call, lambda call: answer_describe_quorum(self._quorum(), call.request))
+                respond_to_read(call, lambda call: answer_describe_quorum(self._quorum(), call.request))
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
         elif self._gate.admits(call):

@@ -83,7 +83,7 @@ async def run_controller(
     If the quorum was recovered from another log, a controller that is no voter restarts itself with an empty log.
 
     Raises:
-        CannotListen, CannotSecure, StorageRefused, InvalidSettings: it cannot start.
+        CannotListen, TlsConfigError, StorageRefused, InvalidSettings: it cannot start.
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     policies = load_policies(config)

@@ -38,11 +38,11 @@ COUNTERS: Final[Mapping[str, Family]] = {
         "Heartbeats that timed out in the queue: a sign of overload.",
         kafka="TimedOutBrokerHeartbeatCount",
     ),
-    "heartbeats_answered_at_once": counter(
+    "heartbeats_without_records": counter(
         "controller_heartbeats_answered_at_once",
         "Heartbeats answered immediately because they changed nothing.",
     ),
-    "requests_turned_away": counter(
+    "requests_over_limit": counter(
         "controller_requests_turned_away", "Requests rejected because the queue was full."
     ),
     "requests_rejected": counter("controller_requests_rejected", "Requests rejected as invalid."),
@@ -61,7 +61,7 @@ COUNTERS: Final[Mapping[str, Family]] = {
     "sessions_expired": counter(
         "controller_sessions_expired", "Brokers fenced because their session expired."
     ),
-    "silence_forgiven_ms": counter(
+    "sessions_extended_ms": counter(
         "controller_silence_forgiven_seconds",
         "Time in which this process was paused or overloaded; it does not count for the brokers' sessions.",
         unit="seconds",
@@ -73,7 +73,7 @@ COUNTERS: Final[Mapping[str, Family]] = {
 def controller_samples(active: ActiveController) -> Iterator[Sample]:
     yield ACTIVE.of(active.active_epoch is not None)
     yield QUEUE.of(active.queue_length)
-    yield PARKED.of(active.parked_answers)
+    yield PARKED.of(active.parked_responses)
     yield from _counted(active.counters)
 
 

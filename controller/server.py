@@ -19,11 +19,10 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, answer_read, handle_envelope
+from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.raft.service import RAFT_REQUESTS
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
@@ -59,7 +58,7 @@ _NAMING_NO_CONTROLLER: Final = (
 
 
 class ControllerServer:
-    """A `request.Service`."""
+    """A `call.Service`."""
 
     def __init__(
         self,
@@ -100,7 +99,7 @@ class ControllerServer:
         )
         of_migration = () if migration_requests is None else (migration.SteerMigrationRequest,)
         kinds: tuple[Any, ...] = (
-            *RAFT_REQUESTS,
+            *raft.RAFT_REQUESTS,
             envelope.EnvelopeRequest,
             *HANDLERS,
             *self._reads.kinds,
@@ -126,14 +125,16 @@ class ControllerServer:
             self._raft.handle(call)
         elif not call.forwarded and is_about_loggers(request):
             permits = self._gate.permits(call)
-            answer_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits))
+            respond_to_read(
+                call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits)
+            )
         elif type(request) in HANDLERS:
             self._to_active_controller(call)
         elif self._kafka.is_meant(request):
             self._kafka.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest) and (why := self._broker_with(request.voter_id)):
             call.reject(ErrorCode.invalid_request, why)
-        elif isinstance(request, RAFT_REQUESTS):
+        elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):
             handle_envelope(call, self.serves, lambda: self._machine.image.offset, self.handle)

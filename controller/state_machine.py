@@ -12,7 +12,7 @@ import structlog
 
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import (
-    Claimed,
+    BecameActive,
     Committed,
     ControllerEffects,
     ControllerEvent,
@@ -21,7 +21,7 @@ from quorate.controller.engine.events import (
     Submitted,
     Turn,
 )
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -110,7 +110,7 @@ class ControllerMachine:
         self._moved()
 
     def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        self._step(Claimed(epoch, next_offset), self.node.now_ms())
+        self._step(BecameActive(epoch, next_offset), self.node.now_ms())
         self._moved()
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
@@ -138,13 +138,13 @@ class ControllerMachine:
             self._moved()
         if effects.run is not None:
             Worker.WRITES.submit(effects.run.run, lambda _: self.node.request_turn())
-        for answer in effects.answers:
+        for answer in effects.responses:
             if answer.unless_replaced is None:
-                answer.token.answer(answer.response)
+                answer.token.respond(answer.response)
             else:
                 self.node.confirm_read(partial(_tell, answer))
         return effects
 
 
-def _tell(answer: Answer, leads: bool) -> None:
-    answer.token.answer(answer.response if leads else answer.unless_replaced)
+def _tell(answer: OutboundResponse, leads: bool) -> None:
+    answer.token.respond(answer.response if leads else answer.unless_replaced)

@@ -59,7 +59,7 @@ def load_certificates(config: ZooKeeperBrokerConfig) -> NodeCertificates:
     """For the listeners, the other brokers, the controllers of a migration, and ZooKeeper.
 
     Raises:
-        CannotSecure: a store cannot be loaded.
+        TlsConfigError: a store cannot be loaded.
     """
     connects = {config.inter_broker_listener: config.between_brokers}
     return NodeCertificates(config, connects=connects, zookeeper=tls_settings(config.zookeeper))

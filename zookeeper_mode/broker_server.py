@@ -15,8 +15,8 @@ from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint
-from quorate.metadata.network.connection import OnReply
-from quorate.metadata.network.request import Call, ForwardingBroker, answer_read
+from quorate.metadata.network.call import Call, ForwardingBroker, respond_to_read
+from quorate.metadata.network.connection import OnResponse
 from quorate.metadata.protocol import cluster, configs, log_dirs
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.table import decode_response, encode_request, offered
@@ -29,7 +29,7 @@ _LENGTH_BYTES: Final = 4
 
 
 class ZooKeeperBrokerServer:
-    """A `request.Service`."""
+    """A `call.Service`."""
 
     def __init__(
         self, *, config: ZooKeeperBrokerConfig, cluster_id: str, relay: Relay, controller: ZooKeeperController
@@ -57,7 +57,7 @@ class ZooKeeperBrokerServer:
             self._controller.handle(call)
         elif isinstance(call.request, log_dirs.DescribeLogDirsRequest):
             if self._gate.admits(call):
-                answer_read(call, self._describe_log_dirs)
+                respond_to_read(call, self._describe_log_dirs)
         else:
             self._relay.forward(call)
 
@@ -105,14 +105,14 @@ class LocalControllerFirst:
         self._controller = controller
         self._own = own
 
-    def send(self, endpoint: Endpoint, request: Any, on_reply: OnReply, *, timeout_ms: int) -> None:
+    def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:
         """See `controller_links.Sender`."""
         if endpoint != self._own:
             links = self._to_brokers if endpoint.name == self._own.name else self._to_controllers
-            links.send(endpoint, request, on_reply, timeout_ms=timeout_ms)
+            links.send(endpoint, request, on_response, timeout_ms=timeout_ms)
             return
         envelope = Call(
-            _Reply(on_reply),
+            _Reply(on_response),
             encode_request(request, 0, 0, None)[_LENGTH_BYTES:],
             principal="User:ANONYMOUS",
             client_host="127.0.0.1",
@@ -127,8 +127,8 @@ class LocalControllerFirst:
 class _Reply:
     """Passes the response to the sender of the Envelope."""
 
-    def __init__(self, on_reply: OnReply) -> None:
-        self._on_reply = on_reply
+    def __init__(self, on_response: OnResponse) -> None:
+        self._on_reply = on_response
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self._on_reply(response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:]))

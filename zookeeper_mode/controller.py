@@ -33,7 +33,7 @@ from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.network.request import Call, handle_envelope
+from quorate.metadata.network.call import Call, handle_envelope
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.server.metrics.declared import Sample
@@ -302,7 +302,7 @@ class ZooKeeperController:
                 await trio.sleep(pause_s)
         finally:
             for answer in () if former is None else former.leave():
-                answer.token.answer(answer.response)
+                answer.token.respond(answer.response)
 
     async def _load(self, claim: Fence) -> tuple[ZooKeeperCore, Loaded]:
         """Reads the znodes, and completes what former controllers and tools left unfinished.
@@ -396,14 +396,14 @@ class ZooKeeperController:
     def _submit(self, pending: PendingRequest) -> None:
         active = self._serving
         if active is None:
-            answer = pending.refuse_for(Situation.NOT_ACTIVE)
+            answer = pending.reject_for(Situation.NOT_ACTIVE)
         else:
             refused = active.core.submit(pending)
             active.wanted.set()
             if refused is None:
                 return
             answer = refused
-        answer.token.answer(answer.response)
+        answer.token.respond(answer.response)
 
     async def _take_turns(self, active: _Active, watcher: Watcher) -> None:
         """Runs one turn at a time until serving ends; checks for writes by other clients between turns."""
@@ -457,8 +457,8 @@ class ZooKeeperController:
                 done = True
             if done or await claim.holds(self._zookeeper):
                 active.core.written(turn)
-                for answer in turn.answers:
-                    answer.token.answer(answer.response)
+                for answer in turn.responses:
+                    answer.token.respond(answer.response)
             else:
                 active.end(_DEPOSED, resigned=True)
                 _refuse_all(turn, Situation.NOT_ACTIVE)
@@ -489,8 +489,8 @@ class ZooKeeperController:
     def _retry_alone(self, active: _Active, turn: Turn, why: RequestRejected) -> None:
         """After a turn of which nothing was written: retries each request in its own turn, or fails the only one."""
         if len(turn.waiting) == 1 and len(turn.steps) <= 1:
-            answer = turn.waiting[0].refuse(why)
-            answer.token.answer(answer.response)
+            answer = turn.waiting[0].reject(why)
+            answer.token.respond(answer.response)
         else:
             active.core.take_back(turn.waiting)
 
@@ -528,8 +528,8 @@ ControllerFactory = Callable[[ZooKeeper, str], ZooKeeperController]
 
 def _refuse_all(turn: Turn, situation: Situation) -> None:
     for pending in turn.waiting:
-        answer = pending.refuse_for(situation)
-        answer.token.answer(answer.response)
+        answer = pending.reject_for(situation)
+        answer.token.respond(answer.response)
 
 
 def _plan(active: _Active, turn: Turn) -> _Plan:

@@ -16,7 +16,7 @@ from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.queries.configs import DescribingNode
@@ -125,7 +125,7 @@ class _OnDemand:
         self._name = name
         self._making = making
 
-    def answer(self, response: CreateTopicsResponse) -> None:
+    def respond(self, response: CreateTopicsResponse) -> None:
         self._making.discard(self._name)
         for topic in response.topics:
             if topic.error_code not in (ErrorCode.none, ErrorCode.topic_already_exists):

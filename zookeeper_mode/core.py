@@ -22,7 +22,7 @@ import attrs
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import Fault
 from quorate.controller.engine.faults import Situation
-from quorate.controller.engine.requests import Answer, PendingRequest, RequestQueue
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task
 from quorate.controller.engine.turn import Handled, Operations, Outcome
@@ -95,7 +95,7 @@ class Turn:
     image: MetadataImage
     """Current once all of it is written."""
     steps: tuple[Step, ...]
-    answers: tuple[Answer, ...]
+    responses: tuple[OutboundResponse, ...]
     """Sent once the turn is written and this broker is confirmed to be still the controller."""
     waiting: tuple[PendingRequest, ...]
     """The requests of `answers`, in the same order."""
@@ -179,11 +179,11 @@ class ZooKeeperCore(Operations[_Unwritten]):
 
     # ---- events ------------------------------------------------------------------------------------------
 
-    def submit(self, pending: PendingRequest) -> Answer | None:
+    def submit(self, pending: PendingRequest) -> OutboundResponse | None:
         """Queues a request; returns a response if it is refused at once."""
         if self.queue.is_full(self._config.max_queued_requests):
-            self.counters.requests_turned_away += 1
-            return pending.refuse_for(Situation.TOO_BUSY)
+            self.counters.requests_over_limit += 1
+            return pending.reject_for(Situation.TOO_BUSY)
         self.queue.append(pending)
         return None
 
@@ -238,7 +238,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         self._turn = Turn(
             image=self.uncommitted.image,
             steps=tuple(steps),
-            answers=tuple(outcome.answers),
+            responses=tuple(outcome.responses),
             waiting=tuple(waiting),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),
@@ -253,10 +253,10 @@ class ZooKeeperCore(Operations[_Unwritten]):
         self.image = turn.image
         self.counters.batches_appended += bool(turn.steps)
 
-    def leave(self) -> tuple[Answer, ...]:
+    def leave(self) -> tuple[OutboundResponse, ...]:
         """On resignation: NOT_CONTROLLER responses for all waiting requests."""
         waiting = (*self._alone.take_all(), *self.queue.take_all())
-        return tuple(pending.refuse_for(Situation.NOT_ACTIVE) for pending in waiting)
+        return tuple(pending.reject_for(Situation.NOT_ACTIVE) for pending in waiting)
 
     def hand_over(self, successor: "ZooKeeperCore") -> None:
         """On reload, in the same controller epoch: moves the waiting requests to the new core."""
@@ -270,9 +270,9 @@ class ZooKeeperCore(Operations[_Unwritten]):
         """Runs a request, and returns it."""
         if pending.deadline_ms <= outcome.now_ms:
             outcome.operations += 1
-            outcome.answers.append(self.expire(pending))
+            outcome.responses.append(self.expire(pending))
         else:
-            outcome.answers.append(self.run_request(pending, outcome))
+            outcome.responses.append(self.run_request(pending, outcome))
         return pending
 
     def _handle(self, context: Context, request: Any) -> Handled:

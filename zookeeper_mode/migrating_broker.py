@@ -19,7 +19,7 @@ from quorate.broker.heartbeat import BrokerLife
 from quorate.broker.main import lifecycle_settings
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, random_uuid
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
@@ -68,7 +68,7 @@ class QuorumFollower:
     async def _ask(self, client: ClusterClient) -> None:
         try:
             found = (await client.describe(_ASK_TIMEOUT_MS)).controller
-        except (NoAnswer, CallFailed) as error:
+        except (NoResponse, CallFailed) as error:
             _log.debug("no controller of the quorum answers", why=str(error))
             return
         if found is None:

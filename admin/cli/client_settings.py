@@ -28,7 +28,7 @@ class ClientSettings:
         """Warns of a client certificate that has expired or is not yet valid.
 
         Raises:
-            CannotSecure: its certificates are unusable.
+            TlsConfigError: its certificates are unusable.
         """
         if self.security is None:
             return Plaintext()

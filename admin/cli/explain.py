@@ -101,8 +101,7 @@ def _no_answer(error: Any) -> CommandError:
 
 def _failure(error: Any) -> CommandError:
     """The error of one node; its text already says what to do."""
-    silent = error.failure.kind.value not in ("not Kafka", "unsupported version", "not let in")
-    return (TimedOut if silent else Refused)(error.failure.text)
+    return (Refused if error.failure.kind.node_responded else TimedOut)(error.failure.text)
 
 
 def _storage(error: Any) -> CommandError:
@@ -171,12 +170,12 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.image.replay.ReplayError": _unreadable,
     "quorate.metadata.records.batch.CorruptBatch": _unreadable,
     "quorate.metadata.records.codec.MalformedRecord": _unreadable,
-    "quorate.metadata.network.cluster_client.NoAnswer": _no_answer,
+    "quorate.metadata.network.cluster_client.NoResponse": _no_answer,
     "quorate.metadata.network.connection.CallFailed": _failure,
     "quorate.metadata.network.connection.ConnectFailed": _failure,
     "quorate.metadata.raft.core.log_interface.StorageFailed": _as_it_says,
     "quorate.metadata.raft.log.errors.StorageRefused": _storage,
-    "quorate.metadata.network.security.tls.CannotSecure": _as_it_says,
+    "quorate.metadata.network.security.tls.TlsConfigError": _as_it_says,
     "quorate.metadata.server.config.settings.InvalidSettings": _as_it_says,
     "quorate.metadata.zookeeper.client.CannotConnect": lambda error: TimedOut(
         error.what, why=error.why, remedy=error.remedy

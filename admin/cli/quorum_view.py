@@ -20,7 +20,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import CONTROLLERS, NoAnswer
+from quorate.metadata.network.cluster_client import CONTROLLERS, NoResponse
 from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.configs import (
@@ -211,7 +211,7 @@ async def describe_quorum(
     """The leader's answer. If the controller has just lost its leadership, looks for the next one.
 
     Raises:
-        NoAnswer: no leader in time.
+        NoResponse: no leader in time.
         RequestRejected: the leader refused.
         Refused: the cluster has no quorum.
     """
@@ -233,7 +233,7 @@ async def describe_quorum(
         if code not in (ErrorCode.none, ErrorCode.not_leader_or_follower, ErrorCode.not_controller):
             raise RequestRejected(code, message or "DescribeQuorum was refused")
         if trio.current_time() >= deadline:
-            raise NoAnswer(f"DescribeQuorum: no leader within {timeout_ms} ms", {})
+            raise NoResponse(f"DescribeQuorum: no leader within {timeout_ms} ms", {})
         await trio.sleep(0.1)
 
 
@@ -255,7 +255,7 @@ async def quorum_view(session: Session) -> QuorumView:
     try:
         # Half of the time is reserved for the other nodes, in case there is no leader.
         response, partition = await describe_quorum(session, session.timeout_ms // 2)
-    except NoAnswer:
+    except NoResponse:
         return await _leaderless(session)
     addresses = _addresses(response)
     voters = [one.replica_id for one in partition.current_voters]

@@ -142,7 +142,7 @@ async def _is_only_broker(session: Session, look: Look, node_id: int) -> bool:
         found, _ = await session.brokers()
         is_broker = any(one.broker_id == node_id for one in found.brokers)
         return is_broker and node_id not in await _registered_controllers(session, look)
-    except (cluster_client.NoAnswer, RequestRejected):
+    except (cluster_client.NoResponse, RequestRejected):
         return False
 
 
@@ -296,7 +296,7 @@ async def carry_out(session: Session, step: Step, report: Callable[[str], None])
             )
         try:
             answer = await session.client.call_controller(step.request(left_ms), left_ms)
-        except cluster_client.NoAnswer as error:
+        except cluster_client.NoResponse as error:
             last = str(error)
         else:
             if answer.error_code is ErrorCode.none:
@@ -315,5 +315,5 @@ async def carry_out(session: Session, step: Step, report: Callable[[str], None])
 async def _made(session: Session, step: Step) -> bool:
     try:
         return step.done_in(await look_at(session))
-    except (cluster_client.NoAnswer, RequestRejected):
+    except (cluster_client.NoResponse, RequestRejected):
         return False

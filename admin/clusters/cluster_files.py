@@ -115,7 +115,7 @@ class ClusterFiles:
         """The administrator's credentials, for every node.
 
         Raises:
-            InvalidSettings, CannotSecure: the file's settings cannot be used.
+            InvalidSettings, TlsConfigError: the file's settings cannot be used.
         """
         return load_client_settings(self.client_config).login()
 

@@ -27,8 +27,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
-from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol import acls, migration, quotas, topics
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.zookeeper.client import connected
@@ -132,7 +131,7 @@ class Scene:
         found: dict[str, Any] = {}
         with trio.move_on_after(within_s):
             while True:
-                with contextlib.suppress(NoNodeAnswered, Refused):
+                with contextlib.suppress(NoResponse, Refused):
                     found = await self.steer(migration.STATUS)
                     if found["state"] in states:
                         return found
@@ -355,7 +354,7 @@ class Client:
         while True:
             try:
                 answer = (await client.call_controller(request, _TIMEOUT_MS)).responses[0]
-            except NoNodeAnswered:
+            except NoResponse:
                 answer = None  # even if it was carried out: setting the same value again is harmless
             if answer is not None and answer.error_code is ErrorCode.none:
                 return True
@@ -368,7 +367,7 @@ class Client:
             await trio.sleep(0.05)
 
     async def _read(self, client: ClusterClient) -> None:
-        with contextlib.suppress(NoNodeAnswered):
+        with contextlib.suppress(NoResponse):
             found = await client.call_any(
                 MetadataRequest(topics=None, allow_auto_topic_creation=False), _TIMEOUT_MS
             )

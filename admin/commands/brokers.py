@@ -16,7 +16,7 @@ from quorate.admin.cli.results import ItemError, check_items, check_response, er
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NeedsBroker, NoAnswer
+from quorate.metadata.network.cluster_client import NeedsBroker, NoResponse
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest, MetadataRequest
@@ -137,7 +137,7 @@ async def _problems(session: Session) -> dict[int, list[str]]:
     """The active controller's report of ids that two processes claim, by id; empty if it does not answer."""
     try:
         quorum = await session.client.call_controller(DESCRIBE_QUORUM, min(session.timeout_ms, _PATIENCE_MS))
-    except (NoAnswer, RequestRejected):
+    except (NoResponse, RequestRejected):
         return {}
     leader = quorum.topics[0].partitions[0].leader_id if quorum.topics else None
     where = [one.listeners[0] for one in quorum.nodes if one.node_id == leader and one.listeners]

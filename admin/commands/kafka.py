@@ -31,7 +31,7 @@ from quorate.admin.process import stop_signals
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
@@ -216,7 +216,7 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
 async def _unfenced(session: Session) -> set[int]:
     try:
         found = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
-    except (NoNodeAnswered, RequestRejected):  # no leader at the moment; retried
+    except (NoResponse, RequestRejected):  # no leader at the moment; retried
         return set()
     if found.error_code is not ErrorCode.none:
         return set()

@@ -216,7 +216,7 @@ async def watch(
         looks += 1
         try:
             view = await quorum_view(session)
-        except (cluster_client.NoAnswer, RequestRejected) as error:
+        except (cluster_client.NoResponse, RequestRejected) as error:
             failure = translate(error)
             session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
             continue

@@ -15,7 +15,7 @@ from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.log_leader import Leader, LeaderMoved, find_leader
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.records.batch import RecordBatch
 
 _REST_S: Final = 0.2
@@ -42,7 +42,7 @@ class LiveLog:
         At the high watermark: None, or with `wait` the next batch once there is one.
 
         Raises:
-            NoAnswer: there is no leader, or it does not answer in time.
+            NoResponse: there is no leader, or it does not answer in time.
             Refused, RequestRejected: the leader refuses.
         """
         while not self._ready:
@@ -67,7 +67,7 @@ class LiveLog:
                 self._leader = None
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
-                    raise NoAnswer(
+                    raise NoResponse(
                         "Only the leader's controller listener serves the metadata log, and it does not answer this "
                         "client.\nUse that listener's client settings (--command-config), or read a node's files "
                         "(--directory)",

@@ -15,7 +15,7 @@ from quorate.admin.directories.image import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
@@ -30,7 +30,7 @@ _MOVED: Final = frozenset({
 })  # fmt: skip
 
 
-class LeaderMoved(NoAnswer):
+class LeaderMoved(NoResponse):
     """The node does not answer, is not the leader, or leads another epoch."""
 
 
@@ -111,7 +111,7 @@ class Leader:
 
 
 async def find_leader(session: Session) -> Leader:
-    """Raises: NoAnswer: there is no leader. LeaderMoved: it does not answer. Refused, RequestRejected."""
+    """Raises: NoResponse: there is no leader. LeaderMoved: it does not answer. Refused, RequestRejected."""
     try:
         response, partition = await describe_quorum(session, session.timeout_ms)
     except RequestRejected as error:
@@ -141,7 +141,7 @@ async def find_leader(session: Session) -> Leader:
 async def _call(session: Session, address: Address, request: Any) -> Any:
     try:
         return await session.client.call_at(address, request, session.timeout_ms)
-    except NoAnswer as error:
+    except NoResponse as error:
         raise LeaderMoved(error.what, error.reasons) from None
 
 

@@ -26,8 +26,8 @@ from quorate.controller.engine.activation import activate, is_new
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import (
     NOTHING,
+    BecameActive,
     BootstrapRead,
-    Claimed,
     Committed,
     ControllerEffects,
     ControllerEvent,
@@ -40,7 +40,7 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.purgatory import Parked, Purgatory
-from quorate.controller.engine.requests import Answer, OwnOperation, PendingRequest
+from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
 from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
@@ -136,7 +136,7 @@ class _Leadership(Operations[UncommittedState]):
 
     def finish_long_request(
         self, done: LongRequest, outcome: Outcome
-    ) -> tuple[PendingRequest, Answer] | None:
+    ) -> tuple[PendingRequest, OutboundResponse] | None:
         """Adds its records as batches of their own. None: Raft has appended records meanwhile, so it runs again."""
         self.running, context = None, done.context
         self.long_requests_wait_until_ms = 2 * outcome.now_ms - context.now_ms
@@ -251,7 +251,7 @@ class ActiveController:
         return 0 if self._leadership is None else len(self._leadership.queue)
 
     @property
-    def parked_answers(self) -> int:
+    def parked_responses(self) -> int:
         return len(self._purgatory)
 
     def next_deadline(self) -> int | None:
@@ -292,9 +292,9 @@ class ActiveController:
                 return self._on_committed(event)
             case LeaderChanged():
                 return self._on_leader_changed(event.leader)
-            case Claimed():
+            case BecameActive():
                 self._asked_for_ms = None
-                return self._on_claimed(event, now_ms)
+                return self._on_became_active(event, now_ms)
             case SnapshotLoaded():
                 return self._on_snapshot_loaded(event)
             case BootstrapRead():
@@ -308,25 +308,27 @@ class ActiveController:
     def _on_submitted(self, pending: PendingRequest, now_ms: int) -> ControllerEffects:
         leadership = self._leadership
         if leadership is None:
-            return ControllerEffects(answers=(pending.refuse_for(Situation.NOT_ACTIVE, self._leader_hint()),))
+            return ControllerEffects(
+                responses=(pending.reject_for(Situation.NOT_ACTIVE, self._leader_hint()),)
+            )
         if isinstance(pending.request, BrokerHeartbeatRequest):
             answer = self._on_heartbeat(leadership, pending, pending.request, now_ms)
             if answer is not None:
                 warnings = self._ousted(leadership, pending, answer, now_ms)
-                return ControllerEffects(answers=(answer,), warnings=warnings)
+                return ControllerEffects(responses=(answer,), warnings=warnings)
         config = self._config
         if (
             leadership.queue.is_full(config.max_queued_requests)
             or len(self._purgatory) >= config.max_parked_requests
         ):
-            self.counters.requests_turned_away += 1
-            return ControllerEffects(answers=(pending.refuse_for(Situation.TOO_BUSY),))
+            self.counters.requests_over_limit += 1
+            return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
         leadership.queue.append(pending)
         return NOTHING
 
     def _on_heartbeat(
         self, leadership: _Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
-    ) -> Answer | None:
+    ) -> OutboundResponse | None:
         """Extends the session. Answers at once if no record is needed and the broker's registration is committed."""
         broker_id = request.broker_id
         leadership.sessions.touch(
@@ -339,15 +341,15 @@ class ActiveController:
         try:
             found = heartbeats.assess(context, request)
         except RequestRejected as refusal:
-            return pending.refuse(refusal)
+            return pending.reject(refusal)
         if found.writes:
             return None
         leadership.tasks.directories_reported(broker_id, request.offline_log_dirs, context.image)
-        self.counters.heartbeats_answered_at_once += 1
-        return pending.answer(found.response)
+        self.counters.heartbeats_without_records += 1
+        return pending.respond(found.response)
 
     def _ousted(
-        self, leadership: _Leadership, pending: PendingRequest, answer: Answer, now_ms: int
+        self, leadership: _Leadership, pending: PendingRequest, answer: OutboundResponse, now_ms: int
     ) -> tuple[str, ...]:
         """Warns when a broker whose session expired, and whose id was registered by another process, is alive."""
         beat, holder = pending.request, leadership.uncommitted.image.cluster.broker(pending.request.broker_id)
@@ -378,10 +380,10 @@ class ActiveController:
 
     def _on_turn(self, turn: Turn, now_ms: int) -> ControllerEffects:
         outcome = Outcome(now_ms, turn.wall_ms)
-        outcome.answers += self._purgatory.expire(now_ms)
+        outcome.responses += self._purgatory.expire(now_ms)
         leadership = self._leadership
         if leadership is None:
-            return ControllerEffects(answers=tuple(outcome.answers))
+            return ControllerEffects(responses=tuple(outcome.responses))
         running = leadership.running
         try:
             batches = self._work(leadership, turn, outcome)
@@ -389,7 +391,7 @@ class ActiveController:
             return self._give_up(leadership, outcome, Fault("the controller's turn", error))
         return ControllerEffects(
             append=batches,
-            answers=tuple(outcome.answers),
+            responses=tuple(outcome.responses),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),
             faults=tuple(outcome.faults),
@@ -428,7 +430,7 @@ class ActiveController:
         while queue and outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
             pending = queue.first
             if pending.deadline_ms <= outcome.now_ms:
-                outcome.answers.append(leadership.expire(queue.popleft()))
+                outcome.responses.append(leadership.expire(queue.popleft()))
                 outcome.cost += 1 + pending.elements // _REFUSED_PER_UNIT
                 continue
             cost = leadership.cost(pending)
@@ -443,16 +445,16 @@ class ActiveController:
             self._send_or_park(leadership, pending, leadership.run_request(queue.popleft(), outcome), outcome)
 
     def _send_or_park(
-        self, leadership: _Leadership, pending: PendingRequest, answer: Answer, outcome: Outcome
+        self, leadership: _Leadership, pending: PendingRequest, answer: OutboundResponse, outcome: Outcome
     ) -> None:
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer.response)
             )
         elif isinstance(pending.request, BrokerHeartbeatRequest):
-            outcome.answers.append(answer)
+            outcome.responses.append(answer)
         else:
-            outcome.answers.append(pending.answer_unless_replaced(answer.response, self._leader_hint()))
+            outcome.responses.append(pending.respond_unless_replaced(answer.response, self._leader_hint()))
 
     def _forgive_lateness(self, leadership: _Leadership, outcome: Outcome) -> None:
         """Extends the sessions by a pause of this process: heartbeats may wait in its sockets.
@@ -464,7 +466,7 @@ class ActiveController:
         if late_ms >= LATE_MS:
             silence_ms = outcome.now_ms - self._asked_ms
             leadership.sessions.forgive(silence_ms)
-            self.counters.silence_forgiven_ms += silence_ms
+            self.counters.sessions_extended_ms += silence_ms
             outcome.notes.append(
                 f"the controller's turn was {late_ms} ms late, {silence_ms} ms after the previous one; the brokers' "
                 "sessions are extended by that time"
@@ -478,7 +480,7 @@ class ActiveController:
         answers = self._lose_leadership()
         return ControllerEffects(
             resign=f"{fault.what} failed: {fault.error!r}",
-            answers=(*outcome.answers, *answers),
+            responses=(*outcome.responses, *answers),
             notes=tuple(outcome.notes),
             faults=tuple(outcome.faults),
         )
@@ -490,7 +492,7 @@ class ActiveController:
         return self._committed.prepare(batch) if self._leadership is None else iter(())
 
     def _on_committed(self, event: Committed) -> ControllerEffects:
-        answers: list[Answer] = []
+        answers: list[OutboundResponse] = []
         leadership = self._leadership
         if leadership is not None and any(batch.epoch > leadership.epoch for batch in event.batches):
             # The new leader's records may arrive before LeaderChanged.
@@ -498,7 +500,7 @@ class ActiveController:
         publications = tuple(self._committed.take(event.batches, self._own_link))
         answers += self._purgatory.resolve(batch.end for batch in event.batches)
         answers += self._purgatory.release(self._committed.end)
-        return ControllerEffects(publications=publications, answers=tuple(answers))
+        return ControllerEffects(publications=publications, responses=tuple(answers))
 
     def _own_link(self, batch: RecordBatch) -> PendingBatch | None:
         return None if self._leadership is None else self._leadership.uncommitted.committed(batch)
@@ -506,7 +508,7 @@ class ActiveController:
     def _on_snapshot_loaded(self, event: SnapshotLoaded) -> ControllerEffects:
         check(self._leadership is None, "a leader never loads a snapshot")
         self._committed.load(event.image, event.snapshot_id.offset)
-        return ControllerEffects(answers=tuple(self._purgatory.snapshot_loaded(event.snapshot_id)))
+        return ControllerEffects(responses=tuple(self._purgatory.snapshot_loaded(event.snapshot_id)))
 
     # ---- leadership ----------------------------------------------------------------------------------------
 
@@ -519,19 +521,20 @@ class ActiveController:
             return NOTHING
         answers = self._lose_leadership()
         return ControllerEffects(
-            answers=answers, notes=(f"no longer the active controller of epoch {leadership.epoch}: {leader}",)
+            responses=answers,
+            notes=(f"no longer the active controller of epoch {leadership.epoch}: {leader}",),
         )
 
-    def _lose_leadership(self) -> tuple[Answer, ...]:
+    def _lose_leadership(self) -> tuple[OutboundResponse, ...]:
         """Drops the uncommitted state and rejects the queued requests, which were not appended."""
         leadership, self._leadership = self._leadership, None
         if leadership is None:
             return ()
         self._purgatory.leadership_lost()
         why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
-        return tuple([pending.refuse(why) for pending in leadership.queue])
+        return tuple([pending.reject(why) for pending in leadership.queue])
 
-    def _on_claimed(self, event: Claimed, now_ms: int) -> ControllerEffects:
+    def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
         check(self._leadership is None, "claimed twice without losing the leadership in between")
         check(event.next_offset >= self._committed.end, "claimed a log that ends below what was committed")
         image = self._committed.image

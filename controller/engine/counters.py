@@ -13,8 +13,8 @@ class Counters:
     """Requests whose deadline passed before their turn [EventQueueOperationsTimedOutCount]."""
     heartbeats_timed_out: int = 0
     """Heartbeats among them: a sign of overload [TimedOutBrokerHeartbeatCount]."""
-    heartbeats_answered_at_once: int = 0
-    requests_turned_away: int = 0
+    heartbeats_without_records: int = 0
+    requests_over_limit: int = 0
     """Rejected because the queue or the purgatory was full."""
     requests_rejected: int = 0
     """Rejected by their handler."""
@@ -25,5 +25,5 @@ class Counters:
     times_active: int = 0
     """How often this node became the active controller [NewActiveControllersCount]."""
     sessions_expired: int = 0
-    silence_forgiven_ms: int = 0
+    sessions_extended_ms: int = 0
     """Pauses of this process, by which the brokers' sessions were extended."""

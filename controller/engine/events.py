@@ -5,7 +5,7 @@ from typing import TypeAlias
 import attrs
 
 from quorate.controller.engine.long_request import LongRequest
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
@@ -65,7 +65,7 @@ class LeaderChanged:
 
 
 @attrs.frozen
-class Claimed:
+class BecameActive:
     """This node is the leader of `epoch`. This object has got all committed batches, its LeaderChange record
     included."""
 
@@ -74,7 +74,7 @@ class Claimed:
 
 
 ControllerEvent: TypeAlias = (
-    Submitted | Turn | Committed | SnapshotLoaded | BootstrapRead | LeaderChanged | Claimed
+    Submitted | Turn | Committed | SnapshotLoaded | BootstrapRead | LeaderChanged | BecameActive
 )
 
 
@@ -96,7 +96,7 @@ class ControllerEffects:
     """The reason to resign as leader of this epoch."""
     publications: tuple[CommittedStep, ...] = ()
     """New committed images. They come before the answers, so that the next read of a client has its write."""
-    answers: tuple[Answer, ...] = ()
+    responses: tuple[OutboundResponse, ...] = ()
     notes: tuple[str, ...] = ()
     """Decisions and their reasons, for logs."""
     warnings: tuple[str, ...] = ()

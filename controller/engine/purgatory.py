@@ -22,7 +22,7 @@ from typing import Any
 import attrs
 
 from quorate.controller.engine.faults import Situation
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 
 
@@ -35,8 +35,8 @@ class Parked:
     pending: PendingRequest
     response: Any
 
-    def answer(self) -> Answer:
-        return self.pending.answer(self.response)
+    def outbound(self) -> OutboundResponse:
+        return self.pending.respond(self.response)
 
 
 class Purgatory:
@@ -53,12 +53,12 @@ class Purgatory:
     def park(self, parked: Parked) -> None:
         self._waiting.append(parked)
 
-    def release(self, committed_end: Offset) -> list[Answer]:
+    def release(self, committed_end: Offset) -> list[OutboundResponse]:
         """The responses whose records are committed in this node's own leadership."""
         waiting = self._waiting
         answers = []
         while waiting and waiting[0].end_offset <= committed_end:
-            answers.append(waiting.popleft().answer())
+            answers.append(waiting.popleft().outbound())
         return answers
 
     def leadership_lost(self) -> None:
@@ -66,40 +66,40 @@ class Purgatory:
         self._unresolved.extend(self._waiting)
         self._waiting.clear()
 
-    def resolve(self, ends: Iterable[OffsetAndEpoch]) -> list[Answer]:
+    def resolve(self, ends: Iterable[OffsetAndEpoch]) -> list[OutboundResponse]:
         """Decides responses by the ends of committed batches, in order."""
         if not self._unresolved:
             return []
         return [answer for end in ends for answer in self._decide(end, snapshot=False)]
 
-    def snapshot_loaded(self, end: OffsetAndEpoch) -> list[Answer]:
+    def snapshot_loaded(self, end: OffsetAndEpoch) -> list[OutboundResponse]:
         """The log below `end` was replaced by a snapshot, of which only the last epoch is known."""
         return self._decide(end, snapshot=True)
 
-    def _decide(self, end: OffsetAndEpoch, *, snapshot: bool) -> list[Answer]:
-        answers: list[Answer] = []
+    def _decide(self, end: OffsetAndEpoch, *, snapshot: bool) -> list[OutboundResponse]:
+        answers: list[OutboundResponse] = []
         undecided = []
         for parked in self._unresolved:
             if snapshot and end.epoch > parked.epoch and parked.end_offset < end.offset:
                 # The records may be committed or replaced: a snapshot shows no earlier epochs.
-                answers.append(parked.pending.refuse_for(Situation.OUTCOME_UNKNOWN))
+                answers.append(parked.pending.reject_for(Situation.OUTCOME_UNKNOWN))
             elif end.epoch > parked.epoch:
-                answers.append(parked.pending.refuse_for(Situation.REPLACED))
+                answers.append(parked.pending.reject_for(Situation.REPLACED))
             elif parked.end_offset <= end.offset:
-                answers.append(parked.answer())
+                answers.append(parked.outbound())
             else:
                 undecided.append(parked)
         self._unresolved = undecided
         return answers
 
-    def expire(self, now_ms: int) -> list[Answer]:
+    def expire(self, now_ms: int) -> list[OutboundResponse]:
         """Times out responses that are still undecided at their deadline."""
         if not self._unresolved:
             return []
         late = [parked for parked in self._unresolved if parked.pending.deadline_ms <= now_ms]
         if late:
             self._unresolved = [p for p in self._unresolved if p.pending.deadline_ms > now_ms]
-        return [parked.pending.refuse_for(Situation.OUTCOME_UNKNOWN) for parked in late]
+        return [parked.pending.reject_for(Situation.OUTCOME_UNKNOWN) for parked in late]
 
     def next_deadline_ms(self) -> int | None:
         if not self._unresolved:

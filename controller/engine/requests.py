@@ -12,7 +12,7 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.acls.permissions import Permits, permit_everything
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, ReplicaKey
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.sizes import MAX_ELEMENTS_OF_SMALL_API
 from quorate.metadata.protocol.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
 from quorate.metadata.values import value_class
@@ -33,7 +33,7 @@ def timeout_ms(request: Any) -> int:
 
 
 @value_class
-class Answer:
+class OutboundResponse:
     """A response and its receiver."""
 
     token: Any
@@ -89,22 +89,24 @@ class PendingRequest:
         """About what the request keeps alive: its frame, and its decoded form."""
         return 2 * self.size_bytes + self.elements * _ELEMENT_BYTES
 
-    def answer(self, response: Any) -> Answer:
-        return Answer(self.token, response)
+    def respond(self, response: Any) -> OutboundResponse:
+        return OutboundResponse(self.token, response)
 
-    def answer_unless_replaced(self, response: Any, who_leads: str) -> Answer:
+    def respond_unless_replaced(self, response: Any, who_leads: str) -> OutboundResponse:
         """A response from this node's state, which is valid only while this node is the leader."""
-        return Answer(self.token, response, self.refuse_for(Situation.NOT_ACTIVE, who_leads).response)
+        return OutboundResponse(
+            self.token, response, self.reject_for(Situation.NOT_ACTIVE, who_leads).response
+        )
 
-    def refuse(self, why: RequestRejected) -> Answer:
+    def reject(self, why: RequestRejected) -> OutboundResponse:
         """The error response of the request's API. That of a large request is built by its call, in a thread."""
         if isinstance(self.request, OwnOperation) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
-            return Answer(self.token, why)
-        return Answer(self.token, refusal(self.request, why.code, why.message))
+            return OutboundResponse(self.token, why)
+        return OutboundResponse(self.token, error_response(self.request, why.code, why.message))
 
-    def refuse_for(self, situation: Situation, more: str = "") -> Answer:
+    def reject_for(self, situation: Situation, more: str = "") -> OutboundResponse:
         """An error response for a reason that is independent of the request's content."""
-        return self.refuse(rejection(situation, more))
+        return self.reject(rejection(situation, more))
 
     def __str__(self) -> str:
         if isinstance(self.request, OwnOperation):

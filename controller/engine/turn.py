@@ -17,7 +17,7 @@ from quorate.controller.engine.events import (
     Fault,
 )
 from quorate.controller.engine.faults import Situation
-from quorate.controller.engine.requests import Answer, PendingRequest, RequestQueue
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
 from quorate.controller.handlers import isr
@@ -65,7 +65,7 @@ class Outcome:
 
     now_ms: int
     wall_ms: int
-    answers: list[Answer] = attrs.Factory(list)
+    responses: list[OutboundResponse] = attrs.Factory(list)
     faults: list[Fault] = attrs.Factory(list)
     notes: list[str] = attrs.Factory(list)
     warnings: list[str] = attrs.Factory(list)
@@ -127,7 +127,7 @@ class Operations(abc.ABC, Generic[U]):
         """The estimated work of a request on the newest image."""
         return cost_of(pending.request, pending.size_bytes, self.uncommitted.image, self._config)
 
-    def run_request(self, pending: PendingRequest, outcome: Outcome) -> Answer:
+    def run_request(self, pending: PendingRequest, outcome: Outcome) -> OutboundResponse:
         """The response depends on all uncommitted records."""
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
         return self._conclude(pending, context, self._handle, outcome)
@@ -138,30 +138,30 @@ class Operations(abc.ABC, Generic[U]):
         context: Context,
         handle: Callable[[Context, Any], Handled],
         outcome: Outcome,
-    ) -> Answer:
+    ) -> OutboundResponse:
         try:
             result, deltas = handle(context, pending.request)
         except RequestRejected as refusal:
             self.counters.requests_rejected += 1
             self._on_rejected(pending.request, refusal, outcome)
-            answer = pending.refuse(refusal)
+            answer = pending.reject(refusal)
         except Exception as error:  # noqa: BLE001  a bug in a handler must not end the leadership
             self.record_fault(Fault(str(pending), error), outcome)
-            answer = pending.refuse_for(Situation.FAULT)
+            answer = pending.reject_for(Situation.FAULT)
         else:
             self._follow(result, deltas, outcome)
             self._on_accepted(pending, result.response, outcome)
-            answer = pending.answer(result.response)
+            answer = pending.respond(result.response)
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
         return answer
 
-    def expire(self, pending: PendingRequest) -> Answer:
+    def expire(self, pending: PendingRequest) -> OutboundResponse:
         """Rejects a request whose deadline passed in the queue."""
         self.counters.operations_timed_out += 1
         self.counters.heartbeats_timed_out += isinstance(pending.request, BrokerHeartbeatRequest)
-        return pending.refuse_for(Situation.EXPIRED)
+        return pending.reject_for(Situation.EXPIRED)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
         """Runs tasks that the operator's log names."""

@@ -71,7 +71,7 @@ class _Waiter:
     done: trio.Event = attrs.field(factory=trio.Event)
     refusal: RequestRejected | None = None
 
-    def answer(self, response: Any) -> None:
+    def respond(self, response: Any) -> None:
         self.refusal = response
         self.done.set()
 

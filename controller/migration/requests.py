@@ -13,7 +13,7 @@ from quorate.controller.migration.preconditions import Give, Refuse, decide
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.protocol.migration import (
     FINALIZE,
@@ -61,7 +61,7 @@ class MigrationRequests:
 
     async def _answer(self, call: Call) -> None:
         try:
-            call.answer(await self.steer(call.request, call.principal))
+            call.respond(await self.steer(call.request, call.principal))
         except RequestRejected as refusal:
             call.reject(refusal.code, refusal.message)
         except Exception as error:  # noqa: BLE001  `fail` decides

@@ -22,7 +22,7 @@ from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch, random
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.protocol import brokers, envelope
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.batch import RecordBatch
@@ -198,7 +198,7 @@ class SimBroker:
         )
 
     def _ask(self, attempt: int, request: Any) -> None:
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             if isinstance(reply, NoResponse):
                 self._step_lifecycle(lifecycle.RequestFailed(attempt, reply.value))
             elif reply.error_code is not ErrorCode.none:
@@ -209,7 +209,7 @@ class SimBroker:
         if self._controller is None:
             self._step_lifecycle(lifecycle.RequestFailed(attempt, "no active controller is known"))
             return
-        self._wires.ask(self._node, self._node.network.nodes[self._controller.port], request, on_reply)
+        self._wires.ask(self._node, self._node.network.nodes[self._controller.port], request, on_response)
 
     # ---- client requests ---------------------------------------------------------------------------------
 
@@ -248,10 +248,10 @@ class SimBroker:
                     reply(response)
                 case forwarding.Refuse():
                     request, reply = self._waiting.pop(effect.ticket)
-                    reply(refusal(request, effect.code, effect.message))
+                    reply(error_response(request, effect.code, effect.message))
 
     def _outcome_of(self, attempt: forwarding.Attempt) -> Callable[[Any], None]:
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             match reply:
                 case NoResponse.NOT_WRITTEN:
                     self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.NOT_WRITTEN))
@@ -260,7 +260,7 @@ class SimBroker:
                 case _:
                     self._forward(forwarding.Answered(attempt, reply))
 
-        return on_reply
+        return on_response
 
 
 def _accepted(attempt: int, reply: Any) -> lifecycle.Event:

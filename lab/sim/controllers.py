@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import (
-    Claimed,
+    BecameActive,
     Committed,
     ControllerEffects,
     ControllerEvent,
@@ -20,7 +20,7 @@ from quorate.controller.engine.events import (
     Submitted,
     Turn,
 )
-from quorate.controller.engine.requests import Answer, PendingRequest
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.handlers.table import HANDLERS
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.network import CLUSTER_ID
@@ -33,7 +33,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.protocol import brokers, envelope
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import holds_error
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -106,7 +106,7 @@ class SimController:
         self._step(LeaderChanged(leader))
 
     def claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        self._step(Claimed(epoch, next_offset))
+        self._step(BecameActive(epoch, next_offset))
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         return self._step(Turn(log_end, now_ms + self._wall_offset_ms)).append
@@ -130,7 +130,7 @@ class SimController:
             self._node.note(note)
         if effects.resign is not None:
             self._node.resign(self._epoch, effects.resign)
-        for answer in effects.answers:
+        for answer in effects.responses:
             if answer.unless_replaced is None:
                 answer.token(answer.response)
             else:
@@ -159,7 +159,7 @@ class SimController:
     def _submit(self, request: Any, reply: Reply, connected: Connected) -> None:
         is_heartbeat = isinstance(request, brokers.BrokerHeartbeatRequest)
         if self._node.core.disk_low and not is_heartbeat:
-            reply(refusal(request, ErrorCode.kafka_storage_error, "no room"))
+            reply(error_response(request, ErrorCode.kafka_storage_error, "no room"))
             return
         timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else getattr(request, "timeout_ms", TIMEOUT_MS)
         deadline_ms = self._node.clock_ms + timeout_ms
@@ -184,7 +184,7 @@ class SimController:
         return put
 
 
-def _notify(answer: Answer, leads: bool) -> None:
+def _notify(answer: OutboundResponse, leads: bool) -> None:
     answer.token(answer.response if leads else answer.unless_replaced)
 
 

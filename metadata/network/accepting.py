@@ -50,7 +50,7 @@ def connection_budget() -> ConnectionBudget:
     return ConnectionBudget.of(2**31 if limit == resource.RLIM_INFINITY else limit, in_use)
 
 
-class RareWarnings:
+class RateLimitedWarnings:
     """Logs each of a fixed set of warnings at most once in ten seconds, with the number of those left out."""
 
     def __init__(self, listener: str) -> None:
@@ -67,7 +67,7 @@ class RareWarnings:
         _log.warning(event, listener=self._listener, **fields, **({"omitted": omitted} if omitted else {}))
 
 
-async def accept(source: trio.abc.Listener[Stream], warnings: RareWarnings) -> Stream:
+async def accept(source: trio.abc.Listener[Stream], warnings: RateLimitedWarnings) -> Stream:
     """The next connection. After an error, such as too many open files, it pauses and tries again."""
     while True:
         try:

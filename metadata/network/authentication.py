@@ -6,7 +6,7 @@ from typing import Protocol
 import attrs
 import trio
 
-from quorate.metadata.network.request import ANONYMOUS, Call, Service
+from quorate.metadata.network.call import ANONYMOUS, Call, Service
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.framing import FrameBuffer
 

@@ -31,7 +31,7 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
-from quorate.metadata.protocol.table import APIS, says_moved
+from quorate.metadata.protocol.table import APIS, reports_not_controller
 
 CONNECT_MS: Final = 3_000
 """The timeout of one node for the connection and its ApiVersions."""
@@ -73,7 +73,7 @@ class ClusterView:
         return next((node for node in self.nodes if node.id == self.controller_id), None)
 
 
-class NoAnswer(Exception):
+class NoResponse(Exception):
     """No response before the deadline. `reasons`: the last failure of each address."""
 
     def __init__(self, what: str, reasons: dict[Address, str]) -> None:
@@ -83,7 +83,7 @@ class NoAnswer(Exception):
         self.reasons = reasons
 
 
-class OutcomeUnknown(NoAnswer):
+class OutcomeUnknown(NoResponse):
     """A write was sent and not answered: it may have been executed. Check before a retry."""
 
 
@@ -152,7 +152,7 @@ class ClusterClient:
         """Sends a request to the active controller, directly or through a broker that forwards.
 
         Raises:
-            NoAnswer: no controller responded in time.
+            NoResponse: no controller responded in time.
             OutcomeUnknown: the request was sent, and there was no response.
             RequestRejected: the controller does not support this request.
             CallFailed: authentication failed, on either side.
@@ -171,7 +171,7 @@ class ClusterClient:
                     unable[node.address] = refusal
                     self._controller = None
                     continue
-                if response is not None and not says_moved(request.api_key, response):
+                if response is not None and not reports_not_controller(request.api_key, response):
                     return response
                 self._controller = None
                 if response is None and self._witness is not None:
@@ -184,7 +184,7 @@ class ClusterClient:
         """Sends a request to any node: the last one that responded, then the others in turn.
 
         Raises:
-            NoAnswer: no node responded in time.
+            NoResponse: no node responded in time.
             OutcomeUnknown: the request was sent, and there was no response.
             RequestRejected: the node does not support this request.
             CallFailed: authentication failed, on either side.
@@ -210,7 +210,7 @@ class ClusterClient:
         """Sends a request to one node, without retries.
 
         Raises:
-            NoAnswer: it did not respond.
+            NoResponse: it did not respond.
             OutcomeUnknown: the request was sent, and there was no response.
             RequestRejected: the node does not support this request.
             CallFailed: authentication failed, on either side.
@@ -218,14 +218,14 @@ class ClusterClient:
         attempts = _Attempts(request, timeout_ms, self._rng)
         response = await self._try(address, request, attempts)
         if response is None:
-            raise attempts.no_answer()
+            raise attempts.no_response()
         return response
 
     async def describe(self, timeout_ms: int) -> ClusterView:
         """The cluster as described by the first node that responds.
 
         Raises:
-            NoAnswer: no node responded in time.
+            NoResponse: no node responded in time.
         """
         attempts = _Attempts(DescribeClusterRequest(), timeout_ms, self._rng)
         while True:
@@ -355,9 +355,9 @@ class _Attempts:
         return left if most is None else min(left, most)
 
     def check_deadline(self) -> None:
-        """Raises NoAnswer once the deadline is reached."""
+        """Raises NoResponse once the deadline is reached."""
         if trio.current_time() >= self.deadline:
-            raise self.no_answer()
+            raise self.no_response()
 
     async def pause(self) -> None:
         """The backoff before the next round, with jitter."""
@@ -366,9 +366,9 @@ class _Attempts:
         await trio.sleep_until(min(self.deadline, trio.current_time() + pause_s))
         self.check_deadline()
 
-    def no_answer(self) -> NoAnswer:
+    def no_response(self) -> NoResponse:
         what = f"{self._api.name}: no answer within {self._timeout_ms} ms"
-        return NoAnswer(what if self._api.reads else what + "; nothing was changed", self._reasons)
+        return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons)
 
     def outcome_unknown(self, failure: Failure) -> OutcomeUnknown:
         what = (

@@ -69,12 +69,21 @@ class FailureKind(Enum):
     """`MAX_IN_FLIGHT` requests are in flight."""
     CLOSED = "closed"
     """This side closed the connection."""
-    AUTHENTICATION_FAILED = "not let in"
+    AUTHENTICATION_FAILED = "authentication failed"
     """Authentication failed on either side: a password, a certificate, a mechanism."""
-    DISCONNECTED = "cut off"
+    DISCONNECTED = "disconnected"
     """The other side disconnected during authentication: it expects another security protocol, or it crashed."""
     WRONG_REPLICA = "wrong replica"
     """Another node than the expected one responds."""
+
+    @property
+    def node_responded(self) -> bool:
+        """Whether the other side was reached and is incompatible, so that the same attempt would fail again."""
+        return self in (
+            FailureKind.NOT_KAFKA,
+            FailureKind.UNSUPPORTED_VERSION,
+            FailureKind.AUTHENTICATION_FAILED,
+        )
 
 
 @attrs.frozen(kw_only=True)
@@ -90,7 +99,7 @@ class Failure:
         return self.text
 
 
-OnReply = Callable[[Any], None]
+OnResponse = Callable[[Any], None]
 """Gets the response, or a `Failure`. May be called before `send` returns; must not raise."""
 
 
@@ -264,7 +273,7 @@ class ApiCodec(Protocol):
         ...
 
     def read(self, version: int, frame: bytes) -> Any:
-        """The value for `on_reply`, from a response frame without its length prefix.
+        """The value for `on_response`, from a response frame without its length prefix.
 
         Raises:
             RemoteProtocolError: the bytes are not such a response.
@@ -353,15 +362,15 @@ class Connection:
     def send(
         self,
         request: Any,
-        on_reply: OnReply,
+        on_response: OnResponse,
         *,
         timeout_ms: int | None = None,
         codec: "ApiCodec | None" = None,
     ) -> None:
-        """Sends a request in the newest version that both sides support; `on_reply` is called exactly once."""
+        """Sends a request in the newest version that both sides support; `on_response` is called exactly once."""
         failure = self._loss or self._too_many()
         if failure is not None:
-            on_reply(attrs.evolve(failure, written=False))
+            on_response(attrs.evolve(failure, written=False))
             return
         number = next(self._ids)
         try:
@@ -369,10 +378,10 @@ class Connection:
         except UnencodableValue as error:
             advice = "It has another role, or an older release: ask another node"
             text = f"{self.address} cannot be asked this: {error}. {advice}"
-            on_reply(Failure(kind=FailureKind.UNSUPPORTED_VERSION, written=False, text=text))
+            on_response(Failure(kind=FailureKind.UNSUPPORTED_VERSION, written=False, text=text))
             return
         self._last_id = number
-        entry = _Request(request.api_key if codec is None else codec.api_key, version, on_reply, codec)
+        entry = _Request(request.api_key if codec is None else codec.api_key, version, on_response, codec)
         self._under_way[number] = entry
         self._put(entry, data)
         if timeout_ms is not None:
@@ -398,11 +407,11 @@ class Connection:
         done = trio.Event()
         replies: list[Any] = []
 
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             replies.append(reply)
             done.set()
 
-        self.send(request, on_reply, timeout_ms=timeout_ms)
+        self.send(request, on_response, timeout_ms=timeout_ms)
         await done.wait()
         if isinstance(replies[0], Failure):
             raise CallFailed(replies[0])
@@ -495,7 +504,7 @@ class Connection:
             response = codec.read(entry.version, frame)
         del self._under_way[number]
         self._hint = ""  # it responds: the connection does not end for lack of authentication
-        entry.on_reply(response)
+        entry.on_response(response)
 
     async def _watch_deadlines(self) -> None:
         while True:
@@ -508,7 +517,7 @@ class Connection:
             if trio.current_time() >= deadline:
                 entry = self._under_way.pop(number)
                 entry.given_up = True
-                entry.on_reply(
+                entry.on_response(
                     Failure(
                         kind=FailureKind.TIMED_OUT,
                         written=entry.written,
@@ -537,20 +546,20 @@ class Connection:
         self._under_way.clear()
         self._unwritten.clear()
         for entry in requests:
-            entry.on_reply(attrs.evolve(self._loss, written=entry.written))
+            entry.on_response(attrs.evolve(self._loss, written=entry.written))
         return self._loss
 
 
 class _Request:
     """A request in flight."""
 
-    __slots__ = ("api_key", "codec", "given_up", "on_reply", "version", "written")
+    __slots__ = ("api_key", "codec", "given_up", "on_response", "version", "written")
 
-    def __init__(self, api_key: int, version: int, on_reply: OnReply, codec: "ApiCodec | None") -> None:
+    def __init__(self, api_key: int, version: int, on_response: OnResponse, codec: "ApiCodec | None") -> None:
         self.api_key = api_key
         self.codec = codec
         self.version = version
-        self.on_reply = on_reply
+        self.on_response = on_response
         self.written = False
         self.given_up = False
 

@@ -224,7 +224,7 @@ class ConnectionLimiter:
             self._pipelines += connection.in_progress == 1
         connection.in_progress += 1
 
-    def request_answered(self, connection: LimitedConnection) -> None:
+    def request_finished(self, connection: LimitedConnection) -> None:
         connection.in_progress -= 1
         if connection.in_progress:
             self.pipelined -= 1

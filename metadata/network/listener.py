@@ -26,13 +26,13 @@ import trio
 
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.network.accepting import RareWarnings, accept, close_now
+from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now
 from quorate.metadata.network.authentication import Renewals, Security, ServerPlaintext
+from quorate.metadata.network.call import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits, Refusal, Standing
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
 from quorate.metadata.network.intake import SMALL_REQUEST_BYTES, Intake
 from quorate.metadata.network.poller import READ_BYTES
-from quorate.metadata.network.request import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
 from quorate.metadata.network.supervision import survive, surviving
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import brokers, raft
@@ -50,17 +50,10 @@ from quorate.metadata.protocol.table import (
     unsupported_api_versions,
 )
 
-_OF_PEERS: Final = frozenset(
+_PEER_API_KEYS: Final = frozenset(
     kind.api_key
     for kind in (
-        raft.VoteRequest,
-        raft.BeginQuorumEpochRequest,
-        raft.EndQuorumEpochRequest,
-        raft.FetchRequest,
-        raft.FetchSnapshotRequest,
-        raft.AddRaftVoterRequest,
-        raft.RemoveRaftVoterRequest,
-        raft.UpdateRaftVoterRequest,
+        *raft.RAFT_REQUESTS,
         brokers.BrokerRegistrationRequest,
         brokers.BrokerHeartbeatRequest,
         brokers.ControllerRegistrationRequest,
@@ -92,10 +85,10 @@ class Listener:
         service: Service,
         *,
         security: Security | None = None,
-        room: ConnectionLimiter | None = None,
+        limiter: ConnectionLimiter | None = None,
         decoder: Callable[[], Decode] = lambda: decode_request,
     ) -> None:
-        """`room`: the limiter that all listeners of the node share; `decoder`: creates a connection's decoder."""
+        """`limiter` is shared by all listeners of the node; `decoder`: creates a connection's decoder."""
         self.name = name
         self.refused = 0
         """Connections closed because there were too many."""
@@ -103,9 +96,9 @@ class Listener:
         """Connections closed because of their client's behaviour."""
         self._service = service
         self._security: Security = ServerPlaintext() if security is None else security
-        self._limiter = ConnectionLimiter(Limits()) if room is None else room
+        self._limiter = ConnectionLimiter(Limits()) if limiter is None else limiter
         self._decoder = decoder
-        self._warnings = RareWarnings(name)
+        self._warnings = RateLimitedWarnings(name)
         self._intake = Intake(self._limiter.limits.frame_bytes)
         self._connections: set[_Connection] = set()
         self._ids = itertools.count(1)
@@ -334,7 +327,7 @@ class _Connection:
         """Takes the response to a call; it is sent after those of earlier requests."""
         if self._over:
             return  # the connection is closed
-        self._limiter.request_answered(self)
+        self._limiter.request_finished(self)
         if self._large and call in self._large:
             self._large.remove(call)
             self._intake.give_room_back(len(call.frame))
@@ -496,7 +489,7 @@ class _Connection:
             return call
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
-            call.answer(self._advertised(call))
+            call.respond(self._advertised(call))
         elif call.api_key not in self._serves:
             raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
         elif self._standing is Standing.PEER or self._has_place(call):
@@ -512,7 +505,7 @@ class _Connection:
 
     def _has_place(self, call: Call) -> bool:
         """Tells the limiter what the request shows; a full node may refuse the connection now."""
-        standing = Standing.PEER if call.api_key in _OF_PEERS else Standing.CLIENT
+        standing = Standing.PEER if call.api_key in _PEER_API_KEYS else Standing.CLIENT
         if standing is not self._standing:
             if not self._limiter.identify(self, standing, self.active_ms):
                 return False
@@ -532,12 +525,12 @@ class _Connection:
             raise RemoteProtocolError("its login has ended, and it did not log in again in time")
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
-            call.answer(renewals.extend(self._advertised(call)))
+            call.respond(renewals.extend(self._advertised(call)))
             return True
         return False
 
     def _advertised(self, call: Call) -> ApiVersionsResponse:
-        return advertised(self._service, self._listener_name, call.request, let_in=True)
+        return advertised(self._service, self._listener_name, call.request, authenticated=True)
 
     def _now_ms(self) -> int:
         """As `clock.now_ms`, but faster."""

@@ -97,7 +97,7 @@ class FrameBuffer:
         return f"a frame of {length} bytes is over the limit of {self._limit}"
 
 
-def readdressed(frame: bytes, correlation_id: int) -> bytes:
+def with_correlation_id(frame: bytes, correlation_id: int) -> bytes:
     """A response frame with another correlation id."""
     return b"".join(
         (frame[: _LENGTH.size], _LENGTH.pack(correlation_id), memoryview(frame)[2 * _LENGTH.size :])

@@ -479,3 +479,16 @@ class UpdateRaftVoterResponse:
     throttle_time_ms: int = 0
     error_code: ErrorCode = ErrorCode.none
     current_leader: CurrentLeader = CurrentLeader()
+
+
+RAFT_REQUESTS: Final = (
+    VoteRequest,
+    BeginQuorumEpochRequest,
+    EndQuorumEpochRequest,
+    FetchRequest,
+    FetchSnapshotRequest,
+    AddRaftVoterRequest,
+    RemoveRaftVoterRequest,
+    UpdateRaftVoterRequest,
+)
+"""The requests that the Raft node handles. DescribeQuorum is an ordinary read."""

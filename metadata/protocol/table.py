@@ -416,7 +416,7 @@ _OF_THE_LEADER: Final = frozenset(
 )
 
 
-def says_moved(api_key: int, response: Any) -> bool:
+def reports_not_controller(api_key: int, response: Any) -> bool:
     """Whether a response says that another node is the active controller. Raft's APIs use another error code."""
     return holds_error(response, ErrorCode.not_controller) or (
         api_key in _OF_THE_LEADER and holds_error(response, ErrorCode.not_leader_or_follower)

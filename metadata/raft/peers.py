@@ -164,7 +164,7 @@ class PeerLinks:
             self._tell(ResponseReceived(request.correlation, response))
             return
 
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             if isinstance(reply, Failure):
                 self.fail(request, reply)
                 return
@@ -186,10 +186,10 @@ class PeerLinks:
             self._tell(ResponseReceived(request.correlation, response))
 
         if isinstance(request.request, FetchRequest):
-            connection.send(request.request, on_reply, timeout_ms=self._timeout_ms, codec=self._fetches)
+            connection.send(request.request, on_response, timeout_ms=self._timeout_ms, codec=self._fetches)
         else:
             asked = request_to_wire(request.request, self._cluster_id)
-            connection.send(asked, on_reply, timeout_ms=self._timeout_ms)
+            connection.send(asked, on_response, timeout_ms=self._timeout_ms)
 
     def fail(self, request: SendRequest, failure: Failure) -> None:
         endpoint = request.peer.endpoint

@@ -4,15 +4,13 @@ A `Listener` with a `RaftService` is all that a replica needs to be reached by i
 one inside its own service, and calls `handle` for Raft's requests.
 """
 
-from typing import Final
-
 import attrs
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.network.request import Call
-from quorate.metadata.protocol import raft
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, SupportedFeatureKey
+from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import FetchResponse, Response
 from quorate.metadata.raft.fetch_codec import AnswerWriter
@@ -20,20 +18,9 @@ from quorate.metadata.raft.messages_codec import request_from_wire, response_to_
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.control import KRAFT_VERSION
 
-RAFT_REQUESTS: Final = (
-    raft.VoteRequest,
-    raft.BeginQuorumEpochRequest,
-    raft.EndQuorumEpochRequest,
-    raft.FetchRequest,
-    raft.FetchSnapshotRequest,
-    raft.AddRaftVoterRequest,
-    raft.RemoveRaftVoterRequest,
-    raft.UpdateRaftVoterRequest,
-)
-
 
 class RaftService:
-    """A `request.Service` for `RAFT_REQUESTS`. It authorizes nobody: that is left to the server around it."""
+    """A `call.Service` for `RAFT_REQUESTS`. It authorizes nobody: that is left to the server around it."""
 
     def __init__(self, node: RaftNode) -> None:
         self._node = node
@@ -78,7 +65,7 @@ class RaftService:
                 elif isinstance(response, FetchResponse):
                     self._fetch_responses.send(call, response)
                 else:
-                    call.answer(response_to_wire(response))
+                    call.respond(response_to_wire(response))
             except Exception as error:  # noqa: BLE001  `fail` decides
                 call.fail(error)
 
@@ -106,11 +93,11 @@ class _FetchResponses:
                 and version == call.api_version
                 and known == response
             ):
-                call.answer_alike(response, alike)
+                call.respond_with_copy(response, alike)
                 return
         frame = self._writer.write(response, call.api_version, call.correlation_id)
         if frame is None:
-            frame = call.answer(response_to_wire(response))
+            frame = call.respond(response_to_wire(response))
         else:
-            call.answer_written(response, frame)
+            call.respond_with_frame(response, frame)
         self._last = None if frame is None else (response, call.api_version, frame)

@@ -28,7 +28,7 @@ from quorate.metadata.network.security.settings import (
     listener_prefix,
     with_stores,
 )
-from quorate.metadata.network.security.tls import CannotSecure
+from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import READ_EVERY_MS, TlsContexts
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -59,7 +59,7 @@ class NodeCertificates:
         """`connects`: by listener, the settings for other nodes than the controllers. `zookeeper`: for the ensemble.
 
         Raises:
-            CannotSecure: a store cannot be loaded.
+            TlsConfigError: a store cannot be loaded.
         """
         self._config = config
         self._controller_listener = next(iter(config.controller_listener_names), "")
@@ -166,7 +166,7 @@ class NodeCertificates:
         use = TlsUse(name=_ZOOKEEPER, connects=True)
         try:
             return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))
-        except CannotSecure as error:
+        except TlsConfigError as error:
             _log.warning("the certificates for ZooKeeper cannot be used", why=str(error))
             return None
 
@@ -174,11 +174,11 @@ class NodeCertificates:
         try:
             return self._config.source.provided_now(is_wanted)
         except InvalidSettings as error:
-            raise CannotSecure("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
+            raise TlsConfigError("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
 
     def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
         def refuse(key: str, why: str) -> None:
-            raise CannotSecure(f"{key}: {why}")
+            raise TlsConfigError(f"{key}: {why}")
 
         texts, prefix = self._config.source.raw.texts, listener_prefix(name)
         keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()

@@ -15,7 +15,7 @@ from quorate.metadata.server.queries.quorum_status import observers_heard, quoru
 
 
 class QuorumService:
-    """A part of a server's `request.Service`. The server authorizes each call and decides when it may be served."""
+    """A part of a server's `call.Service`. The server authorizes each call and decides when it may be served."""
 
     def __init__(self, node: RaftNode, leader_remarks: Callable[[], Iterable[str]] = tuple) -> None:
         """`leader_remarks`: problems that the leader's state machine knows of, for DescribeQuorum."""

@@ -21,9 +21,9 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
+from quorate.metadata.network.call import Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.request import Service
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.server_login import ListenerSecurity
@@ -250,9 +250,9 @@ def make_listeners(
             settings, users, wall_ms=wall_ms, tls=certificates.by_listener.get(settings.name)
         )
 
-    room = connection_limiter(config)
+    limiter = connection_limiter(config)
     return [
-        make(one.name, service, security=security(config.listener_security.get(one.name)), room=room)
+        make(one.name, service, security=security(config.listener_security.get(one.name)), limiter=limiter)
         for one in config.listeners
     ]
 

@@ -11,7 +11,7 @@ import trio
 
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -47,7 +47,7 @@ async def objection_to(config: NodeConfig, login: ClientSecurity) -> str | None:
     async def ask(client: ClusterClient, address: Address) -> None:
         try:
             answers[address] = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
-        except (NoAnswer, CallFailed, RequestRejected):
+        except (NoResponse, CallFailed, RequestRejected):
             return  # silence is no objection
 
     async with (

@@ -23,7 +23,7 @@ import trio
 from quorate.metadata import clock
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Offset
-from quorate.metadata.network.accepting import RareWarnings, accept, close_now, connection_budget
+from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now, connection_budget
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection_limits import MADE_ROOM, TOO_MANY
@@ -119,7 +119,7 @@ class ZooKeeperServer:
         self._without_session: dict[_Connection, None] = {}
         """The oldest first."""
         self._max_connections = connection_budget().connections
-        self._warnings = RareWarnings("ZOOKEEPER")
+        self._warnings = RateLimitedWarnings("ZOOKEEPER")
         self._flush = FlushThread(journal.flush, self._flushed)
         self._began = 0.0
         self._spent = _Spent()

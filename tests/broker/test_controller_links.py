@@ -89,7 +89,7 @@ class Outcomes:
         )
 
     def told(self, number: int) -> Callable[[Any], None]:
-        def on_reply(reply: Any) -> None:
+        def on_response(reply: Any) -> None:
             if isinstance(reply, Failure):
                 self.seen.append(
                     (number, f"{reply.kind.value}, {'written' if reply.written else 'unwritten'}")
@@ -97,7 +97,7 @@ class Outcomes:
             else:
                 self.seen.append((number, f"answer {reply.error_message}"))
 
-        return on_reply
+        return on_response
 
     async def settle(self) -> list[tuple[int, str]]:
         """All that became known once nothing can happen any more without time passing."""

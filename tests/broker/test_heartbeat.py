@@ -83,10 +83,10 @@ def beat(caught_up: bool = False, fenced: bool = True, stop: bool = False) -> Br
 def running(life: BrokerLife, wire: Wire) -> None:
     """Takes it through the life of a healthy broker, up to the answer to its last heartbeat."""
     life.leader_changed(leader(1))
-    wire.take().on_reply(BrokerRegistrationResponse(broker_epoch=7))
+    wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
     waiting = wire.take()
     life.published(publication(7, epoch=7))
-    waiting.on_reply(beat(caught_up=True, fenced=False))
+    waiting.on_response(beat(caught_up=True, fenced=False))
     assert life.state is BrokerState.RUNNING
 
 
@@ -108,13 +108,13 @@ async def test_it_registers_as_who_it_is(life: BrokerLife, wire: Wire, autojump_
 
 async def test_a_healthy_life(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
     life.leader_changed(leader(1))
-    wire.take().on_reply(BrokerRegistrationResponse(broker_epoch=7))
+    wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
     first = wire.take()
     assert first.request == BrokerHeartbeatRequest(
         broker_id=5, broker_epoch=7, current_metadata_offset=-1, want_fence=True
     )
     life.published(publication(7, epoch=7))
-    first.on_reply(beat())
+    first.on_response(beat())
     await trio.testing.wait_all_tasks_blocked()
     assert not life.running.is_set()
 
@@ -123,7 +123,7 @@ async def test_a_healthy_life(life: BrokerLife, wire: Wire, autojump_clock: Cloc
     assert second.request == BrokerHeartbeatRequest(
         broker_id=5, broker_epoch=7, current_metadata_offset=7, want_fence=False
     )
-    second.on_reply(beat(caught_up=True, fenced=False))
+    second.on_response(beat(caught_up=True, fenced=False))
     assert life.running.is_set()
     assert life.state is BrokerState.RUNNING
 
@@ -153,9 +153,9 @@ async def test_a_refusal_and_a_broken_connection_are_tried_again_elsewhere(
     life: BrokerLife, wire: Wire, autojump_clock: Clock
 ) -> None:
     life.leader_changed(leader(1))
-    wire.take().on_reply(BrokerRegistrationResponse(error_code=ErrorCode.not_controller))
+    wire.take().on_response(BrokerRegistrationResponse(error_code=ErrorCode.not_controller))
     await trio.sleep(0.3)
-    wire.take().on_reply(failure(FailureKind.RESET, written=True))
+    wire.take().on_response(failure(FailureKind.RESET, written=True))
     life.leader_changed(leader(2, epoch=2))
     await trio.sleep(0.3)
     sent = wire.take()
@@ -198,7 +198,7 @@ async def test_it_leaves_when_the_controller_lets_it(
     sent = wire.take()
     assert sent.request.want_shut_down
     assert not life.ended.is_set()
-    sent.on_reply(beat(caught_up=True, fenced=True, stop=True))
+    sent.on_response(beat(caught_up=True, fenced=True, stop=True))
     assert life.ended.is_set()
     assert life.ending is not None
     assert life.ending.clean
@@ -240,14 +240,14 @@ async def test_without_a_log_it_is_caught_up_as_soon_as_it_is_registered(
     without_log.leader_changed(leader(1))
     asks = wire.take()
     assert asks.request.is_migrating_zk_broker
-    asks.on_reply(BrokerRegistrationResponse(broker_epoch=7))
-    wire.take().on_reply(beat())
+    asks.on_response(BrokerRegistrationResponse(broker_epoch=7))
+    wire.take().on_response(beat())
     await trio.sleep(LifecycleSettings().heartbeat_interval_ms / 1000)
     second = wire.take()
 
     assert second.request.current_metadata_offset >= 7
     assert not second.request.want_fence
-    second.on_reply(beat(caught_up=True, fenced=False))
+    second.on_response(beat(caught_up=True, fenced=False))
     assert without_log.state is BrokerState.RUNNING
 
 
@@ -255,10 +255,10 @@ async def test_without_a_log_a_registration_that_is_gone_shows_in_the_answer_to_
     without_log: BrokerLife, wire: Wire, autojump_clock: Clock
 ) -> None:
     without_log.leader_changed(leader(1))
-    wire.take().on_reply(BrokerRegistrationResponse(broker_epoch=7))
-    wire.take().on_reply(BrokerHeartbeatResponse(error_code=ErrorCode.stale_broker_epoch))
+    wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
+    wire.take().on_response(BrokerHeartbeatResponse(error_code=ErrorCode.stale_broker_epoch))
     again = wire.take()
 
     assert isinstance(again.request, BrokerRegistrationRequest)
-    again.on_reply(BrokerRegistrationResponse(broker_epoch=9))
+    again.on_response(BrokerRegistrationResponse(broker_epoch=9))
     assert wire.take().request.broker_epoch == 9

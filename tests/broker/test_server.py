@@ -381,7 +381,7 @@ async def test_a_write_travels_as_the_client_wrote_it_and_its_answer_comes_back(
             "tester",
         )
         assert decode_principal(sent.request.request_principal) == ("User:ANONYMOUS", False)
-        sent.on_reply(created(sent))
+        sent.on_response(created(sent))
         number, answer = await world.client.answer(CREATE_KEY, VERSION)
         assert (number, answer.topics[0].name, answer.topics[0].error_code) == (42, "new", ErrorCode.none)
 
@@ -406,11 +406,11 @@ async def test_a_controller_that_is_none_any_more_hands_over_to_the_next() -> No
     async with serving() as world:
         await world.client.send(CREATE, VERSION, 1)
         first = await world.forwarded()
-        first.on_reply(EnvelopeResponse(error_code=ErrorCode.not_controller))
+        first.on_response(EnvelopeResponse(error_code=ErrorCode.not_controller))
         world.relay.leader_changed(leader(3002, epoch=2))
         second = await world.forwarded()
         assert (second.endpoint.host, second.request) == ("c3002", first.request)
-        second.on_reply(created(second))
+        second.on_response(created(second))
         assert (await world.client.answer(CREATE_KEY, VERSION))[1].topics[0].error_code is ErrorCode.none
 
 
@@ -436,7 +436,7 @@ async def test_nothing_was_changed_is_said_only_when_it_is_true(autojump_clock: 
 async def test_a_write_that_may_have_been_seen_is_never_repeated() -> None:
     async with serving() as world:
         await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_reply(failure(FailureKind.RESET, written=True))
+        (await world.forwarded()).on_response(failure(FailureKind.RESET, written=True))
         answer = (await world.client.answer(CREATE_KEY, VERSION))[1]
         assert answer.topics[0].error_code is ErrorCode.request_timed_out
         assert "unknown" in answer.topics[0].error_message
@@ -446,12 +446,12 @@ async def test_a_write_that_may_have_been_seen_is_never_repeated() -> None:
 async def test_what_never_left_and_what_only_reads_goes_again(autojump_clock: Clock) -> None:
     async with serving() as world:
         await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_reply(failure(FailureKind.REFUSED, written=False))
+        (await world.forwarded()).on_response(failure(FailureKind.REFUSED, written=False))
         await trio.sleep(1)
         assert inner(world.wire.take()).body == CREATE
 
         await world.client.send(DescribeQuorumRequest(), 2, 2)
-        (await world.forwarded()).on_reply(failure(FailureKind.RESET, written=True))
+        (await world.forwarded()).on_response(failure(FailureKind.RESET, written=True))
         await trio.sleep(1)
         assert inner(world.wire.take()).api_key == DescribeQuorumRequest.api_key
 
@@ -459,7 +459,7 @@ async def test_what_never_left_and_what_only_reads_goes_again(autojump_clock: Cl
 async def test_a_controller_without_envelopes_is_named_as_the_reason() -> None:
     async with serving() as world:
         await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_reply(failure(FailureKind.UNSUPPORTED_VERSION, written=False))
+        (await world.forwarded()).on_response(failure(FailureKind.UNSUPPORTED_VERSION, written=False))
         answer = (await world.client.answer(CREATE_KEY, VERSION))[1]
         assert answer.topics[0].error_code is ErrorCode.unsupported_version
 
@@ -469,7 +469,7 @@ async def test_writes_and_reads_of_one_connection_are_answered_in_order() -> Non
         await world.client.send(CREATE, VERSION, 1)
         await world.client.send(MetadataRequest(topics=()), 12, 2)
         sent = await world.forwarded()
-        sent.on_reply(created(sent))
+        sent.on_response(created(sent))
         assert (await world.client.answer(CREATE_KEY, VERSION))[0] == 1
         assert (await world.client.answer(MetadataRequest.api_key, 12))[0] == 2
 
@@ -481,7 +481,7 @@ async def test_a_client_that_has_gone_is_forgotten() -> None:
         await world.client.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
         assert world.relay.pending == 0
-        sent.on_reply(created(sent))  # nobody waits; nobody is harmed
+        sent.on_response(created(sent))  # nobody waits; nobody is harmed
         assert (await world.source.connect().send(CREATE, VERSION, 1)) is None
         assert inner(await world.forwarded()).body == CREATE
 
@@ -532,11 +532,11 @@ async def test_however_many_ask_it_is_made_once() -> None:
         for _ in range(3):
             await world.ask(wanted("new"), 12)
         sent = await world.forwarded()
-        sent.on_reply(created(sent))
+        sent.on_response(created(sent))
         await world.ask(wanted("new"), 12)  # this broker has not heard of it yet
         again = await world.forwarded()
         with structlog.testing.capture_logs() as logs:
-            again.on_reply(created(again, ErrorCode.topic_already_exists))
+            again.on_response(created(again, ErrorCode.topic_already_exists))
         assert logs == []
 
 
@@ -545,7 +545,7 @@ async def test_a_failed_topic_creation_is_logged() -> None:
         await world.ask(wanted("new"), 12)
         sent = await world.forwarded()
         with structlog.testing.capture_logs() as logs:
-            sent.on_reply(created(sent, ErrorCode.invalid_replication_factor))
+            sent.on_response(created(sent, ErrorCode.invalid_replication_factor))
         assert [(line["topic"], line["error"], line["why"]) for line in logs] == [
             ("new", "INVALID_REPLICATION_FACTOR", "because")
         ]

@@ -5,7 +5,7 @@ from typing import Any
 import attrs
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
-from quorate.metadata.network.connection import Failure, FailureKind, OnReply
+from quorate.metadata.network.connection import Failure, FailureKind, OnResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 
@@ -13,7 +13,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 class Sent:
     endpoint: Endpoint
     request: Any
-    on_reply: OnReply
+    on_response: OnResponse
     timeout_ms: int
 
 
@@ -25,10 +25,10 @@ class Wire:
         self.refuses = False
         """Every request fails at once, before `send` returns."""
 
-    def send(self, endpoint: Endpoint, request: Any, on_reply: OnReply, *, timeout_ms: int) -> None:
-        sent = Sent(endpoint, request, on_reply, timeout_ms)
+    def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:
+        sent = Sent(endpoint, request, on_response, timeout_ms)
         if self.refuses:
-            on_reply(failure(FailureKind.REFUSED, written=False))
+            on_response(failure(FailureKind.REFUSED, written=False))
         else:
             self.sent.append(sent)
 

@@ -9,7 +9,7 @@ import attrs
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import (
-    Claimed,
+    BecameActive,
     Committed,
     ControllerEffects,
     ControllerEvent,
@@ -84,7 +84,7 @@ class SteppedController:
 
     def step(self, event: ControllerEvent) -> ControllerEffects:
         effects = self.controller.step(event, self.now_ms)
-        for answer in effects.answers:
+        for answer in effects.responses:
             assert answer.token not in self.responses, "answered twice"
             self.responses[answer.token] = answer.response
         for batch in effects.append:
@@ -107,7 +107,7 @@ class SteppedController:
         self.log.append(control_batch(self.log_end, epoch, leader))
 
     def activate(self) -> ControllerEffects:
-        return self.step(Claimed(self.log[-1].epoch, self.log_end))
+        return self.step(BecameActive(self.log[-1].epoch, self.log_end))
 
     def turn(self) -> ControllerEffects:
         return self.step(Turn(self.log_end, wall_ms=77))

@@ -14,9 +14,9 @@ from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.network.request import envelope_of
+from quorate.metadata.network.call import envelope_of
 from quorate.metadata.protocol import cluster, topics
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
@@ -71,7 +71,7 @@ class Controller:
         (pending,) = behind.submitted
         context = self.state.context(permits=pending.permits, api_version=pending.api_version)
         result = decided(context, pending.request)
-        sent.call.answer(result.response)
+        sent.call.respond(result.response)
         return result.response, sent.frames[0], result
 
 
@@ -80,7 +80,7 @@ def decided(context: Context, request: Any) -> ControllerResult[Any]:
     try:
         return HANDLERS[type(request)](context, request)
     except RequestRejected as error:
-        return ControllerResult([], refusal(request, error.code, error.message))
+        return ControllerResult([], error_response(request, error.code, error.message))
 
 
 def without_own_words(case: Case, controller: Controller, frame: bytes) -> bytes:

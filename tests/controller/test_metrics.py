@@ -77,6 +77,6 @@ def test_each_session_that_ended_is_counted_once() -> None:
 
 def test_milliseconds_are_reported_as_seconds() -> None:
     node = controller_with_broker()
-    node.controller.counters.silence_forgiven_ms = 1_500
+    node.controller.counters.sessions_extended_ms = 1_500
 
-    assert values(node)[COUNTERS["silence_forgiven_ms"]] == 1.5
+    assert values(node)[COUNTERS["sessions_extended_ms"]] == 1.5

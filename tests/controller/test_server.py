@@ -18,7 +18,7 @@ from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, answer_read, envelope_of
+from quorate.metadata.network.call import Call, envelope_of, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, encode_response
@@ -90,10 +90,10 @@ class Behind:
         self.reads.append(tell)
 
     def answer(self, call: Call, work: Callable[[], Any], sources: Any) -> None:
-        call.answer(work())
+        call.respond(work())
 
     def answer_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
-        answer_read(call, read)
+        respond_to_read(call, read)
 
 
 class Sent:
@@ -382,7 +382,7 @@ def test_what_is_inside_an_envelope_is_its_clients_own(server: ControllerServer,
     created = topics.CreateTopicsResponse(
         topics=(topics.CreatableTopicResult(name="a", error_code=ErrorCode.none),)
     )
-    pending.token.answer(created)
+    pending.token.respond(created)
     assert outer.answer.error_code is ErrorCode.none
     assert outer.answer.response_data[:4] == (7).to_bytes(4, "big")
     assert decode_response(CREATE.api_key, 5, outer.answer.response_data).topics[0].name == "a"
@@ -426,9 +426,11 @@ def test_followers_that_are_level_get_the_same_bytes_under_their_own_numbers(
     server: ControllerServer, behind: Behind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made: list[Any] = []
-    real = Call.answer_written
+    real = Call.respond_with_frame
     monkeypatch.setattr(
-        Call, "answer_written", lambda call, answer, frame: (made.append(call), real(call, answer, frame))[1]
+        Call,
+        "respond_with_frame",
+        lambda call, answer, frame: (made.append(call), real(call, answer, frame))[1],
     )
     one, other = Sent(fetch(2), correlation_id=1_000), Sent(fetch(3), correlation_id=-2)
     for sent in (one, other):

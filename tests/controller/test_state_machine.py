@@ -9,7 +9,7 @@ import pytest
 import structlog
 
 from quorate.controller.engine.events import ControllerEffects
-from quorate.controller.engine.requests import Answer
+from quorate.controller.engine.requests import OutboundResponse
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.ids import Offset
@@ -25,7 +25,7 @@ class Token:
 
     said: list[Any] = attrs.field(factory=list)
 
-    def answer(self, response: Any) -> None:
+    def respond(self, response: Any) -> None:
         self.said.append(response)
 
 
@@ -54,8 +54,8 @@ class Node:
         """Nothing is proposed here."""
 
 
-def stepped(answer: Answer) -> Node:
-    active: Any = Active(ControllerEffects(answers=(answer,)))
+def stepped(answer: OutboundResponse) -> Node:
+    active: Any = Active(ControllerEffects(responses=(answer,)))
     machine = ControllerMachine(active, wall_ms=lambda: 0)
     node: Any = Node()
     machine.node = node
@@ -65,7 +65,7 @@ def stepped(answer: Answer) -> Node:
 
 def test_an_answer_whose_records_are_committed_leaves_at_once() -> None:
     token = Token()
-    node = stepped(Answer(token, "done"))
+    node = stepped(OutboundResponse(token, "done"))
     assert (token.said, node.asked) == (["done"], [])
 
 
@@ -73,7 +73,7 @@ def test_an_answer_whose_records_are_committed_leaves_at_once() -> None:
 def test_an_answer_that_wrote_nothing_depends_on_who_leads(leads: bool, said: str) -> None:
     """Else a controller that was replaced while it stood still would deny what its successor has created."""
     token = Token()
-    node = stepped(Answer(token, "exists already", "not controller"))
+    node = stepped(OutboundResponse(token, "exists already", "not controller"))
     assert token.said == []
     (tell,) = node.asked
     tell(leads)

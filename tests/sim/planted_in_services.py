@@ -17,7 +17,7 @@ from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.purgatory import Purgatory
-from quorate.controller.engine.requests import Answer
+from quorate.controller.engine.requests import OutboundResponse
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.lab.sim import options
@@ -137,13 +137,13 @@ def answered_before_commit() -> Iterator[None]:
     worlds=busy_failovers,
 )
 def success_for_replaced_records() -> Iterator[None]:
-    def resolve(purgatory: Purgatory, ends: Iterable[OffsetAndEpoch]) -> list[Answer]:
-        answers: list[Answer] = []
+    def resolve(purgatory: Purgatory, ends: Iterable[OffsetAndEpoch]) -> list[OutboundResponse]:
+        answers: list[OutboundResponse] = []
         for end in ends:
             for parked in list(purgatory._unresolved):
                 if end.epoch > parked.epoch or parked.end_offset <= end.offset:
                     purgatory._unresolved.remove(parked)
-                    answers.append(parked.answer())
+                    answers.append(parked.outbound())
         return answers
 
     with patch.object(Purgatory, "resolve", resolve):
@@ -158,10 +158,10 @@ def success_for_replaced_records() -> Iterator[None]:
 def refused_though_appended() -> Iterator[None]:
     real = ActiveController._lose_leadership
 
-    def leave(controller: ActiveController) -> tuple[Answer, ...]:
+    def leave(controller: ActiveController) -> tuple[OutboundResponse, ...]:
         waiting = list(controller._purgatory._waiting)
         controller._purgatory._waiting.clear()
-        refused = [parked.pending.refuse_for(Situation.NOT_ACTIVE) for parked in waiting]
+        refused = [parked.pending.reject_for(Situation.NOT_ACTIVE) for parked in waiting]
         return (*real(controller), *refused)
 
     with patch.object(ActiveController, "_lose_leadership", leave):

@@ -9,7 +9,7 @@ from quorate.admin.clusters.cluster_files import ClusterFiles
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
@@ -57,7 +57,7 @@ class Load:
                 async with open_client(parse_servers(files.bootstrap.split(","))) as client:
                     await client.call_any(MetadataRequest(topics=None), _TIMEOUT_MS)
                 self.reads += 1
-            except NoAnswer:
+            except NoResponse:
                 self.failures += 1
             await trio.sleep(0.2)
 
@@ -96,7 +96,7 @@ class Load:
         """Whether it was done (or had been)."""
         try:
             answer = await client.call_controller(request, _TIMEOUT_MS)
-        except NoAnswer:  # its outcome may be unknown: then the next one finds out
+        except NoResponse:  # its outcome may be unknown: then the next one finds out
             self.failures += 1
             return False
         results = answer.topics if isinstance(request, CreateTopicsRequest) else answer.responses

@@ -12,7 +12,7 @@ from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, ForwardingBroker, envelope_of
+from quorate.metadata.network.call import Call, ForwardingBroker, envelope_of
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,

@@ -21,8 +21,7 @@ from quorate.admin.cli.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
-from quorate.metadata.network.cluster_client import NoAnswer as NoNodeAnswered
-from quorate.metadata.network.cluster_client import OutcomeUnknown
+from quorate.metadata.network.cluster_client import NoResponse, OutcomeUnknown
 from quorate.metadata.protocol.migration import (
     FINALIZE,
     REPLACE,
@@ -184,7 +183,7 @@ async def _steer(
     while True:
         try:
             response = await session.write(request)
-        except NoNodeAnswered as silence:
+        except NoResponse as silence:
             if not (patient or isinstance(silence, OutcomeUnknown)) or trio.current_time() > until:
                 raise
             continue

@@ -14,7 +14,11 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
 from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
-from quorate.metadata.network.security.sasl_mechanisms import ClientMechanism, NotLetIn, client_mechanism
+from quorate.metadata.network.security.sasl_mechanisms import (
+    ClientMechanism,
+    SaslAuthenticationError,
+    client_mechanism,
+)
 from quorate.metadata.network.security.settings import ClientSettings, SaslClientSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
@@ -39,7 +43,7 @@ class ClientLogin:
         """`tls`: a node's own contexts for these settings.
 
         Raises:
-            CannotSecure: its certificates are unusable.
+            TlsConfigError: its certificates are unusable.
         """
         self._settings = settings
         if tls is None and settings.tls is not None:
@@ -128,7 +132,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
         lifetime_ms = answer.session_lifetime_ms
         try:
             token = mechanism.next(answer.auth_bytes)
-        except NotLetIn as error:
+        except SaslAuthenticationError as error:
             raise AuthenticationFailed(
                 f"{address} is not believed: {error}. It does not know this password, or it is not who it seems"
             ) from None

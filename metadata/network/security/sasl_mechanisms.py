@@ -24,7 +24,7 @@ _SALT: Final = re.compile(r"(?<=,s=)[^,]*")
 """In the server's first message."""
 
 
-class NotLetIn(Exception):
+class SaslAuthenticationError(Exception):
     """Authentication failed. The text may be sent to the client: it does not reveal what was wrong."""
 
 
@@ -72,7 +72,7 @@ class ServerMechanism(Protocol):
         """The response to the client's next token.
 
         Raises:
-            NotLetIn: authentication failed.
+            SaslAuthenticationError: authentication failed.
         """
         ...
 
@@ -93,14 +93,14 @@ class PlainServer:
         try:
             authorize, user, password = token.decode().split("\0")
         except ValueError:
-            raise NotLetIn("Authentication failed: this is no PLAIN message") from None
+            raise SaslAuthenticationError("Authentication failed: this is no PLAIN message") from None
         if not user or not password or authorize not in ("", user):
-            raise NotLetIn("Authentication failed: Invalid username or password")
+            raise SaslAuthenticationError("Authentication failed: Invalid username or password")
         expected = self._known.password_of(user)
         # Unknown names are compared too, so that the response time does not reveal which names exist.
         matches = hmac.compare_digest((expected or "\0").encode(), password.encode())
         if expected is None or not matches:
-            raise NotLetIn("Authentication failed: Invalid username or password")
+            raise SaslAuthenticationError("Authentication failed: Invalid username or password")
         self.identity = Identity(principal=f"User:{user}")
         return b""
 
@@ -123,7 +123,7 @@ class ScramServer:
             text = token.decode()
             answer = self._last(text) if self._begun else self._first(text)
         except (ScramException, ValueError):
-            raise NotLetIn(
+            raise SaslAuthenticationError(
                 "Authentication failed during authentication due to invalid credentials with SASL mechanism "
                 f"{self._name}"
             ) from None
@@ -192,7 +192,7 @@ class ClientMechanism(Protocol):
         """The next token after the server's; None: authentication succeeded.
 
         Raises:
-            NotLetIn: the server does not know the password, or violates the mechanism's rules.
+            SaslAuthenticationError: the server does not know the password, or violates the mechanism's rules.
         """
         ...
 
@@ -254,7 +254,7 @@ class ScramClientSide:
             self._take_server_first(token.decode())
             return str(self._scram.get_client_final()).encode()
         except (ScramException, ValueError) as error:
-            raise NotLetIn(f"the server's part of the login is wrong: {error}") from None
+            raise SaslAuthenticationError(f"the server's part of the login is wrong: {error}") from None
 
     def _take_server_first(self, text: str) -> None:
         found = _SALT.search(text)

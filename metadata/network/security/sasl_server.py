@@ -11,7 +11,11 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.network.security.sasl_mechanisms import Identity, NotLetIn, ServerMechanism
+from quorate.metadata.network.security.sasl_mechanisms import (
+    Identity,
+    SaslAuthenticationError,
+    ServerMechanism,
+)
 from quorate.metadata.protocol.sasl import (
     SaslAuthenticateRequest,
     SaslAuthenticateResponse,
@@ -87,7 +91,7 @@ class SaslLogin:
             )
         try:
             answer = self._respond(request.auth_bytes)
-        except NotLetIn as error:
+        except SaslAuthenticationError as error:
             return SaslAuthenticateResponse(
                 error_code=ErrorCode.sasl_authentication_failed, error_message=str(error)
             )
@@ -98,7 +102,7 @@ class SaslLogin:
         """The response to a bare token; None: authentication failed."""
         try:
             return self._respond(token)
-        except NotLetIn:
+        except SaslAuthenticationError:
             return None
 
     def _respond(self, token: bytes) -> bytes:
@@ -108,14 +112,14 @@ class SaslLogin:
             answer = self._mechanism.respond(token)
             if self._mechanism.identity is not None:
                 self._prove(self._mechanism.identity)
-        except NotLetIn as error:
+        except SaslAuthenticationError as error:
             self._fail(f"by {self._name}: {error}")
             raise
         return answer
 
     def _prove(self, identity: Identity) -> None:
         if self._before is not None and identity.principal != self._before.identity.principal:
-            raise NotLetIn("Cannot change principals during re-authentication")
+            raise SaslAuthenticationError("Cannot change principals during re-authentication")
         self._state = _State.ENDED
         lifetime_ms = self._lifetime_ms(self._name, identity)
         self.proven = Proven(identity=identity, mechanism=self._name, lifetime_ms=lifetime_ms)

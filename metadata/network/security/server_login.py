@@ -14,8 +14,8 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream
+from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.handshakes import explain_handshake
-from quorate.metadata.network.request import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.security.principals import distinguished_name
 from quorate.metadata.network.security.sasl_mechanisms import Identity, Known, server_mechanism
 from quorate.metadata.network.security.sasl_server import SASL_KEYS, Proven, SaslLogin
@@ -55,7 +55,7 @@ class ListenerSecurity:
         """`tls`: a node's own contexts for these settings.
 
         Raises:
-            CannotSecure: its certificates are unusable.
+            TlsConfigError: its certificates are unusable.
         """
         self._settings = settings
         self._known = known
@@ -145,7 +145,7 @@ class ListenerSecurity:
             return encode_response(API_VERSIONS, 0, error.header.correlation_id, unsupported_api_versions())
         if request.api_key == API_VERSIONS:
             response: Any = offering_sasl(
-                advertised(service, self._settings.name, request.body, let_in=False)
+                advertised(service, self._settings.name, request.body, authenticated=False)
             )
         elif request.api_key in SASL_KEYS:
             response = _step(login, request)
@@ -180,7 +180,7 @@ class _Renewals:
         if isinstance(request, sasl.SaslHandshakeRequest) and call.api_version == 0:
             raise RemoteProtocolError("it logs in again by bare tokens, which is not possible")
         response = _step(self._login, call)
-        call.answer(response)
+        call.respond(response)
         failure = self._login.failure
         if self._login.proven is not None:
             self._proven, self._login = self._login.proven, None

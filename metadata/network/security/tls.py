@@ -24,7 +24,7 @@ _CLIENT_AUTH: Final = {
 }
 
 
-class CannotSecure(Exception):
+class TlsConfigError(Exception):
     """Unusable certificates or keys; the text has the file, the reason and the remedy."""
 
 
@@ -49,7 +49,7 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
     """`in_use`: what was read before. A pipe can be read only once, so its store stays.
 
     Raises:
-        CannotSecure: a file cannot be read.
+        TlsConfigError: a file cannot be read.
     """
     in_use = in_use or Stores()
     return Stores(
@@ -79,8 +79,8 @@ def _is_read_once(path: pathlib.Path, in_use: Store) -> bool:
     return in_use.where == str(path) and (path.is_fifo() or path.is_char_device())
 
 
-def _unreadable(where: str, why: str | None) -> CannotSecure:
-    return CannotSecure(
+def _unreadable(where: str, why: str | None) -> TlsConfigError:
+    return TlsConfigError(
         f"Cannot read {where}\n"
         f"  why: {why}\n"
         "  what to do: see that the file is there and that this user may read it, or change "
@@ -92,7 +92,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     """One side's context.
 
     Raises:
-        CannotSecure: a store is malformed, or the key does not belong to the certificate.
+        TlsConfigError: a store is malformed, or the key does not belong to the certificate.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if serves else ssl.PROTOCOL_TLS_CLIENT)
     chosen = [_VERSIONS[version] for version in settings.versions]
@@ -113,7 +113,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
 
 def _load_keystore(context: ssl.SSLContext, store: Store) -> None:
     def ask() -> str:
-        raise CannotSecure(
+        raise TlsConfigError(
             f"The key in {store.where} is encrypted, and there is no password for it\n"
             "  what to do: set ssl.key.password"
         )
@@ -124,7 +124,7 @@ def _load_keystore(context: ssl.SSLContext, store: Store) -> None:
 
 @contextmanager
 def _as_file(store: Store, what: str) -> Iterator[str]:
-    """A file in memory, since OpenSSL reads keys from files only. Errors of the block become CannotSecure."""
+    """A file in memory, since OpenSSL reads keys from files only. Errors of the block become TlsConfigError."""
     try:
         with open(os.memfd_create("quorate-pem", os.MFD_CLOEXEC), "wb") as file:
             file.write(store.pem)
@@ -132,7 +132,7 @@ def _as_file(store: Store, what: str) -> Iterator[str]:
             yield f"/proc/self/fd/{file.fileno()}"
     except ssl.SSLError as error:
         reason = error.reason or str(error)
-        raise CannotSecure(
+        raise TlsConfigError(
             f"There are no {what} to be read from {store.where}\n"
             f"  why: {reason.replace('_', ' ').lower()}\n"
             "  what to do: write PEM into it: -----BEGIN CERTIFICATE-----, the node's own first, then those that "

@@ -82,7 +82,7 @@ def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: floa
     """What can be found without a peer.
 
     Raises:
-        CannotSecure: the stores cannot be loaded.
+        TlsConfigError: the stores cannot be loaded.
     """
     path = found.path(now_s)
     faults = list(date_faults(path, now_s))
@@ -111,7 +111,7 @@ def new_faults(
     """The faults that a renewal would bring. A fault that the stores in use have too is no reason to keep them.
 
     Raises:
-        CannotSecure: the renewal cannot be loaded.
+        TlsConfigError: the renewal cannot be loaded.
     """
     present = faults_of(in_use, settings, use, now_s)
     faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in present]

@@ -17,7 +17,7 @@ import structlog
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import TlsSettings, TlsUse
-from quorate.metadata.network.security.tls import CannotSecure, Stores, make_context, read_stores
+from quorate.metadata.network.security.tls import Stores, TlsConfigError, make_context, read_stores
 
 if TYPE_CHECKING:
     from quorate.metadata.network.security.certificates import Certificate, Fault
@@ -64,13 +64,13 @@ class TlsContexts:
     def __init__(
         self, settings: TlsSettings, use: TlsUse, *, reread: Callable[[], TlsSettings] | None = None
     ) -> None:
-        """`reread` gives the settings as config providers have them now, or raises CannotSecure.
+        """`reread` gives the settings as config providers have them now, or raises TlsConfigError.
 
         An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
         second, and no peer is asked.
 
         Raises:
-            CannotSecure: the stores cannot be loaded.
+            TlsConfigError: the stores cannot be loaded.
         """
         self.use = use
         self._settings = settings
@@ -121,13 +121,13 @@ class TlsContexts:
                 self._is_waiting(stores, now_s) or stores != self._read()
             ):  # the second: files are being written
                 return False
-        except CannotSecure as error:
+        except TlsConfigError as error:
             self._refuse(None, error, now_s)
             return False
         for candidate in self._candidates(stores):
             try:
                 self._adopt(candidate, now_s)
-            except (CannotSecure, _Refused) as error:
+            except (TlsConfigError, _Refused) as error:
                 if candidate == stores:
                     self._refuse(stores, error, now_s)
             else:
@@ -161,7 +161,7 @@ class TlsContexts:
         return stores.keystore != in_use.keystore and stores.truststore != in_use.truststore
 
     def _adopt(self, stores: Stores, now_s: float) -> None:
-        """Raises CannotSecure or _Refused, and then changes nothing."""
+        """Raises TlsConfigError or _Refused, and then changes nothing."""
         from quorate.metadata.network.security.tls_checks import Inspection, new_faults, with_peers
 
         loaded = self._load(stores)

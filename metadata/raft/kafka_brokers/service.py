@@ -20,7 +20,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, ReplicaKey
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
 from quorate.metadata.raft.core.messages import (
     FetchRequest,
@@ -140,7 +140,7 @@ class KafkaServing:
 
     def _send_fetched(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
         leader = self._leader_at(call, response.leader)
-        call.answer(fetched_to_kafka(attrs.evolve(response, leader=leader), asked, self._batches))
+        call.respond(fetched_to_kafka(attrs.evolve(response, leader=leader), asked, self._batches))
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)
@@ -171,7 +171,7 @@ class KafkaServing:
     def _send_chunk(self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
         leader = self._leader_at(call, response.leader)
         said = attrs.evolve(response, leader=leader, position=asked.position)
-        call.answer(snapshot_to_kafka(said, asked.replica.id))
+        call.respond(snapshot_to_kafka(said, asked.replica.id))
 
     def _leader_at(self, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:
         """The leader with its endpoint for the listener that the broker uses."""

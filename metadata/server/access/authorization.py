@@ -13,7 +13,7 @@ import structlog
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 from quorate.metadata.protocol.table import APIS, Access
 from quorate.metadata.server.access.authorizer import Authorizer

@@ -19,7 +19,7 @@ import structlog
 import trio
 
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.network.accepting import RareWarnings, accept
+from quorate.metadata.network.accepting import RateLimitedWarnings, accept
 from quorate.metadata.network.listener import host_of
 from quorate.metadata.server.metrics import health
 
@@ -107,7 +107,7 @@ class Endpoint:
         self._limits = HttpLimits() if limits is None else limits
         self._page: Answer | None = None
         self._page_at = 0.0
-        self._warnings = RareWarnings(self.name)
+        self._warnings = RateLimitedWarnings(self.name)
 
     @property
     def connections(self) -> int:

@@ -24,14 +24,14 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, answer_read
+from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.acls import DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, ListConfigResourcesRequest
 from quorate.metadata.protocol.convert import UnencodableValue
-from quorate.metadata.protocol.framing import readdressed
+from quorate.metadata.protocol.framing import with_correlation_id
 from quorate.metadata.protocol.table import decode_header, encode_response
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.protocol.writing import TooLongToWrite
@@ -130,7 +130,7 @@ class _Kept:
         entry = None if question.key is None else self._entries.get(question.key)
         if entry is None or not entry.is_from(question.parts):
             return None
-        return readdressed(entry.frame, question.call.correlation_id)
+        return with_correlation_id(entry.frame, question.call.correlation_id)
 
     def keep(self, question: _Question, data: bytes) -> None:
         key = question.key
@@ -165,7 +165,7 @@ class SlowReads:
         """Answers in the event loop: now, or in a later turn if this one is long enough."""
         if self._cost < MAX_COST_PER_TURN:
             self._cost += _COST_OF_ANY_READ + cost
-            answer_read(call, read)
+            respond_to_read(call, read)
             return
         self._postponed[call] = read, cost
         call.on_gone = lambda: self._drop_postponed(call)
@@ -196,7 +196,7 @@ class SlowReads:
             question = _Question(call, work, _Key.of(call, sources), sources.parts)
         kept = self._kept.find(question)
         if kept is not None:
-            call.answer_written(None, kept)
+            call.respond_with_frame(None, kept)
             return
         if len(self._waiting) >= MAX_WAITING:
             call.reject(
@@ -233,16 +233,16 @@ class SlowReads:
         call = question.call
         kept = self._kept.find(question)  # the one before may have asked the same
         if kept is not None:
-            call.answer_written(None, kept)
+            call.respond_with_frame(None, kept)
             await trio.lowlevel.checkpoint()
             return
         worked_out = await Worker.READS.run(partial(_answer, call, question.work))
         if worked_out.bug is not None:
             self.faults += 1
-            _log.error("unexpected error", request=call.shown(), exc_info=worked_out.bug)
+            _log.error("unexpected error", request=call.summary(), exc_info=worked_out.bug)
         if worked_out.is_answer:
             self._kept.keep(question, worked_out.frame)
-        call.answer_written(None, worked_out.frame)
+        call.respond_with_frame(None, worked_out.frame)
 
 
 @attrs.frozen
@@ -258,10 +258,12 @@ def _answer(call: Call, work: Callable[[], Any]) -> _WorkedOut:
     try:
         frame = encode_response(call.api_key, call.api_version, call.correlation_id, work())
     except RequestRejected as error:
-        return _WorkedOut(call.encode(call.refusal(error.code, error.message))[1])
+        return _WorkedOut(call.encode(call.error_response(error.code, error.message))[1])
     except TooLongToWrite as error:
         return _WorkedOut(call.encode(call.too_large(error))[1])
     except Exception as error:  # noqa: BLE001  a request that trips us must not take one node down after the other
         text = type(error).__name__ if not isinstance(error, UnencodableValue) else str(error)[:200]
-        return _WorkedOut(call.encode(call.refusal(ErrorCode.unknown_server_error, text))[1], bug=error)
+        return _WorkedOut(
+            call.encode(call.error_response(ErrorCode.unknown_server_error, text))[1], bug=error
+        )
     return _WorkedOut(frame, is_answer=True)

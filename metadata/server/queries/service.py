@@ -12,7 +12,7 @@ import attrs
 
 from quorate.metadata.acls.permissions import permit_everything
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.request import Call, described_by
+from quorate.metadata.network.call import Call, described_by
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import cluster, configs, tokens, topics
 from quorate.metadata.protocol.acls import DescribeAclsRequest

@@ -9,12 +9,12 @@ from quorate.admin.cli import errors
 from quorate.admin.cli.explain import TRANSLATIONS, translate
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import ConnectFailed, FailureKind
 from quorate.metadata.raft.log.errors import NotFormatted
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
-_SILENT = NoAnswer(
+_SILENT = NoResponse(
     "Metadata: no answer within 5 ms", {Address("a", 1): "refused", Address("b", 2): "refused"}
 )
 

@@ -12,7 +12,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories import live_log, log_leader
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import METADATA_TOPIC_ID
-from quorate.metadata.network.cluster_client import NoAnswer
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
 from tests.admin.command import dev_cluster
 from tests.admin.directories.test_kraft_log import ARTEFACTS
@@ -39,7 +39,7 @@ def test_a_leader_that_only_brokers_can_reach_ends_in_a_timeout(monkeypatch):
             await live_log.LiveLog(types.SimpleNamespace(timeout_ms=1000)).next(wait=False)
 
     monkeypatch.setattr(live_log, "find_leader", unreachable)
-    with pytest.raises(NoAnswer, match=r"(?s)--directory.*leader: refused"):
+    with pytest.raises(NoResponse, match=r"(?s)--directory.*leader: refused"):
         trio.run(read, clock=trio.testing.MockClock(autojump_threshold=0))
 
 

@@ -36,7 +36,7 @@ def test_an_answer_never_leaves_before_its_records_are_committed(node: SteppedCo
 
     node.turn()
     assert token not in node.responses
-    assert node.controller.parked_answers == 1
+    assert node.controller.parked_responses == 1
 
     node.commit()
     assert codes(node.responses[token]) == [ErrorCode.none]
@@ -62,13 +62,13 @@ def test_an_answer_that_wrote_nothing_says_what_to_say_if_another_leads_by_now(
     """Its commit would have proved that this controller leads; a heartbeat's answer denies nobody anything."""
     node.call(create("t"))
     token = node.submit(create("t"))
-    (refused,) = [one for one in node.turn().answers if one.token == token]
+    (refused,) = [one for one in node.turn().responses if one.token == token]
     assert codes(refused.response) == [ErrorCode.topic_already_exists]
     assert codes(refused.unless_replaced) == [ErrorCode.not_controller]
 
     written = node.submit(create("u"))
     node.turn()
-    (acknowledged,) = [one for one in node.commit().answers if one.token == written]
+    (acknowledged,) = [one for one in node.commit().responses if one.token == written]
     assert acknowledged.unless_replaced is None
 
 
@@ -338,7 +338,7 @@ def test_a_full_queue_turns_away_early() -> None:
 
     assert [token in node.responses for token in tokens] == [False, False, True]
     assert codes(node.responses[tokens[2]]) == [ErrorCode.request_timed_out]
-    assert node.controller.counters.requests_turned_away == 1
+    assert node.controller.counters.requests_over_limit == 1
 
 
 def test_too_many_parked_answers_turn_away_early() -> None:
@@ -459,7 +459,7 @@ def test_a_process_that_stood_still_fences_nobody_for_it(node: SteppedController
 
     assert not node.is_fenced(1)
     assert any("60000 ms late" in note for note in effects.notes)
-    assert node.controller.counters.silence_forgiven_ms == node.now_ms - asked
+    assert node.controller.counters.sessions_extended_ms == node.now_ms - asked
     node.commit()
     # From now on silence is the broker's own again.
     node.pass_time(9_000)
@@ -472,7 +472,7 @@ def test_turn_after_turn_without_a_rest_is_no_pause(node: SteppedController) -> 
         node.now_ms += 10
         node.turn()
 
-    assert node.controller.counters.silence_forgiven_ms == 0
+    assert node.controller.counters.sessions_extended_ms == 0
 
 
 def test_also_not_if_the_end_of_a_session_was_its_next_deadline() -> None:

@@ -46,7 +46,7 @@ def test_no_turn_replays_the_records_of_a_long_request(
 ) -> None:
     long, short = node.submit(create("t", partitions=LONG)), node.submit(create("t"))
     effects = node.turn()
-    assert (effects.append, effects.answers, node.turn().run) == ((), (), None)
+    assert (effects.append, effects.responses, node.turn().run) == ((), (), None)
     beat = node.submit(node.heartbeat(1))
     assert node.responses[beat].error_code is ErrorCode.none
 
@@ -123,7 +123,7 @@ def test_one_turn_takes_requests_up_to_a_limit_of_cost(node: SteppedController) 
     for number in range(20):
         node.submit(attrs.evolve(create(f"t{number}", partitions=900), validate_only=True))
 
-    assert len(node.turn().answers) == 4
+    assert len(node.turn().responses) == 4
 
 
 def test_small_requests_are_long_by_what_they_visit(node: SteppedController) -> None:

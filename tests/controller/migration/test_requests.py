@@ -374,7 +374,7 @@ class _Call:
     outcome: Any = None
     done: trio.Event = attrs.Factory(trio.Event)
 
-    def answer(self, response: Any) -> None:
+    def respond(self, response: Any) -> None:
         self.outcome = response
         self.done.set()
 

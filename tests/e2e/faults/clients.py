@@ -28,7 +28,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, OutcomeUnknown, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, OutcomeUnknown, open_client
 from quorate.metadata.network.connection import ClientSecurity, ConnectFailed, Connection, Failure, connect
 from quorate.metadata.protocol import cluster, configs, raft, topics
 
@@ -203,7 +203,7 @@ class Client:
             response = await client.call_controller(request, timeout_ms)
         except OutcomeUnknown:
             return [Ending.UNKNOWN] * len(operations)
-        except NoAnswer:
+        except NoResponse:
             return [Ending.NOTHING_DONE] * len(operations)
         except RequestRejected as error:
             self._record.problems.append(f"{operations[0]} was rejected: {error.message}")

@@ -21,7 +21,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoAnswer, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol import brokers, raft
 from quorate.metadata.records.batch import CorruptBatch
@@ -87,7 +87,7 @@ class KafkaBroker:
             while True:
                 try:
                     await self._fetch(fetches)
-                except NoAnswer:
+                except NoResponse:
                     self._leader = None
                     await trio.sleep(_BACKOFF_S)
                 except (InvariantViolated, ReplayError, MalformedRecord, CorruptBatch) as error:
@@ -132,7 +132,7 @@ class KafkaBroker:
             )
             try:
                 response = await self._ask_leader(client, self._identity if epoch < 0 else beat)
-            except NoAnswer:
+            except NoResponse:
                 await trio.sleep(_HEARTBEAT_S)
                 continue
             if epoch < 0:

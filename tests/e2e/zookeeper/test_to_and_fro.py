@@ -28,7 +28,7 @@ from quorate.controller.migration.verify import verify as compare
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.cluster_client import NoAnswer, open_client
+from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id, decode_migration
@@ -64,7 +64,7 @@ class Creator:
                     topics=(CreatableTopic(name=name, num_partitions=1, replication_factor=1),)
                 )
                 while True:
-                    with contextlib.suppress(NoAnswer):
+                    with contextlib.suppress(NoResponse):
                         answer = await client.call_controller(request, 5_000)
                         if answer.topics[0].error_code in _DONE:
                             break

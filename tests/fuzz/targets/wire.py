@@ -63,7 +63,7 @@ def response(data: bytes, _: Path) -> None:
     """The first byte selects the API and the version."""
     api, version = _VERSIONS[int.from_bytes(data[:1]) % len(_VERSIONS)]
     found = table.decode_response(api.key, version, data[1:])
-    table.says_moved(api.key, found)
+    table.reports_not_controller(api.key, found)
     table.encode_response(api.key, version, 0, found)
     if isinstance(found, codec.WireResponse):
         with contextlib.suppress(RemoteProtocolError):

@@ -6,7 +6,7 @@ import pytest
 import structlog.testing
 import trio
 
-from quorate.metadata.network.accepting import ConnectionBudget, RareWarnings, accept
+from quorate.metadata.network.accepting import ConnectionBudget, RateLimitedWarnings, accept
 from tests.metadata.network.streams import MemorySource
 
 
@@ -21,7 +21,7 @@ def test_budget_leaves_descriptors_for_files_and_peers(open_files, connections, 
 
 @pytest.mark.parametrize("code", [errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EINVAL])
 async def test_accept_pauses_after_each_error_and_warns_rarely(autojump_clock, code):
-    source, warnings = MemorySource(), RareWarnings("CONTROLLER")
+    source, warnings = MemorySource(), RateLimitedWarnings("CONTROLLER")
     with structlog.testing.capture_logs() as logs:
         for _ in range(2):
             for _ in range(75):

@@ -13,10 +13,10 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network import cluster_client as client_module
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import NoAnswer, OutcomeUnknown, open_client
+from quorate.metadata.network.call import Call
+from quorate.metadata.network.cluster_client import NoResponse, OutcomeUnknown, open_client
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, greet
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.request import Call
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import (
     ApiVersionsResponse,
@@ -87,14 +87,14 @@ class Node:
                 MetadataResponseBroker(node_id=node.id, host=node.address.host, port=node.address.port)
                 for node in nodes
             )
-            call.answer(MetadataResponse(brokers=brokers, controller_id=controller_id, cluster_id="c"))
+            call.respond(MetadataResponse(brokers=brokers, controller_id=controller_id, cluster_id="c"))
         elif isinstance(request, DescribeClusterRequest):
             assert request.endpoint_type == 2
             listed = tuple(
                 DescribeClusterBroker(broker_id=node.id, host=node.address.host, port=node.address.port)
                 for node in nodes
             )
-            call.answer(
+            call.respond(
                 DescribeClusterResponse(
                     brokers=listed, controller_id=self.cluster.controller_id, cluster_id="c"
                 )
@@ -102,11 +102,11 @@ class Node:
         elif isinstance(request, DescribeQuorumRequest):
             leads = self.id == self.cluster.active_id
             code = ErrorCode.none if leads else ErrorCode.not_leader_or_follower
-            call.answer(DescribeQuorumResponse(error_code=code, error_message=f"said by {self.id}"))
+            call.respond(DescribeQuorumResponse(error_code=code, error_message=f"said by {self.id}"))
         elif self.id != self.cluster.active_id:
             call.reject(ErrorCode.not_controller, f"node {self.id} is not the active controller")
         else:
-            call.answer(UnregisterBrokerResponse(error_message=f"done by {self.id}"))
+            call.respond(UnregisterBrokerResponse(error_message=f"done by {self.id}"))
 
 
 class Cluster:
@@ -240,7 +240,7 @@ async def test_the_pauses_grow(cluster: Cluster, autojump_clock: MockClock) -> N
     cluster.controller_id = -1
 
     async with client_of(1) as client:
-        with pytest.raises(NoAnswer):
+        with pytest.raises(NoResponse):
             await client.call_controller(WRITE, 30_000)
 
     assert 25 <= len(cluster.nodes[1].asked) <= 45
@@ -262,7 +262,7 @@ async def test_each_unreachable_address_is_reported_at_the_deadline(
         node.is_up = False
 
     async with client_of(1, 2) as client:
-        with pytest.raises(NoAnswer) as caught:
+        with pytest.raises(NoResponse) as caught:
             await client.call_controller(WRITE, 3_000)
 
     assert trio.current_time() == pytest.approx(3, abs=0.01)
@@ -389,7 +389,7 @@ async def test_a_question_about_one_node_is_put_to_that_node_only(
 
     async with client_of(1) as client:
         assert (await client.call_at(Address("node2", 9092), READ, 30_000)).cluster_id == "c"
-        with pytest.raises(NoAnswer) as caught:
+        with pytest.raises(NoResponse) as caught:
             await client.call_at(Address("node3", 9092), READ, 30_000)
 
     assert list(caught.value.reasons) == [Address("node3", 9092)]
@@ -428,7 +428,7 @@ async def test_a_node_that_was_only_heard_of_may_refuse_our_login(
 
     monkeypatch.setattr(client_module, "connect", refuse_elsewhere)
     async with client_of(1) as client:
-        with pytest.raises(NoAnswer, match="does not take this login"):
+        with pytest.raises(NoResponse, match="does not take this login"):
             await client.call_controller(DescribeQuorumRequest(), 5_000)
 
 

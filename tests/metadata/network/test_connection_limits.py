@@ -28,148 +28,148 @@ class Client:
         self.why = why
 
 
-def entering(room: ConnectionLimiter, address: str) -> Client:
-    assert room.refusal(address) is None
+def entering(limiter: ConnectionLimiter, address: str) -> Client:
+    assert limiter.refusal(address) is None
     client = Client()
-    room.add(client, address)
+    limiter.add(client, address)
     return client
 
 
 def test_all_connections_together_are_limited_and_the_first_refusal_is_reported() -> None:
-    room = ConnectionLimiter(Limits(connections=2))
-    first = entering(room, "a")
-    entering(room, "b")
-    refusals = [room.refusal("c") for _ in range(3)]
+    limiter = ConnectionLimiter(Limits(connections=2))
+    first = entering(limiter, "a")
+    entering(limiter, "b")
+    refusals = [limiter.refusal("c") for _ in range(3)]
     assert [(one.limit, one.first) for one in refusals if one is not None] == [
         (2, True),
         (2, False),
         (2, False),
     ]
 
-    room.remove(first)
-    entering(room, "c")
-    again = room.refusal("c")
+    limiter.remove(first)
+    entering(limiter, "c")
+    again = limiter.refusal("c")
     assert again is not None
     assert again.first
 
 
 def test_one_address_does_not_take_the_place_of_others() -> None:
-    room = ConnectionLimiter(Limits(connections_per_address=2))
-    greedy = [entering(room, "a") for _ in range(2)]
-    refusals = [room.refusal("a") for _ in range(2)]
+    limiter = ConnectionLimiter(Limits(connections_per_address=2))
+    greedy = [entering(limiter, "a") for _ in range(2)]
+    refusals = [limiter.refusal("a") for _ in range(2)]
     assert [one.first for one in refusals if one is not None] == [True, False]
-    entering(room, "b")
+    entering(limiter, "b")
 
-    room.remove(greedy[0])
-    entering(room, "a")
-    assert room.refusal("a") is not None
-    assert room.connections == 3
+    limiter.remove(greedy[0])
+    entering(limiter, "a")
+    assert limiter.refusal("a") is not None
+    assert limiter.connections == 3
 
 
 def test_connections_that_come_too_fast_wait() -> None:
-    room = ConnectionLimiter(Limits(connections_per_second=10))
-    assert room.wait_ms(1_000) == 0
+    limiter = ConnectionLimiter(Limits(connections_per_second=10))
+    assert limiter.wait_ms(1_000) == 0
     for _ in range(10):
-        assert room.wait_ms(1_000) == 0
-        room.refusal("a")
-    waited = room.wait_ms(1_000)
+        assert limiter.wait_ms(1_000) == 0
+        limiter.refusal("a")
+    waited = limiter.wait_ms(1_000)
     assert 90 <= waited <= 101
-    assert room.wait_ms(1_000 + waited) == 0
+    assert limiter.wait_ms(1_000 + waited) == 0
     for _ in range(11):  # a quiet hour is worth one second, not an hour
-        room.wait_ms(3_601_000)
-        room.refusal("a")
-    assert room.wait_ms(3_601_000) > 0
+        limiter.wait_ms(3_601_000)
+        limiter.refusal("a")
+    assert limiter.wait_ms(3_601_000) > 0
 
 
 def test_who_reads_least_is_cut_when_all_leave_too_much_unread() -> None:
-    room = ConnectionLimiter(Limits(unread_bytes_of_all=100))
-    slow, other = entering(room, "a"), entering(room, "b")
-    room.add_unread(slow, 60)
-    room.add_unread(other, 40)
+    limiter = ConnectionLimiter(Limits(unread_bytes_of_all=100))
+    slow, other = entering(limiter, "a"), entering(limiter, "b")
+    limiter.add_unread(slow, 60)
+    limiter.add_unread(other, 40)
     assert (slow.why, other.why) == (None, None)
-    room.add_unread(other, 1)
+    limiter.add_unread(other, 1)
     assert slow.why is not None
     assert "60 bytes of answers unread" in slow.why
     assert other.why is None
 
-    room.remove(slow)
-    room.release_unread(other, 41)
-    assert (room.unread_bytes, other.unread_bytes) == (0, 0)
-    room.add_unread(other, 100)
+    limiter.remove(slow)
+    limiter.release_unread(other, 41)
+    assert (limiter.unread_bytes, other.unread_bytes) == (0, 0)
+    limiter.add_unread(other, 100)
     assert other.why is None
 
 
 def test_only_what_is_asked_beyond_one_request_at_a_time_counts_as_pipelined() -> None:
-    room = ConnectionLimiter(Limits())
-    greedy, modest = entering(room, "a"), entering(room, "b")
+    limiter = ConnectionLimiter(Limits())
+    greedy, modest = entering(limiter, "a"), entering(limiter, "b")
     for _ in range(3):
-        room.request_started(greedy)
-    room.request_started(modest)
-    assert (greedy.in_progress, modest.in_progress, room.pipelined) == (3, 1, 2)
+        limiter.request_started(greedy)
+    limiter.request_started(modest)
+    assert (greedy.in_progress, modest.in_progress, limiter.pipelined) == (3, 1, 2)
 
-    room.request_answered(modest)
-    room.request_answered(greedy)
-    assert room.pipelined == 1
-    room.remove(greedy)
-    assert room.pipelined == 0
+    limiter.request_finished(modest)
+    limiter.request_finished(greedy)
+    assert limiter.pipelined == 1
+    limiter.remove(greedy)
+    assert limiter.pipelined == 0
 
 
 def full_node(*standings: Standing, spare: int = 2) -> tuple[ConnectionLimiter, list[Client]]:
     """Its connections were accepted at 0; the first has been idle longest."""
-    room = ConnectionLimiter(Limits(connections=len(standings), spare_connections=spare))
-    clients = [entering(room, "a") for _ in standings]
+    limiter = ConnectionLimiter(Limits(connections=len(standings), spare_connections=spare))
+    clients = [entering(limiter, "a") for _ in standings]
     for number, (client, standing) in enumerate(zip(clients, standings, strict=True)):
         client.active_ms = number
-        assert standing is Standing.SILENT or room.identify(client, standing, 0)
-    return room, clients
+        assert standing is Standing.SILENT or limiter.identify(client, standing, 0)
+    return limiter, clients
 
 
 def test_peers_replace_silent_connections_then_idle_clients_then_busy_clients_then_peers() -> None:
-    room, (peer, busy, idle, recent, silent) = full_node(
+    limiter, (peer, busy, idle, recent, silent) = full_node(
         Standing.PEER, Standing.CLIENT, Standing.CLIENT, Standing.CLIENT, Standing.SILENT
     )
-    room.request_started(busy)
+    limiter.request_started(busy)
     remaining = [silent, idle, recent, busy, peer]
 
     while remaining:
-        arriving = entering(room, "b")
+        arriving = entering(limiter, "b")
         arriving.active_ms = 100
-        assert room.identify(arriving, Standing.PEER, 100)
+        assert limiter.identify(arriving, Standing.PEER, 100)
         assert remaining.pop(0).why == MADE_ROOM
         assert [one.why for one in remaining] == [None] * len(remaining)
 
 
 def test_client_replaces_only_a_connection_that_was_silent_for_three_seconds() -> None:
-    room, (client, silent) = full_node(Standing.CLIENT, Standing.SILENT)
-    early, late = entering(room, "b"), entering(room, "b")
+    limiter, (client, silent) = full_node(Standing.CLIENT, Standing.SILENT)
+    early, late = entering(limiter, "b"), entering(limiter, "b")
 
-    assert not room.identify(early, Standing.CLIENT, 2_999)
-    assert not room.identify(early, Standing.PEER, 2_999)
-    assert room.identify(late, Standing.CLIENT, 3_000)
-    assert not room.identify(entering(room, "b"), Standing.CLIENT, 600_000)
+    assert not limiter.identify(early, Standing.CLIENT, 2_999)
+    assert not limiter.identify(early, Standing.PEER, 2_999)
+    assert limiter.identify(late, Standing.CLIENT, 3_000)
+    assert not limiter.identify(entering(limiter, "b"), Standing.CLIENT, 600_000)
     assert (client.why, silent.why, early.why, late.why) == (None, MADE_ROOM, TOO_MANY, None)
 
 
 def test_spare_connections_are_limited_in_number_and_time() -> None:
-    room, (client,) = full_node(Standing.CLIENT)
+    limiter, (client,) = full_node(Standing.CLIENT)
     spare = [Client() for _ in range(3)]
     for accepted_ms, one in enumerate(spare):
-        room.add(one, "b", accepted_ms)
+        limiter.add(one, "b", accepted_ms)
     assert [one.why for one in spare] == [TOO_MANY, None, None]
-    assert room.wait_ms(10) > 0
+    assert limiter.wait_ms(10) > 0
 
-    room.expire_spare(3_001)
+    limiter.expire_spare(3_001)
 
     assert [one.why for one in (client, *spare)] == [None, TOO_MANY, TOO_MANY, None]
-    assert room.wait_ms(3_001) == 0
+    assert limiter.wait_ms(3_001) == 0
 
 
 def test_spare_connection_takes_the_place_that_another_leaves() -> None:
-    room, (client,) = full_node(Standing.CLIENT)
-    spare = entering(room, "b")
+    limiter, (client,) = full_node(Standing.CLIENT)
+    spare = entering(limiter, "b")
 
-    room.remove(client)
-    room.expire_spare(600_000)
+    limiter.remove(client)
+    limiter.expire_spare(600_000)
 
-    assert room.identify(spare, Standing.CLIENT, 600_000)
+    assert limiter.identify(spare, Standing.CLIENT, 600_000)
     assert spare.why is None

@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.metadata.network.call import Call
 from quorate.metadata.network.connection_limits import Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.request import Call
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.table import encode_request
@@ -48,7 +48,7 @@ class Desk:
         self.calls.append(call)
         self.taken[self.turns.now, call.connection_id] += 1
         if self.at_once:
-            call.answer(UnregisterBrokerResponse())
+            call.respond(UnregisterBrokerResponse())
 
     def of(self, connection_id: int) -> list[Call]:
         return [call for call in self.calls if call.connection_id == connection_id]
@@ -123,7 +123,7 @@ async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -
         await settled(lambda: [len(desk.of(number)) for number in (2, 3, 4)] == [SHARE] * 3)
 
         for call in desk.of(2):
-            call.answer(UnregisterBrokerResponse())
+            call.respond(UnregisterBrokerResponse())
         await settled(lambda: len(desk.of(2)) == 2 * SHARE)
         assert len(desk.of(1)) == Limits().pipelined
 

@@ -10,8 +10,9 @@ import trio
 import trio.testing
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network import intake, request
-from quorate.metadata.network.request import Call, envelope_of, handle_envelope
+from quorate.metadata.network import call as call_module
+from quorate.metadata.network import intake
+from quorate.metadata.network.call import Call, envelope_of, handle_envelope
 from quorate.metadata.protocol import sizes
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import framed
@@ -46,7 +47,7 @@ async def until(holds: Callable[[], bool]) -> None:
 
 def in_the_loop(monkeypatch: pytest.MonkeyPatch, name: str) -> list[Any]:
     """Collects the results of a function of `request`, where the thread of the event loop called it."""
-    results, real, loop = [], getattr(request, name), threading.current_thread()
+    results, real, loop = [], getattr(call_module, name), threading.current_thread()
 
     def watched(*arguments: Any) -> Any:
         result = real(*arguments)
@@ -54,7 +55,7 @@ def in_the_loop(monkeypatch: pytest.MonkeyPatch, name: str) -> list[Any]:
             results.append(result)
         return result
 
-    monkeypatch.setattr(request, name, watched)
+    monkeypatch.setattr(call_module, name, watched)
     return results
 
 
@@ -68,7 +69,7 @@ async def test_a_client_is_not_read_from_until_its_large_request_is_answered() -
         await trio.testing.wait_all_tasks_blocked()
         assert [call.request for call in served.desk.calls] == [creating(1_000), unregister(2)]
 
-        served.desk.calls[0].answer(created(1))
+        served.desk.calls[0].respond(created(1))
         await until(lambda: len(served.desk.calls) == 3)
         answer(served.desk.calls[2])
 
@@ -94,7 +95,7 @@ async def test_a_large_request_is_decoded_outside_the_loop(monkeypatch: pytest.M
         await until(lambda: len(served.desk.calls) == 3)  # an envelope does not stop its connection
         handle_envelope(served.desk.calls[1], {CREATE}, lambda: 0, inner.append)
         await until(lambda: len(inner) == 1)
-        inner[0].answer(created(1_000))
+        inner[0].respond(created(1_000))
 
         _, response = await broker.answer(EnvelopeRequest.api_key, 0)
 
@@ -113,7 +114,7 @@ async def test_a_large_response_is_encoded_outside_the_loop_and_keeps_its_place(
         await client.send(creating(1), 7, 1)
         await client.send(unregister(1), 0, 2)
         await until(lambda: len(served.desk.calls) == 2)
-        served.desk.calls[0].answer(created(6_000))
+        served.desk.calls[0].respond(created(6_000))
         answer(served.desk.calls[1])
 
         assert await client.answer(CREATE, 7) == (1, created(6_000))
@@ -166,7 +167,7 @@ async def test_large_requests_wait_for_room(monkeypatch: pytest.MonkeyPatch, end
         assert [call.correlation_id for call in calls] == [1, 2, 4]
 
         if end == "answered":
-            calls[0].answer(created(1))
+            calls[0].respond(created(1))
         else:
             await clients[0].stream.aclose()
         await until(lambda: len(calls) == 4)

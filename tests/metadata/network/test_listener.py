@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream, Security
+from quorate.metadata.network.call import Call, Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.request import Call, Service
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, MetadataRequest
 from quorate.metadata.protocol.framing import FrameBuffer, framed
@@ -46,7 +46,7 @@ class Desk:
 
 
 def answer(call: Call) -> None:
-    call.answer(UnregisterBrokerResponse(error_message=f"broker {call.request.broker_id}"))
+    call.respond(UnregisterBrokerResponse(error_message=f"broker {call.request.broker_id}"))
 
 
 def unregister(broker_id: int) -> UnregisterBrokerRequest:
@@ -56,9 +56,11 @@ def unregister(broker_id: int) -> UnregisterBrokerRequest:
 class Served:
     """A listener under test, with what it serves and where it accepts."""
 
-    def __init__(self, listener: Listener, desk: Desk, source: MemorySource, room: ConnectionLimiter) -> None:
+    def __init__(
+        self, listener: Listener, desk: Desk, source: MemorySource, limiter: ConnectionLimiter
+    ) -> None:
         self.listener = listener
-        self.room = room
+        self.limiter = limiter
         self.desk = desk
         self.source = source
 
@@ -75,11 +77,11 @@ async def serving(
 ) -> AsyncIterator[Served]:
     desk = Desk(at_once)
     source = MemorySource()
-    room = ConnectionLimiter(Limits(**limits))
-    listener = Listener("CONTROLLER", desk, security=security, room=room)
+    limiter = ConnectionLimiter(Limits(**limits))
+    listener = Listener("CONTROLLER", desk, security=security, limiter=limiter)
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, [source])
-        yield Served(listener, desk, source, room)
+        yield Served(listener, desk, source, limiter)
         nursery.cancel_scope.cancel()
 
 
@@ -293,10 +295,10 @@ async def test_an_answer_that_cannot_be_written_is_an_unknown_error() -> None:
         await client.send(unregister(1), 0, 2)
         await settled(lambda: len(served.desk.calls) == 2)
         with structlog.testing.capture_logs() as logs:
-            served.desk.calls[0].answer(
+            served.desk.calls[0].respond(
                 CreateTopicsResponse(topics=(CreatableTopicResult(name="n" * 40_000),))
             )
-            served.desk.calls[1].answer(UnregisterBrokerResponse(throttle_time_ms="soon"))  # type: ignore[arg-type]
+            served.desk.calls[1].respond(UnregisterBrokerResponse(throttle_time_ms="soon"))  # type: ignore[arg-type]
 
         assert await client.answer(CreateTopicsRequest.api_key, 7) == (1, CreateTopicsResponse())
         _, refused = await client.answer(UNREGISTER, 0)
@@ -321,7 +323,7 @@ async def test_what_another_node_answered_is_passed_on_unread() -> None:
         client = served.connect()
         await client.send(unregister(9), 0, 3)
         await settled(lambda: len(served.desk.calls) == 1)
-        served.desk.calls[0].answer_frame(b"\0\0\0\3whatever")
+        served.desk.calls[0].relay_response(b"\0\0\0\3whatever")
 
         assert await client.frame() == b"\0\0\0\3whatever"
 
@@ -529,7 +531,7 @@ async def test_over_a_socket_answers_do_not_fall_into_each_other(pipelined: int)
                 for number, size in enumerate(sizes):
                     while len(served.desk.calls) <= number:
                         await trio.lowlevel.checkpoint()
-                    served.desk.calls[number].answer(UnregisterBrokerResponse(error_message="e" * size))
+                    served.desk.calls[number].respond(UnregisterBrokerResponse(error_message="e" * size))
 
             nursery.start_soon(ask)
             nursery.start_soon(answer_all)

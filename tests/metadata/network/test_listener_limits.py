@@ -4,7 +4,7 @@ import structlog.testing
 import trio
 import trio.testing
 
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.brokers import UnregisterBrokerResponse
 from quorate.metadata.protocol.table import encode_request
 from tests.metadata.network.streams import settled
@@ -12,7 +12,7 @@ from tests.metadata.network.test_listener import UNREGISTER, answer, serving, un
 
 
 def long_answer(call: Call, size: int = 10_000) -> None:
-    call.answer(UnregisterBrokerResponse(error_message="x" * size))
+    call.respond(UnregisterBrokerResponse(error_message="x" * size))
 
 
 async def test_one_address_may_have_so_many_connections_on_all_listeners_together() -> None:
@@ -59,7 +59,7 @@ async def test_a_client_is_not_read_from_while_it_leaves_too_much_unread() -> No
         long_answer(served.desk.calls[0])
         assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
         await settled(lambda: len(served.desk.calls) == 6)
-        assert served.room.unread_bytes == 0
+        assert served.limiter.unread_bytes == 0
         await client.stream.aclose()
 
 
@@ -74,11 +74,11 @@ async def test_who_leaves_most_unread_is_closed_and_its_memory_given_back() -> N
         with structlog.testing.capture_logs() as logs:
             for call in served.desk.calls[:50]:
                 long_answer(call)
-                assert served.room.unread_bytes <= 220_000
+                assert served.limiter.unread_bytes <= 220_000
             await settled(lambda: served.listener.connections == 1)
 
         assert served.listener.cut == 1
-        assert served.room.unread_bytes == 0
+        assert served.limiter.unread_bytes == 0
         (line,) = logs
         assert "bytes of answers unread" in line["why"]
         answer(served.desk.calls[50])

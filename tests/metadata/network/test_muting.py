@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.table import THROTTLED, encode_response, throttle_ms_of
 from quorate.metadata.protocol.topics import (
     CreatableTopicResult,
@@ -32,12 +32,14 @@ def throttled(ms: int) -> CreateTopicsResponse:
 
 
 def as_value(call: Call, ms: int) -> None:
-    call.answer(throttled(ms))
+    call.respond(throttled(ms))
 
 
 def as_forwarded(call: Call, ms: int) -> None:
     """What a broker passes on: the controller's answer, as bytes."""
-    call.answer_frame(encode_response(call.api_key, call.api_version, call.correlation_id, throttled(ms))[4:])
+    call.relay_response(
+        encode_response(call.api_key, call.api_version, call.correlation_id, throttled(ms))[4:]
+    )
 
 
 @pytest.mark.parametrize("answered", [as_value, as_forwarded])

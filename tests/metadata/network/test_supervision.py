@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.network import request
+from quorate.metadata.network import call as call_module
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ConnectFailed, FailureKind, connect
 from quorate.metadata.network.link_pool import LinkPool
@@ -91,7 +91,7 @@ async def test_request_without_any_encodable_response_costs_its_connection(monke
     async with serving(at_once=True) as served:
         unlucky, other = served.connect(), served.connect()
         with monkeypatch.context() as patch:
-            patch.setattr(request, "encode_response", unencodable)
+            patch.setattr(call_module, "encode_response", unencodable)
             await unlucky.send(unregister(1), 0, 1)
             assert await unlucky.is_closed()
 
@@ -110,7 +110,7 @@ async def test_bug_in_authentication_costs_its_connection(unexpected_errors):
         for _ in range(2):
             assert await served.connect().is_closed()
 
-        assert served.room.connections == 0
+        assert served.limiter.connections == 0
     assert taken(unexpected_errors) == [IndexError] * 2
 
 
@@ -166,7 +166,7 @@ async def test_bug_in_the_encoding_worker_costs_its_connection(unexpected_errors
         await client.send(unregister(1), 0, 1)
         await settled(lambda: len(served.desk.calls) == 1)
 
-        served.desk.calls[0].answer_from_worker(lambda: 1 / 0)
+        served.desk.calls[0].respond_from_worker(lambda: 1 / 0)
 
         assert await client.is_closed()
     assert taken(unexpected_errors) == [ZeroDivisionError]

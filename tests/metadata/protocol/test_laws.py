@@ -15,8 +15,8 @@ from kio.serial import entity_reader, entity_writer
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.convert import OLD_FORMS
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.reading import read_message
-from quorate.metadata.protocol.refusals import refusal
 from quorate.metadata.protocol.schemas import load_request_schema, load_response_schema
 from quorate.metadata.protocol.table import (
     APIS,
@@ -133,7 +133,7 @@ def test_every_request_can_be_refused_in_its_own_version(data: st.DataObject, ap
     sent = data.draw(values(api, version, is_request=True))
     request = decode_request(encode_request(sent, version, 1, "me")[4:]).body
 
-    answer = refusal(request, ErrorCode.not_controller, "node 3 is not the active controller")
+    answer = error_response(request, ErrorCode.not_controller, "node 3 is not the active controller")
 
     assert isinstance(answer, api.response)
     encode_response(api.key, version, 1, answer)

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.protocol import cluster, configs, envelope, raft, topics
-from quorate.metadata.protocol.refusals import refusal
+from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
     APIS,
@@ -250,23 +250,23 @@ def test_a_refusal_lands_where_the_api_keeps_its_errors() -> None:
         resources=(configs.IncrementalAlterConfigsResource(resource_type=2, resource_name="a"),)
     )
 
-    assert refusal(alter, ErrorCode.invalid_config, "why") == configs.IncrementalAlterConfigsResponse(
+    assert error_response(alter, ErrorCode.invalid_config, "why") == configs.IncrementalAlterConfigsResponse(
         responses=(
             configs.AlterConfigsResourceResponse(
                 error_code=ErrorCode.invalid_config, error_message="why", resource_type=2, resource_name="a"
             ),
         )
     )
-    assert refusal(
+    assert error_response(
         raft.RemoveRaftVoterRequest(voter_id=1, voter_directory_id=VOTER), ErrorCode.voter_not_found, "w"
     ) == (raft.RemoveRaftVoterResponse(error_code=ErrorCode.voter_not_found, error_message="w"))
-    assert refusal(
+    assert error_response(
         envelope.EnvelopeRequest(request_data=b"", client_host_address=b""), ErrorCode.not_controller
     ) == (envelope.EnvelopeResponse(error_code=ErrorCode.not_controller))
     elect = topics.ElectLeadersRequest(
         topic_partitions=(topics.TopicPartitions(topic="a", partitions=(0, 1)),)
     )
-    refused = refusal(elect, ErrorCode.not_controller, "why")
+    refused = error_response(elect, ErrorCode.not_controller, "why")
     assert refused.error_code is ErrorCode.not_controller
     assert [r.error_code for r in refused.replica_election_results[0].partition_result] == [
         ErrorCode.not_controller

@@ -12,7 +12,7 @@ from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.network.security.salted import salted_password
 from quorate.metadata.network.security.sasl_mechanisms import (
     Identity,
-    NotLetIn,
+    SaslAuthenticationError,
     client_mechanism,
     scram_credential,
     server_mechanism,
@@ -50,7 +50,7 @@ def test_who_knows_the_password_is_let_in(name: str) -> None:
     ("user", "password"), [("alice", "wrong"), ("alice", "pencil "), ("mallory", "secret")]
 )
 def test_others_are_not(name: str, user: str, password: str) -> None:
-    with pytest.raises(NotLetIn, match=r"[Aa]uthentication failed"):
+    with pytest.raises(SaslAuthenticationError, match=r"[Aa]uthentication failed"):
         log_in(name, user, password)
 
 
@@ -68,7 +68,7 @@ def test_a_short_salt_will_do_as_for_kafka(salt: bytes) -> None:
     }
 
     assert log_in("SCRAM-SHA-256", "alice", "pencil", people=people) == Identity(principal="User:alice")
-    with pytest.raises(NotLetIn, match="invalid credentials"):
+    with pytest.raises(SaslAuthenticationError, match="invalid credentials"):
         log_in("SCRAM-SHA-256", "alice", "wrong", people=people)
 
 
@@ -81,9 +81,9 @@ def test_a_token_lets_its_owner_in(name: str) -> None:
 
 @pytest.mark.parametrize("name", SCRAM)
 def test_a_token_is_no_user_and_a_user_no_token(name: str) -> None:
-    with pytest.raises(NotLetIn):
+    with pytest.raises(SaslAuthenticationError):
         log_in(name, "token-1", "pencil")
-    with pytest.raises(NotLetIn):
+    with pytest.raises(SaslAuthenticationError):
         log_in(name, "alice", "pencil", by_token=True)
 
 
@@ -103,7 +103,7 @@ def test_a_token_is_no_user_and_a_user_no_token(name: str) -> None:
 def test_no_odd_plain_message_lets_anyone_in(token: bytes) -> None:
     server = server_mechanism(PLAIN, People(), str)
 
-    with pytest.raises(NotLetIn):
+    with pytest.raises(SaslAuthenticationError):
         server.respond(token)
     assert server.identity is None
 
@@ -112,7 +112,7 @@ def test_an_empty_password_in_the_configuration_lets_nobody_in() -> None:
     people = People()
     people.plain["alice"] = ""
 
-    with pytest.raises(NotLetIn):
+    with pytest.raises(SaslAuthenticationError):
         server_mechanism(PLAIN, people, str).respond(b"\0alice\0")
 
 
@@ -127,7 +127,7 @@ def test_a_recorded_scram_login_is_of_no_use_to_who_recorded_it() -> None:
 
     replayed = server_mechanism("SCRAM-SHA-256", People(), lambda: "two")
     replayed.respond(first)
-    with pytest.raises(NotLetIn):
+    with pytest.raises(SaslAuthenticationError):
         replayed.respond(final)
     assert replayed.identity is None
 
@@ -137,7 +137,7 @@ def test_a_server_that_does_not_know_the_password_is_not_believed() -> None:
     server = server_mechanism("SCRAM-SHA-256", People(), lambda: "server")
     client.next(server.respond(client.first()))
 
-    with pytest.raises(NotLetIn, match="server's part"):
+    with pytest.raises(SaslAuthenticationError, match="server's part"):
         client.next(b"v=" + b"A" * 43 + b"=")
 
 
@@ -150,7 +150,7 @@ def test_no_bytes_let_anyone_in_or_raise_anything_else(tokens: list[bytes], name
     try:
         for token in tokens:
             server.respond(token)
-    except NotLetIn:
+    except SaslAuthenticationError:
         pass
     assert server.identity is None
 

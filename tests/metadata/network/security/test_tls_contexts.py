@@ -14,7 +14,7 @@ from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.server_login import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings, Pem, TlsSettings, TlsUse
-from quorate.metadata.network.security.tls import CannotSecure
+from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from tests.metadata.network.security.people import People
 from tests.metadata.network.test_listener import Desk
@@ -260,7 +260,7 @@ def test_a_truststore_from_a_pipe_is_read_once():
 
 
 def test_a_store_without_an_end_is_refused():
-    with pytest.raises(CannotSecure, match="more than 16777216 bytes"):
+    with pytest.raises(TlsConfigError, match="more than 16777216 bytes"):
         TlsContexts(TlsSettings(trusted=Pem(path=pathlib.Path("/dev/zero"))), AS_CLIENT)
 
 

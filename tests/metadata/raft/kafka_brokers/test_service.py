@@ -12,7 +12,7 @@ import trio.testing
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID, Endpoint, Offset
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft

@@ -12,7 +12,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permissio
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, holds_error

@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.network.request import Call
+from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import (
     DescribeClusterRequest,
     MetadataRequest,

@@ -7,7 +7,7 @@ import pytest
 import structlog.testing
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejected
-from quorate.metadata.network.request import Call, answer_read, envelope_of, open_envelope
+from quorate.metadata.network.call import Call, envelope_of, open_envelope, respond_to_read
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.raft import (
@@ -84,13 +84,13 @@ def test_its_answer_goes_back_in_the_clients_version_with_the_clients_number() -
     assert inner is not None
     answer = CreateTopicsResponse(topics=(CreatableTopicResult(name="a", num_partitions=1, configs=()),))
 
-    inner.answer(answer)
+    inner.respond(answer)
 
     (response,) = box.responses
     assert response.error_code is ErrorCode.none
     assert response.rests_on == 77
     assert response.response_data == encode_response(19, 5, 42, answer)[4:]
-    call.answer_frame(response.response_data)
+    call.relay_response(response.response_data)
     assert decode_response(19, 5, client_box.frames[0]) == answer
 
 
@@ -119,7 +119,7 @@ def test_describe_quorum_says_it_in_another_way(code: ErrorCode, moved: bool) ->
     )
     topic = DescribeQuorumResponseTopicData(topic_name="__cluster_metadata", partitions=(partition,))
 
-    inner.answer(DescribeQuorumResponse(topics=(topic,)))
+    inner.respond(DescribeQuorumResponse(topics=(topic,)))
 
     assert (box.responses[0].error_code is ErrorCode.not_controller) == moved
     assert (box.responses[0].response_data is None) == moved
@@ -184,7 +184,7 @@ def test_an_answered_request_does_not_fail_with_its_connection() -> None:
     call, _ = client_call()
     gone: list[str] = []
     call.on_gone = lambda: gone.append("told")
-    call.answer(CreateTopicsResponse())
+    call.respond(CreateTopicsResponse())
 
     call.gone()
 
@@ -206,7 +206,7 @@ def test_a_read_is_answered_refused_or_owned_up_to() -> None:
             fail,
         ):
             call, box = client_call()
-            answer_read(call, read)
+            respond_to_read(call, read)
             codes.append(box.responses[0].topics[0].error_code)
 
     assert codes == [ErrorCode.none, ErrorCode.invalid_request, ErrorCode.unknown_server_error]
@@ -215,8 +215,8 @@ def test_a_read_is_answered_refused_or_owned_up_to() -> None:
 
 def test_a_second_answer_is_our_mistake() -> None:
     call, box = client_call()
-    call.answer(CreateTopicsResponse())
+    call.respond(CreateTopicsResponse())
 
     with pytest.raises(InvariantViolated):
-        call.answer_frame(b"again")
+        call.relay_response(b"again")
     assert len(box.responses) == 1

@@ -15,26 +15,26 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls, cluster, configs, coordinators, credentials, quotas, topics
 from quorate.metadata.protocol.table import APIS
 
-Refusal = Callable[[Any, ErrorCode, str | None], Any]
+Builder = Callable[[Any, ErrorCode, str | None], Any]
 """(request, code, message) -> response"""
 
 
-def refusal(request: Any, code: ErrorCode, message: str | None = None) -> Any:
+def error_response(request: Any, code: ErrorCode, message: str | None = None) -> Any:
     """The answer to a request that is refused as a whole, in the API's own shape.
 
     Where the API has no error of its own, every item that the request names carries it. The message goes where
     the version has a field for it.
     """
     kind: type = type(request)
-    return _refusal_of(kind)(request, code, message)
+    return _builder_of(kind)(request, code, message)
 
 
 @cache
-def _refusal_of(request: type) -> Refusal:
+def _builder_of(request: type) -> Builder:
     return _PER_ITEM.get(request) or _at_the_top(APIS[request.api_key].response)  # type: ignore[attr-defined]
 
 
-def _at_the_top(response: type) -> Refusal:
+def _at_the_top(response: type) -> Builder:
     """The response has one code, and perhaps a message beside it."""
     if any(field.name == "error_message" for field in attrs.fields(response)):
         return lambda request, code, message: response(error_code=code, error_message=message)
@@ -160,7 +160,7 @@ def _describe_configs(request: configs.DescribeConfigsRequest, code: ErrorCode, 
     )
 
 
-def _alter_configs(response: type) -> Refusal:
+def _alter_configs(response: type) -> Builder:
     def refuse(request: Any, code: ErrorCode, message: str | None) -> Any:
         return response(
             responses=tuple(
@@ -214,7 +214,7 @@ def _alter_credentials(
     )
 
 
-_PER_ITEM: Final[dict[type, Refusal]] = {
+_PER_ITEM: Final[dict[type, Builder]] = {
     cluster.MetadataRequest: _metadata,
     coordinators.FindCoordinatorRequest: _find_coordinator,
     topics.DescribeTopicPartitionsRequest: _describe_topic_partitions,

@@ -22,9 +22,9 @@ from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
-from quorate.metadata.protocol.framing import framed, readdressed
+from quorate.metadata.protocol.error_responses import error_response
+from quorate.metadata.protocol.framing import framed, with_correlation_id
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
-from quorate.metadata.protocol.refusals import refusal
 from quorate.metadata.protocol.sizes import (
     LARGE_REQUEST_BYTES,
     LARGE_RESPONSE_BYTES,
@@ -36,7 +36,7 @@ from quorate.metadata.protocol.table import (
     check_elements,
     decode_request,
     encode_response,
-    says_moved,
+    reports_not_controller,
 )
 from quorate.metadata.protocol.writing import TooLongToWrite
 
@@ -75,7 +75,6 @@ class Call:
     __slots__ = (
         "_failed",
         "_sink",
-        "answered",
         "api_key",
         "api_version",
         "by_token",
@@ -95,6 +94,7 @@ class Call:
         "raft_message",
         "received_ms",
         "request",
+        "responded",
         "uses_workers",
     )
 
@@ -151,12 +151,12 @@ class Call:
         self.received_ms: int = received_ms
         """Monotonic."""
         self.on_gone: Callable[[], None] | None = None
-        self.answered: bool = False
+        self.responded: bool = False
         self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
         self._sink = sink
         self._failed = False
 
-    def answer(self, response: Any) -> bytes | None:
+    def respond(self, response: Any) -> bytes | None:
         """Sends the response, or the error response for a `RequestRejected`. Callable at any later time, at most once.
 
         Returns the frame; None if a worker thread encodes it, or if it cannot be encoded.
@@ -170,7 +170,7 @@ class Call:
             self.fail(error)
             return None
         if encoded is None:
-            self.answer_from_worker(lambda: response)
+            self.respond_from_worker(lambda: response)
             return None
         self._deliver(*encoded)
         return encoded[1]
@@ -187,19 +187,21 @@ class Call:
                     return None
         return self.encode(response)
 
-    def answer_from_worker(self, make: Callable[[], Any]) -> None:
+    def respond_from_worker(self, make: Callable[[], Any]) -> None:
         """Sends the response that `make` returns in a worker thread."""
 
         def work() -> tuple[Any, bytes]:
             response, data = self.encode(make())
             # Only an envelope needs the value, and searches it for this error.
-            return response if self.forwarded and says_moved(self.api_key, response) else None, data
+            return response if self.forwarded and reports_not_controller(
+                self.api_key, response
+            ) else None, data
 
         def failed(error: Exception) -> None:
-            survive(repr(self), error, request=self.shown())
+            survive(repr(self), error, request=self.summary())
             self._sink.abandon(self)
 
-        if self._mark_answered():
+        if self._mark_responded():
             Worker.ENCODER.submit(work, lambda encoded: self._sink.deliver(self, *encoded), failed)
 
     def encode(self, response: Any) -> tuple[Any, bytes]:
@@ -215,20 +217,22 @@ class Call:
 
     def too_large(self, error: TooLongToWrite) -> Any:
         """The error response in place of one that exceeds the limit."""
-        return self.refusal(ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less.")
+        return self.error_response(
+            ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less."
+        )
 
     def _unencodable(self, error: UnencodableValue) -> Any:
         """A bug becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the node, and then the next node."""
-        _log.error("an answer could not be written", request=self.shown(), why=str(error), exc_info=error)
-        return self.refusal(ErrorCode.unknown_server_error, str(error)[:200])
+        _log.error("an answer could not be written", request=self.summary(), why=str(error), exc_info=error)
+        return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
 
-    def refusal(self, code: ErrorCode, message: str | None) -> Any:
+    def error_response(self, code: ErrorCode, message: str | None) -> Any:
         """The error response."""
         if message is not None and len(message) * self.elements > _MAX_MESSAGES_BYTES:
             message = None
-        return refusal(self.request, code, message)
+        return error_response(self.request, code, message)
 
-    def shown(self) -> str:
+    def summary(self) -> str:
         """The beginning of the request, for logs."""
         if len(self.frame) > LARGE_REQUEST_BYTES:
             return f"{type(self.request).__name__} of {len(self.frame)} bytes"
@@ -245,8 +249,8 @@ class Call:
 
     def fail(self, error: Exception) -> None:
         """Its handler raised this error. Unless it is fatal, only this call fails. Later responses are dropped."""
-        survive(repr(self), error, request=self.shown())
-        if not self.answered:
+        survive(repr(self), error, request=self.summary())
+        if not self.responded:
             self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
         self._failed = True
 
@@ -263,51 +267,51 @@ class Call:
 
     def _reject_for_bug(self, message: str) -> None:
         try:
-            response = self.refusal(ErrorCode.unknown_server_error, message)
+            response = self.error_response(ErrorCode.unknown_server_error, message)
             data = encode_response(self.api_key, self.api_version, self.correlation_id, response)
         except Exception as error:  # noqa: BLE001  an error response repeats parts of the request
             survive(f"rejecting {self!r}", error)
-            self.answered = True
+            self.responded = True
             self._sink.abandon(self)
         else:
             self._deliver(response, data)
 
-    def answer_alike(self, response: Any, frame: bytes) -> None:
+    def respond_with_copy(self, response: Any, frame: bytes) -> None:
         """Sends the response of another call with the same API and version: this value, in this frame."""
-        self._deliver(response, readdressed(frame, self.correlation_id))
+        self._deliver(response, with_correlation_id(frame, self.correlation_id))
 
-    def answer_written(self, response: Any, frame: bytes) -> None:
+    def respond_with_frame(self, response: Any, frame: bytes) -> None:
         """Sends a response that the caller has encoded: the whole frame, for this call."""
         self._deliver(response, frame)
 
     def reject(self, code: ErrorCode, message: str | None = None) -> None:
         """Sends an error response; with the message if the version has a field for it."""
         if self.uses_workers and self.elements > MAX_ELEMENTS_OF_SMALL_API:
-            self.answer_from_worker(partial(self.refusal, code, message))
+            self.respond_from_worker(partial(self.error_response, code, message))
         else:
-            self.answer(self.refusal(code, message))
+            self.respond(self.error_response(code, message))
 
-    def answer_frame(self, data: bytes) -> None:
+    def relay_response(self, data: bytes) -> None:
         """Sends a response from another node: header and body, without length prefix."""
         self._deliver(None, framed(data))
 
     def gone(self) -> None:
         """For the sink: the client's connection was closed before the response."""
         callback, self.on_gone = self.on_gone, None
-        if callback is not None and not self.answered:
+        if callback is not None and not self.responded:
             callback()
 
     def _deliver(self, response: Any, data: bytes) -> None:
-        if self._mark_answered():
+        if self._mark_responded():
             self._sink.deliver(self, response, data)
 
-    def _mark_answered(self) -> bool:
+    def _mark_responded(self) -> bool:
         """False: the call has failed, and the response is dropped."""
-        if self.answered:
+        if self.responded:
             if self._failed:
                 return False
             raise InvariantViolated(f"{self} is answered twice")
-        self.answered = True
+        self.responded = True
         self.on_gone = None  # it may refer to this call, and the cycle would keep the request alive
         return True
 
@@ -358,7 +362,7 @@ class Service(Protocol):
 
 
 def advertised(
-    service: Service, listener_name: str, request: ApiVersionsRequest, *, let_in: bool
+    service: Service, listener_name: str, request: ApiVersionsRequest, *, authenticated: bool
 ) -> ApiVersionsResponse:
     """The response to ApiVersions, before and after authentication.
 
@@ -366,19 +370,19 @@ def advertised(
     """
     if (request.cluster_id is None) != (request.node_id == -1):
         return ApiVersionsResponse(error_code=ErrorCode.invalid_request)
-    return service.api_versions(listener_name, request if let_in else None)
+    return service.api_versions(listener_name, request if authenticated else None)
 
 
-def answer_read(call: Call, read: Callable[[Call], Any]) -> None:
+def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
     """Answers a read from local state. A bug costs the client its response, but does not crash the node."""
     try:
         response = read(call)
-    except RequestRejected as refusal_:
-        call.reject(refusal_.code, refusal_.message)
+    except RequestRejected as error:
+        call.reject(error.code, error.message)
     except Exception as error:  # noqa: BLE001  `fail` decides
         call.fail(error)
     else:
-        call.answer(response)
+        call.respond(response)
 
 
 def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
@@ -521,13 +525,13 @@ class _EnvelopeSink:
         self._outer.reject(ErrorCode.unknown_server_error)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        moved = response is not None and says_moved(call.api_key, response)
+        moved = response is not None and reports_not_controller(call.api_key, response)
         if moved:
-            self._outer.answer(EnvelopeResponse(error_code=ErrorCode.not_controller))
+            self._outer.respond(EnvelopeResponse(error_code=ErrorCode.not_controller))
         elif self._outer.uses_workers and len(data) > LARGE_RESPONSE_BYTES:
-            self._outer.answer_from_worker(partial(_enveloped, data, self._rests_on()))
+            self._outer.respond_from_worker(partial(_enveloped, data, self._rests_on()))
         else:
-            self._outer.answer(_enveloped(data, self._rests_on()))
+            self._outer.respond(_enveloped(data, self._rests_on()))
 
 
 def _enveloped(frame: bytes, rests_on: int) -> EnvelopeResponse:
