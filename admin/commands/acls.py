@@ -13,6 +13,7 @@ from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.acls.permissions import (
     ANY,
@@ -29,7 +30,6 @@ from quorate.metadata.protocol.acls import (
     AclCreation,
     CreateAclsRequest,
     DeleteAclsFilter,
-    DeleteAclsMatchingAcl,
     DeleteAclsRequest,
     DescribeAclsRequest,
 )
@@ -225,7 +225,9 @@ async def add_acls(session: Session, resources: _Resources, access: _Access) -> 
     rights = _rights(targets, access)
     acls = _combined(rights, pattern, who)
     session.printer.warn(_doubts(rights, pattern, who))
-    response = await session.write(CreateAclsRequest(creations=tuple(map(_creation, acls))))
+    response = await session.write(
+        CreateAclsRequest(creations=tuple(convert_acl(one, AclCreation) for one in acls))
+    )
     documents, lines, errors = [], [], []
     for acl, result in zip(acls, response.results, strict=True):
         documents.append(_document(acl) | {"error": error_document(result.error_code, result.error_message)})
@@ -262,7 +264,7 @@ async def remove_acls(
     who = _who(access)
     if who:
         rights = _rights(targets, access)
-        filters = tuple(_exactly(acl) for acl in _combined(rights, pattern, who))
+        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _combined(rights, pattern, who))
     elif access.operation or access.producer or access.consumer or access.idempotent:
         raise WrongUsage(
             "No principal given.",
@@ -296,7 +298,7 @@ async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> No
             errors.append(
                 ItemError(item=item, code=result.error_code, message=result.error_message, many=True)
             )
-        gone.update((_matched(match), None) for match in result.matching_acls)
+        gone.update((convert_acl(match, Acl), None) for match in result.matching_acls)
     acls = sorted(gone, key=attrs.astuple)
     absent = ["No ACL matched."] if not errors else []
     session.printer.show(
@@ -474,30 +476,6 @@ def _combined(
 # --- requests and responses
 
 
-def _creation(acl: Acl) -> AclCreation:
-    return AclCreation(
-        resource_type=acl.resource_type,
-        resource_name=acl.resource_name,
-        resource_pattern_type=acl.pattern_type,
-        principal=acl.principal,
-        host=acl.host,
-        operation=acl.operation,
-        permission_type=acl.permission_type,
-    )
-
-
-def _exactly(acl: Acl) -> DeleteAclsFilter:
-    return DeleteAclsFilter(
-        resource_type_filter=acl.resource_type,
-        resource_name_filter=acl.resource_name,
-        pattern_type_filter=acl.pattern_type,
-        principal_filter=acl.principal,
-        host_filter=acl.host,
-        operation=acl.operation,
-        permission_type=acl.permission_type,
-    )
-
-
 def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
     return DeleteAclsFilter(
         resource_type_filter=int(target.type),
@@ -505,18 +483,6 @@ def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
         pattern_type_filter=int(Pattern.LITERAL) if target.type is Resource.CLUSTER else pattern,
         operation=ANY,
         permission_type=ANY,
-    )
-
-
-def _matched(match: DeleteAclsMatchingAcl) -> Acl:
-    return Acl(
-        resource_type=match.resource_type,
-        resource_name=match.resource_name,
-        pattern_type=match.pattern_type,
-        principal=match.principal,
-        host=match.host,
-        operation=match.operation,
-        permission_type=match.permission_type,
     )
 
 

@@ -13,6 +13,7 @@ from uuid import UUID
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.filters import AclFilter, check_filter, check_new_acl, check_new_host
 from quorate.metadata.acls.hosts import unheeded
 from quorate.metadata.acls.permissions import Acl
@@ -21,11 +22,9 @@ from quorate.metadata.ids import random_uuid
 from quorate.metadata.image.security import AclsImage
 from quorate.metadata.image.writer import acl_record
 from quorate.metadata.protocol.acls import (
-    AclCreation,
     AclCreationResult,
     CreateAclsRequest,
     CreateAclsResponse,
-    DeleteAclsFilter,
     DeleteAclsFilterResult,
     DeleteAclsMatchingAcl,
     DeleteAclsRequest,
@@ -46,7 +45,7 @@ def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResul
     taken: set[UUID] = set()
     results = []
     for creation in request.creations:
-        acl = _acl(creation)
+        acl = convert_acl(creation, Acl)
         try:
             check_new_acl(acl)
             exists = acl in made or acl in context.image.acls.ids
@@ -75,7 +74,7 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
     compared = listed = 0
     results = []
     for one in request.filters:
-        wanted = _filter(one)
+        wanted = convert_acl(one, AclFilter)
         try:
             check_filter(wanted)
         except RequestRejected as refusal:
@@ -95,7 +94,11 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
             context.require_room((), len(gone), "this deletion of ACLs")
         except TooLarge as refusal:
             raise RequestRejected(ErrorCode.invalid_request, refusal.message) from None  # Kafka's code here
-        results.append(DeleteAclsFilterResult(matching_acls=tuple(_matching(acl) for _, acl in found)))
+        results.append(
+            DeleteAclsFilterResult(
+                matching_acls=tuple(convert_acl(acl, DeleteAclsMatchingAcl) for _, acl in found)
+            )
+        )
     records: list[AnyDataRecord] = [RemoveAccessControlEntryRecord(id=acl_id) for acl_id in gone]
     return ControllerResult(records, DeleteAclsResponse(filter_results=tuple(results)))
 
@@ -113,39 +116,3 @@ def _fresh_id(context: Context, taken: Container[UUID]) -> UUID:
         acl_id = random_uuid(context.rng)
         if acl_id not in taken and acl_id not in context.image.acls.by_id:
             return acl_id
-
-
-def _acl(creation: AclCreation) -> Acl:
-    return Acl(
-        resource_type=creation.resource_type,
-        resource_name=creation.resource_name,
-        pattern_type=creation.resource_pattern_type,
-        principal=creation.principal,
-        host=creation.host,
-        operation=creation.operation,
-        permission_type=creation.permission_type,
-    )
-
-
-def _filter(one: DeleteAclsFilter) -> AclFilter:
-    return AclFilter(
-        resource_type=one.resource_type_filter,
-        resource_name=one.resource_name_filter,
-        pattern_type=one.pattern_type_filter,
-        principal=one.principal_filter,
-        host=one.host_filter,
-        operation=one.operation,
-        permission_type=one.permission_type,
-    )
-
-
-def _matching(acl: Acl) -> DeleteAclsMatchingAcl:
-    return DeleteAclsMatchingAcl(
-        resource_type=acl.resource_type,
-        resource_name=acl.resource_name,
-        pattern_type=acl.pattern_type,
-        principal=acl.principal,
-        host=acl.host,
-        operation=acl.operation,
-        permission_type=acl.permission_type,
-    )

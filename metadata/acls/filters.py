@@ -4,6 +4,7 @@ import enum
 
 import attrs
 
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.hosts import is_heeded
 from quorate.metadata.acls.permissions import (
     ANY,
@@ -51,15 +52,7 @@ class AclFilter:
             self.permission_type,
         ):
             return None
-        return Acl(
-            resource_type=self.resource_type,
-            resource_name=self.resource_name,
-            pattern_type=self.pattern_type,
-            principal=self.principal,
-            host=self.host,
-            operation=self.operation,
-            permission_type=self.permission_type,
-        )
+        return convert_acl(self, Acl)
 
     def _matches_pattern(self, acl: Acl) -> bool:
         if self.pattern_type not in (ANY, Pattern.MATCH, acl.pattern_type):

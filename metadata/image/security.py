@@ -7,6 +7,7 @@ from typing import ClassVar, TypeAlias
 import attrs
 from immutables import Map
 
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.index import AclIndex
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.image.patch import patched
@@ -51,15 +52,7 @@ class AclsDelta:
         self.changed: dict[uuid.UUID, Acl | None] = {}
 
     def replay(self, record: AccessControlEntryRecord) -> None:
-        acl = Acl(
-            resource_type=record.resource_type,
-            resource_name=record.resource_name,
-            pattern_type=record.pattern_type,
-            principal=record.principal,
-            host=record.host,
-            operation=record.operation,
-            permission_type=record.permission_type,
-        )
+        acl = convert_acl(record, Acl)
         if record.operation < 0:
             raise ReplayError(f"{record} has a negative operation")
         if self._of(record.id) is not None:

@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 
 import attrs
 
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
@@ -228,16 +229,7 @@ def _acls(image: MetadataImage) -> Iterator[AnyDataRecord]:
 
 def acl_record(acl_id: uuid.UUID, acl: Acl) -> AccessControlEntryRecord:
     """What makes an ACL."""
-    return AccessControlEntryRecord(
-        id=acl_id,
-        resource_type=acl.resource_type,
-        resource_name=acl.resource_name,
-        pattern_type=acl.pattern_type,
-        principal=acl.principal,
-        host=acl.host,
-        operation=acl.operation,
-        permission_type=acl.permission_type,
-    )
+    return convert_acl(acl, AccessControlEntryRecord, id=acl_id)
 
 
 def _credentials(image: MetadataImage) -> Iterator[AnyDataRecord]:

@@ -26,8 +26,6 @@ from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.records.batch import CorruptBatch, decode_batches
 
-"""The feature under which ApiVersions lists the versions of the Raft protocol that a replica supports."""
-
 WireRequest = (
     wire.VoteRequest
     | wire.BeginQuorumEpochRequest

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 
+from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.filters import AclFilter, check_filter
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.acls import (
@@ -16,15 +17,7 @@ def answer_describe_acls(image: MetadataImage, request: DescribeAclsRequest) -> 
     """Raises:
     RequestRejected: INVALID_REQUEST, for a filter with a number that Kafka does not have.
     """
-    wanted = AclFilter(
-        resource_type=request.resource_type_filter,
-        resource_name=request.resource_name_filter,
-        pattern_type=request.pattern_type_filter,
-        principal=request.principal_filter,
-        host=request.host_filter,
-        operation=request.operation,
-        permission_type=request.permission_type,
-    )
+    wanted = convert_acl(request, AclFilter)
     check_filter(wanted)
     by_resource: defaultdict[tuple[int, str, int], list[AclDescription]] = defaultdict(list)
     for acl in image.acls.by_id.values():

@@ -1,0 +1,46 @@
+"""Copies the seven fields of an ACL or an ACL filter between the classes that have them (pure).
+
+Kafka's requests, responses and records all carry these fields, under slightly different names.
+"""
+
+from collections.abc import Callable
+from functools import cache
+from operator import attrgetter
+from typing import Any, Final, TypeVar
+
+import attrs
+
+_Target = TypeVar("_Target")
+
+_SPELLINGS: Final = (
+    ("resource_type", "resource_type_filter"),
+    ("resource_name", "resource_name_filter"),
+    ("pattern_type", "pattern_type_filter", "resource_pattern_type"),
+    ("principal", "principal_filter"),
+    ("host", "host_filter"),
+    ("operation",),
+    ("permission_type",),
+)
+
+
+def convert_acl(source: object, target: type[_Target], **other_fields: object) -> _Target:
+    """A `target` with the seven fields of `source`.
+
+    Raises:
+        TypeError: one of the two classes lacks a field.
+    """
+    names, read = _mapping(source.__class__, target)
+    return target(**dict(zip(names, read(source), strict=True)), **other_fields)
+
+
+@cache
+def _mapping(source: type, target: type) -> tuple[list[str], Callable[[object], Any]]:
+    return _field_names(target), attrgetter(*_field_names(source))
+
+
+def _field_names(of: type) -> list[str]:
+    fields = attrs.fields_dict(of)
+    names = [name for spellings in _SPELLINGS for name in spellings if name in fields]
+    if len(names) != len(_SPELLINGS):
+        raise TypeError(f"{of.__name__} does not have the seven fields of an ACL")
+    return names
