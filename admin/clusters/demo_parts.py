@@ -6,7 +6,7 @@ import itertools
 import json
 import statistics
 import time
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import Any, Final, Self
 
 import attrs
@@ -26,7 +26,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address, parse_servers
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.cluster_client import ClusterClient, OutcomeUnknown, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
@@ -40,7 +40,7 @@ from quorate.metadata.records import ConfigRecord
 
 TOPIC: Final = "orders"
 TOPICS: Final = {TOPIC: 6, "payments": 3, "clicks": 12}
-_KEY: Final = "retention.ms"
+KEY: Final = "retention.ms"
 _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 30_000
 """Long enough for a slow machine to restart all nodes."""
@@ -64,24 +64,43 @@ class Acknowledged:
 class Writer:
     """Continuously changes one config, and records the acknowledged changes."""
 
-    def __init__(self, client: ClusterClient) -> None:
+    def __init__(
+        self, client: ClusterClient, retriable: Collection[ErrorCode], pause_s: float, reads_topics: bool
+    ) -> None:
         self.acknowledged: list[Acknowledged] = []
         self.unanswered = 0
+        self.reads = 0
         self._client = client
+        self._retriable = retriable
+        self._pause_s = pause_s
+        self._reads_topics = reads_topics
         self._go = trio.Event()
+        self._writing = trio.Lock()
         self._stopping = False
         self._stopped = trio.Event()
         self._news = trio.Event()
 
     @classmethod
     @contextlib.asynccontextmanager
-    async def writing(cls, files: ClusterFiles) -> AsyncIterator[Self]:
-        """A writer that works from `go` to `stop`."""
+    async def writing(
+        cls,
+        files: ClusterFiles,
+        *,
+        retriable: Collection[ErrorCode] = _TRY_AGAIN,
+        pause_s: float = 0,
+        reads_topics: bool = False,
+    ) -> AsyncIterator[Self]:
+        """A writer that works from `go` to `stop`. It waits `pause_s` after each change and before each retry. With
+        `reads_topics` it also lists the topics after each change."""
         async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
-            writer = cls(client)
+            writer = cls(client, retriable, pause_s, reads_topics)
             async with background_tasks() as nursery:
                 nursery.start_soon(writer._run)
                 yield writer
+
+    def paused(self) -> trio.Lock:
+        """Nothing is written inside `async with writer.paused()`."""
+        return self._writing
 
     def go(self) -> None:
         self._go.set()
@@ -95,6 +114,16 @@ class Writer:
         """Waits for a change that was sent and acknowledged after a given time."""
         while not self.acknowledged or self.acknowledged[-1].at <= moment:
             await self._news.wait()
+
+    async def more_changes(self, count: int = 10) -> None:
+        """Waits until this many more changes are acknowledged."""
+        for _ in range(count):
+            await self._news.wait()
+
+    @property
+    def longest_latency_s(self) -> float:
+        """The longest time from sending a change to its acknowledgement, including retries."""
+        return max((one.at - one.sent for one in self.acknowledged), default=0.0)
 
     def longest_wait_since(self, moment: float, known: int) -> float:
         """The longest time without an acknowledgement after a given time; `known` changes were acknowledged by then."""
@@ -113,26 +142,37 @@ class Writer:
         value = _FIRST_VALUE
         while not self._stopping:
             value += 1
-            await self._write(str(value))
+            async with self._writing:
+                await self._write(str(value))
+            if self._reads_topics:
+                await self._read_topics()
+            await trio.sleep(self._pause_s)
         self._stopped.set()
 
+    async def _read_topics(self) -> None:
+        request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+        with contextlib.suppress(NoResponse):
+            if (await self._client.call_any(request, _TIMEOUT_MS)).topics:
+                self.reads += 1
+
     async def _write(self, value: str) -> None:
-        request = config_request(TOPIC, _KEY, value)
+        request = config_request(TOPIC, KEY, value)
         sent = time.monotonic()
         while True:
             try:
                 response = await self._client.call_controller(request, _TIMEOUT_MS)
-            except OutcomeUnknown:
+            except NoResponse:
                 self.unanswered += 1  # setting the same value again is harmless
                 continue
             error = response.responses[0]
             if error.error_code is ErrorCode.none:
                 break
-            if error.error_code not in _TRY_AGAIN:
+            if error.error_code not in self._retriable:
                 raise Refused(
                     "A change was refused.", why=f"{error.error_code.name.upper()}: {error.error_message}"
                 )
             self.unanswered += 1
+            await trio.sleep(self._pause_s)
         self.acknowledged.append(Acknowledged(value, sent, time.monotonic()))
         news, self._news = self._news, trio.Event()
         news.set()
@@ -290,7 +330,7 @@ async def values_in_log(files: ClusterFiles) -> set[str]:
                 match record:
                     case ConfigRecord(resource_name=name, name=key, value=str(value)) if (name, key) == (
                         TOPIC,
-                        _KEY,
+                        KEY,
                     ):
                         values.add(value)
     return values
@@ -299,7 +339,7 @@ async def values_in_log(files: ClusterFiles) -> set[str]:
 async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
     """Each broker's value of that config."""
     resource = DescribeConfigsResource(
-        resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(_KEY,)
+        resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(KEY,)
     )
     answers: dict[str, str | None] = {}
     request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.login())

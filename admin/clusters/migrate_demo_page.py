@@ -2,10 +2,12 @@
 
 import html
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import attrs
+
+from quorate.admin.cli.output import Table
 
 
 @attrs.frozen
@@ -18,21 +20,9 @@ class Row:
     verdict: str
 
 
-_TITLES: Final = Row("", "ZOOKEEPER", "QUORUM", "")
-
-
-def table(rows: Sequence[Row]) -> Iterator[str]:
+def table(rows: Sequence[Row]) -> Table:
     """A table that compares the two sides."""
-    every = [_TITLES, *rows]
-    widths = [max(len(value) for value in column) for column in zip(*map(_cells, every), strict=True)]
-    for row in every:
-        kind, zookeeper, log, verdict = _cells(row)
-        line = f"{kind:<{widths[0]}}  {zookeeper:>{widths[1]}}  {log:>{widths[2]}}  {verdict}"
-        yield line.rstrip()
-
-
-def _cells(row: Row) -> tuple[str, str, str, str]:
-    return row.kind, row.zookeeper, row.log, row.verdict
+    return Table(("", "ZOOKEEPER", "QUORUM", ""), [attrs.astuple(row) for row in rows])
 
 
 @attrs.define

@@ -4,7 +4,6 @@ import contextlib
 import json
 import pathlib
 import random
-import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final
 
@@ -15,7 +14,7 @@ from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
-from quorate.admin.clusters.demo_parts import config_request, controller_session
+from quorate.admin.clusters.demo_parts import KEY, TOPIC, Writer, config_request, controller_session
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, ServerProcess, running_on_zookeeper
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
 from quorate.admin.directories.log_source import ClusterSource
@@ -26,10 +25,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol import acls, migration, quotas, topics
-from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -39,9 +36,7 @@ from quorate.metadata.zookeeper.znodes import Tree, ZooKeeperError
 
 BROKERS: Final = (1, 2, 3)
 FIRST_CONTROLLER: Final = 3000
-TOPICS: Final = {"orders": 6, "payments": 3, "audit": 1}
-WRITTEN: Final = ("orders", "retention.ms")
-"""(topic, config) that the client changes continuously."""
+TOPICS: Final = {TOPIC: 6, "payments": 3, "audit": 1}
 _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 15_000
 _COMPARED_AT_MOST: Final = 100
@@ -256,7 +251,7 @@ async def fill(scene: Scene) -> None:
         )
         creation = acls.AclCreation(
             resource_type=2,
-            resource_name="orders",
+            resource_name=TOPIC,
             resource_pattern_type=3,
             principal="User:alice",
             host="*",
@@ -269,7 +264,9 @@ async def fill(scene: Scene) -> None:
 async def write_once(scene: Scene) -> None:
     """A change that must succeed."""
     async with open_client(scene.addresses) as client:
-        await _all_done(client, config_request(*WRITTEN, str(_FIRST_VALUE)), lambda answer: answer.responses)
+        await _all_done(
+            client, config_request(TOPIC, KEY, str(_FIRST_VALUE)), lambda answer: answer.responses
+        )
 
 
 async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], Any]) -> None:
@@ -288,88 +285,11 @@ async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], 
         await trio.sleep(0.1)
 
 
-class Client:
-    """Continuously writes values and reads the topics, whichever node is the controller."""
-
-    def __init__(self, addresses: tuple[Address, ...]) -> None:
-        self._addresses = addresses
-        self.acknowledged = 0
-        self.last = 0
-        self.reads = 0
-        self.longest_wait_s = 0.0
-        self._last_at = time.monotonic()
-        self._news = trio.Event()
-        self._writing = trio.Lock()
-        self._stopping = trio.Event()
-        self._stopped = trio.Event()
-
-    @contextlib.asynccontextmanager
-    async def working(self) -> AsyncIterator["Client"]:
-        async with background_tasks() as nursery:
-            nursery.start_soon(self._run)
-            yield self
-            await self.stop()
-
-    async def stop(self) -> None:
-        self._stopping.set()
-        await self._stopped.wait()
-
-    @contextlib.asynccontextmanager
-    async def resting(self) -> AsyncIterator[None]:
-        """Pauses the writes: on a slow machine, two sides differ if one is written during the comparison."""
-        async with self._writing:
-            yield
-        self._last_at = time.monotonic()
-
-    async def some_more(self, count: int = 10) -> None:
-        """Waits until this many more changes were acknowledged."""
-        for _ in range(count):
-            await self._news.wait()
-
-    async def _run(self) -> None:
-        value = _FIRST_VALUE
-        self._last_at = time.monotonic()
-        async with open_client(self._addresses) as client:
-            while not self._stopping.is_set():
-                value += 1
-                async with self._writing:
-                    is_written = await self._write(client, value)
-                if is_written:
-                    self._acknowledged(value)
-                    await self._read(client)
-                await trio.sleep(_PAUSE_S)
-        self._stopped.set()
-
-    def _acknowledged(self, value: int) -> None:
-        now = time.monotonic()
-        self.longest_wait_s = max(self.longest_wait_s, now - self._last_at)
-        self._last_at = now
-        self.acknowledged += 1
-        self.last = value
-        news, self._news = self._news, trio.Event()
-        news.set()
-
-    async def _write(self, client: ClusterClient, value: int) -> bool:
-        request = config_request(*WRITTEN, str(value))
-        while True:
-            try:
-                answer = (await client.call_controller(request, _TIMEOUT_MS)).responses[0]
-            except NoResponse:
-                answer = None  # even if it was carried out: setting the same value again is harmless
-            if answer is not None and answer.error_code is ErrorCode.none:
-                return True
-            if answer is not None and answer.error_code not in _TRY_AGAIN:
-                raise Refused(
-                    "A change was refused.", why=f"{answer.error_code.name.upper()}: {answer.error_message}"
-                )
-            if self._stopping.is_set():
-                return False
-            await trio.sleep(0.05)
-
-    async def _read(self, client: ClusterClient) -> None:
-        with contextlib.suppress(NoResponse):
-            found = await client.call_any(
-                MetadataRequest(topics=None, allow_auto_topic_creation=False), _TIMEOUT_MS
-            )
-            if found.topics:
-                self.reads += 1
+@contextlib.asynccontextmanager
+async def writing(scene: Scene) -> AsyncIterator[Writer]:
+    """A client that continuously changes a config and reads the topics, whichever node is the controller."""
+    files = scene.brokers.files
+    async with Writer.writing(files, retriable=_TRY_AGAIN, pause_s=_PAUSE_S, reads_topics=True) as writer:
+        writer.go()
+        yield writer
+        await writer.stop()

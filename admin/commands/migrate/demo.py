@@ -20,7 +20,8 @@ from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import migrate_demo_page as page
 from quorate.admin.clusters import migrate_demo_parts as parts
-from quorate.admin.clusters.migrate_demo_parts import Client, Scene
+from quorate.admin.clusters.demo_parts import KEY, TOPIC, Writer
+from quorate.admin.clusters.migrate_demo_parts import Scene
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
 from quorate.admin.commands.demo import run_until_stopped
 from quorate.controller.migration.plan import Plan, PlanOptions, planned
@@ -72,30 +73,28 @@ class _Demo:
 
     async def _there(self, scene: Scene) -> None:
         await self._begin(scene)
-        async with Client(scene.addresses).working() as client:
-            await client.some_more()
+        async with parts.writing(scene) as client:
+            await client.more_changes()
             await self._plan(scene)
             await self._quorum(scene)
             await self._copy(scene, client)
             await self._kill_controller(scene, client)
             await self._lose_session(scene, client)
             await self._move_brokers(scene, client, parts.BROKERS)
-            await client.some_more()
-            await client.stop()
+            await client.more_changes()
         await self._compare(scene, client)
         await self._finalize(scene)
 
     async def _there_and_back(self, scene: Scene) -> None:
         await self._begin(scene)
-        async with Client(scene.addresses).working() as client:
-            await client.some_more()
+        async with parts.writing(scene) as client:
+            await client.more_changes()
             await self._quorum(scene)
             await self._copy(scene, client)
             await self._move_brokers(scene, client, (1,))
-            await client.some_more()
+            await client.more_changes()
             await self._roll_back(scene, client)
-            await client.some_more()
-            await client.stop()
+            await client.more_changes()
         await self._check_written(scene, client, in_quorum=False)
         seat = await scene.seat()
         self._say(
@@ -144,7 +143,7 @@ class _Demo:
         status = await scene.until("WAIT_FOR_ORDER")
         self._say(f"The driver: {status['state']}. {status['what_to_do']}")
 
-    async def _copy(self, scene: Scene, client: Client) -> None:
+    async def _copy(self, scene: Scene, client: Writer) -> None:
         self._scene("Run: copy under load")
         began = time.monotonic()
         await scene.steer(migration.RUN)
@@ -156,29 +155,31 @@ class _Demo:
             "dual writes are "
             f"on. /controller is held by controller {None if seat is None else seat[0]}."
         )
-        await client.some_more()
-        async with client.resting():
+        await client.more_changes()
+        async with (
+            client.paused()
+        ):  # on a slow machine, a write during the comparison makes both sides differ
             await self._sides(scene)
 
-    async def _kill_controller(self, scene: Scene, client: Client) -> None:
+    async def _kill_controller(self, scene: Scene, client: Writer) -> None:
         self._scene("A controller is killed")
         assert scene.controllers is not None
         seat = await scene.seat()
         active = scene.controllers.node(-1 if seat is None else seat[0])
         active.kill()
         await active.wait()
-        before = client.acknowledged
+        before = len(client.acknowledged)
         await scene.until("DUAL_WRITE")
-        await client.some_more()
+        await client.more_changes()
         now = await scene.seat()
         self._say(
             f"SIGKILL to controller {active.files.id}: controller {None if now is None else now[0]} leads, has claimed "
-            f"/controller again and synchronized ZooKeeper; {client.acknowledged - before} changes were acknowledged "
-            "meanwhile."
+            f"/controller again and synchronized ZooKeeper; {len(client.acknowledged) - before} changes were "
+            "acknowledged meanwhile."
         )
         await active.start()
 
-    async def _lose_session(self, scene: Scene, client: Client) -> None:
+    async def _lose_session(self, scene: Scene, client: Writer) -> None:
         self._scene("A ZooKeeper session expires")
         broker = scene.brokers.node(2)
         broker.suspend()
@@ -187,28 +188,28 @@ class _Demo:
         finally:
             broker.resume()
         await scene.brokers.ready(within_s=30.0)
-        await client.some_more()
+        await client.more_changes()
         self._say(
             "Broker 2 was paused for longer than its session timeout: its znodes were deleted, then created again. The "
             "client "
-            f"waited {client.longest_wait_s:.1f} s at most so far."
+            f"waited {client.longest_latency_s:.1f} s at most so far."
         )
 
-    async def _move_brokers(self, scene: Scene, client: Client, broker_ids: tuple[int, ...]) -> None:
+    async def _move_brokers(self, scene: Scene, client: Writer, broker_ids: tuple[int, ...]) -> None:
         self._scene("Brokers move to KRaft mode" if len(broker_ids) > 1 else "One broker moves to KRaft mode")
         assert scene.controllers is not None
         bootstrap = scene.controllers.files.bootstrap_controllers
         for broker_id in broker_ids:
             node = scene.brokers.node(broker_id)
             await parts.restart(scene, node, parts.kraft_mode(node.files, bootstrap))
-            await client.some_more(3)
+            await client.more_changes(3)
         status = await scene.until("DUAL_WRITE")
         modes = ", ".join(f"{one['id']}: {one['mode']}" for one in status["brokers"])
         self._say(
             f"Restarted one by one with another configuration; the client kept working. Modes now: {modes}."
         )
 
-    async def _compare(self, scene: Scene, client: Client) -> None:
+    async def _compare(self, scene: Scene, client: Writer) -> None:
         self._scene("Verify: compare both sides")
         await self._sides(scene)
         await self._check_written(scene, client, in_quorum=True)
@@ -222,7 +223,7 @@ class _Demo:
         await parts.write_once(scene)
         self._say("The ZooKeeper server was stopped; the cluster still accepts changes.")
 
-    async def _roll_back(self, scene: Scene, client: Client) -> None:
+    async def _roll_back(self, scene: Scene, client: Writer) -> None:
         self._scene("Rollback")
         assert scene.controllers is not None
         await scene.steer(migration.ROLL_BACK)
@@ -237,7 +238,7 @@ class _Demo:
             f"Broker 1 was restarted in ZooKeeper mode. ZooKeeper was synchronized, compared with the log at offset "
             f"{verified['offset']} ({'equal' if verified['equal'] else 'NOT equal'}), and released."
         )
-        await client.some_more()
+        await client.more_changes()
         await scene.controllers.stop()
         self._say(
             "The controllers are stopped. One of the brokers is the controller again, and the client keeps working."
@@ -245,25 +246,24 @@ class _Demo:
 
     # --- telling
 
-    async def _check_written(self, scene: Scene, client: Client, *, in_quorum: bool) -> None:
-        topic, key = parts.WRITTEN
-        there = decode_config((await scene.tree())[topic_config(topic)].data).get(key)
+    async def _check_written(self, scene: Scene, client: Writer, *, in_quorum: bool) -> None:
+        there = decode_config((await scene.tree())[topic_config(TOPIC)].data).get(KEY)
+        last = client.acknowledged[-1].value
         values = [("ZooKeeper", there)]
         if in_quorum:
             values.append(
-                ("the quorum", (await scene.image()).configs.of(ResourceType.TOPIC, topic).get(key))
+                ("the quorum", (await scene.image()).configs.of(ResourceType.TOPIC, TOPIC).get(KEY))
             )
         for side, value in values:
-            if value != str(client.last):
+            if value != last:
                 raise Refused(
                     "An acknowledged change is missing.",
-                    why=f"{side} has {value}, the client wrote {client.last}",
+                    why=f"{side} has {value}, the client wrote {last}",
                 )
         self._say(
-            f"The client had {plural(client.acknowledged, 'change')} acknowledged and read the topics {client.reads} "
-            "times; the last "
-            f"value, {client.last}, is in {' and in '.join(side for side, _ in values)}. It never waited longer than "
-            f"{client.longest_wait_s:.1f} s."
+            f"The client had {plural(len(client.acknowledged), 'change')} acknowledged and read the topics "
+            f"{client.reads} times. The last value, {last}, is in {' and in '.join(side for side, _ in values)}. "
+            f"It never waited longer than {client.longest_latency_s:.1f} s."
         )
 
     async def _sides(self, scene: Scene) -> None:
@@ -289,7 +289,7 @@ class _Demo:
                 if one.zookeeper or one.log
             ]
         self.story.sides(rows)
-        for line in page.table(rows):
+        for line in page.table(rows).lines():
             typer.echo(f"    {line}")
 
     def _chapter(self, title: str) -> None:

@@ -18,10 +18,10 @@ def story():
 
 
 def test_both_sides_stand_next_to_each_other_on_the_terminal():
-    assert list(table([Row("topics", "3", "3", "equal"), Row("acls", "1", "-", "")])) == [
+    assert list(table([Row("topics", "3", "3", "equal"), Row("acls", "1", "-", "")]).lines()) == [
         "        ZOOKEEPER  QUORUM",
-        "topics          3       3  equal",
-        "acls            1       -",
+        "topics  3          3       equal",
+        "acls    1          -",
     ]
 
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import html.parser
-import json
 import pathlib
 import random
 import sys
@@ -15,7 +14,8 @@ from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles
-from quorate.admin.clusters.migrate_demo_parts import Client, Scene
+from quorate.admin.clusters.demo_parts import KEY, TOPIC
+from quorate.admin.clusters.migrate_demo_parts import Scene
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, ServerProcess, node_files
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import migration
@@ -107,8 +107,8 @@ if full():  # it takes minutes
     async def test_a_real_zookeeper_there_and_back(tmp_path: pathlib.Path) -> None:
         async with on_a_real_zookeeper(tmp_path) as scene:
             await parts.fill(scene)
-            async with Client(scene.addresses).working() as client:
-                await client.some_more()
+            async with parts.writing(scene) as client:
+                await client.more_changes()
                 await parts.start_quorum(scene)
                 assert scene.controllers is not None
                 bootstrap = scene.controllers.files.bootstrap_controllers
@@ -118,7 +118,7 @@ if full():  # it takes minutes
                 await scene.until("WAIT_FOR_ORDER", within_s=WITHIN_S)
                 await scene.steer(migration.RUN)
                 await scene.until("DUAL_WRITE", within_s=WITHIN_S)
-                await client.some_more()
+                await client.more_changes()
                 assert (await scene.both_sides()).is_equal
                 seat = await scene.seat()
                 assert seat is not None
@@ -126,11 +126,9 @@ if full():  # it takes minutes
                 await scene.steer(migration.ROLL_BACK)
                 await scene.until("ROLLED_BACK", within_s=WITHIN_S)
                 await scene.controllers.stop()
-                await client.some_more()
-                await client.stop()
+                await client.more_changes()
             seat = await scene.seat()
             assert seat is not None
             assert seat[0] in parts.BROKERS
-            topic, key = parts.WRITTEN
-            there = decode_config((await scene.tree())[topic_config(topic)].data)
-            assert there[key] == json.dumps(client.last)
+            there = decode_config((await scene.tree())[topic_config(TOPIC)].data)
+            assert there[KEY] == client.acknowledged[-1].value
