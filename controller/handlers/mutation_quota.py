@@ -8,6 +8,8 @@ request is carried out, and the response has a throttle time.
 Buckets are not in the log: a new active controller starts with full ones, as Kafka's does.
 """
 
+import hashlib
+import heapq
 import math
 from typing import Final, TypeAlias
 
@@ -19,8 +21,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.settings import QuotaKey, QuotasImage
 
 RATE: Final = "controller_mutation_rate"
-MOST_BUCKETS: Final = 10_000
-"""Beyond it full buckets are dropped, which are like new ones. Clients choose their client ids freely."""
+MAX_BUCKETS: Final = 10_000
+"""Clients choose their client ids freely. A bucket takes about 400 bytes."""
 _LONGEST_MS: Final = 2**31 - 1
 _USER: Final = "user"
 _CLIENT: Final = "client-id"
@@ -49,7 +51,8 @@ class PartitionBudget:
     """Tokens per second; infinite without a quota."""
     bucket: Bucket = Bucket(math.inf, 0)
     strict: bool = True
-    owner: BucketKey | None = None
+    owner: bytes | None = None
+    """Identifies the bucket in `MutationQuotas`."""
     throttle_ms: int = 0
     """How long the client should wait: until its bucket is at 0."""
 
@@ -74,12 +77,14 @@ class PartitionBudget:
 
 
 class MutationQuotas:
-    """The buckets of all clients; they are not in the log."""
+    """The buckets of all clients, by a digest of their key: a client id or user name can have 32 KiB."""
 
     def __init__(self, config: ControllerConfig) -> None:
         self._seconds = config.quota_window_num * config.quota_window_size_ms / 1000
-        self._buckets: dict[BucketKey, Bucket] = {}
-        self._rates: dict[BucketKey, float] = {}
+        self._buckets: dict[bytes, tuple[Bucket, float]] = {}
+        """Each bucket, and the time when it is full again."""
+        self._by_full_ms: list[tuple[float, bytes]] = []
+        """A heap with one entry for each bucket. An entry's time is corrected when it reaches the top."""
 
     def budget(
         self, quotas: QuotasImage, principal: str, client_id: str | None, now_ms: int, *, strict: bool
@@ -90,33 +95,37 @@ class MutationQuotas:
         if found is None:
             return PartitionBudget()
         key, rate = found
+        owner = hashlib.blake2b(repr(key).encode(), digest_size=16).digest()
         most = rate * self._seconds
-        bucket = self._buckets.get(key, Bucket(most, now_ms)).filled(rate, most, now_ms)
-        return PartitionBudget(rate, bucket, strict, key)
+        stored = self._buckets.get(owner)
+        bucket = Bucket(most, now_ms) if stored is None else stored[0].filled(rate, most, now_ms)
+        return PartitionBudget(rate, bucket, strict, owner)
 
     def store(self, budget: PartitionBudget) -> None:
         """Stores the bucket after the request."""
         if budget.owner is None:
             return
-        self._buckets[budget.owner] = budget.bucket
-        self._rates[budget.owner] = budget.rate
-        if len(self._buckets) > MOST_BUCKETS:
-            self._sweep(budget.bucket.at_ms)
+        bucket = budget.bucket
+        full_ms = bucket.at_ms + (self._seconds - bucket.permits / budget.rate) * 1000
+        if budget.owner not in self._buckets:
+            if len(self._buckets) >= MAX_BUCKETS:
+                self._evict(bucket.at_ms)
+            heapq.heappush(self._by_full_ms, (full_ms, budget.owner))
+        self._buckets[budget.owner] = bucket, full_ms
 
     def __len__(self) -> int:
         return len(self._buckets)
 
-    def _sweep(self, now_ms: int) -> None:
-        for key, bucket in list(self._buckets.items()):
-            rate = self._rates[key]
-            most = rate * self._seconds
-            if bucket.filled(rate, most, now_ms).permits >= most:
-                self._drop(key)
-        for key in sorted(self._buckets, key=lambda one: self._buckets[one].at_ms)[:-MOST_BUCKETS]:
-            self._drop(key)
-
-    def _drop(self, key: BucketKey) -> None:
-        del self._buckets[key], self._rates[key]
+    def _evict(self, now_ms: int) -> None:
+        """Drops the full buckets, which are like new ones; without any, the bucket that would be full first."""
+        heap = self._by_full_ms
+        while heap and (len(heap) >= MAX_BUCKETS or heap[0][0] <= now_ms):
+            listed_ms, owner = heapq.heappop(heap)
+            _, full_ms = self._buckets[owner]
+            if full_ms > listed_ms:
+                heapq.heappush(heap, (full_ms, owner))
+            else:
+                del self._buckets[owner]
 
 
 def quota_of(quotas: QuotasImage, user: str, client_id: str) -> tuple[BucketKey, float] | None:

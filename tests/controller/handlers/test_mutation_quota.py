@@ -1,11 +1,14 @@
 """controller_mutation_rate: whose bucket it is, how it fills, and what becomes of requests that ask for more."""
 
+import cProfile
+import pstats
+import tracemalloc
 from collections.abc import Mapping
 
 import pytest
 
 from quorate.controller.handlers.mutation_quota import (
-    MOST_BUCKETS,
+    MAX_BUCKETS,
     RATE,
     MutationQuotas,
     PartitionBudget,
@@ -135,16 +138,64 @@ def test_it_never_holds_more_than_the_burst_and_a_clock_that_stands_gives_nothin
 def test_buckets_that_are_full_again_are_forgotten() -> None:
     every = quotas({(ANY_USER, ANY_CLIENT): 10.0})
     buckets = MutationQuotas(config())
-    for number in range(MOST_BUCKETS + 50):
+    for number in range(MAX_BUCKETS + 50):
         budget = buckets.budget(every, "User:u", f"c{number}", 0, strict=True)
         budget.take(BURST_S * 10 + 5)
         buckets.store(budget)
-    assert len(buckets) == MOST_BUCKETS
+    assert len(buckets) == MAX_BUCKETS
 
     later = buckets.budget(every, "User:u", "c", BURST_S * 1_000 + 500, strict=True)
     later.take(1)
     buckets.store(later)
     assert len(buckets) == 1
+
+
+EVERY_CLIENT = quotas({(ANY_CLIENT,): 10.0})
+
+
+def spend(buckets: MutationQuotas, client_id: str, permits: int, now_ms: int = 0) -> None:
+    budget = buckets.budget(EVERY_CLIENT, "User:u", client_id, now_ms, strict=False)
+    budget.take(permits)
+    buckets.store(budget)
+
+
+def test_bucket_memory_does_not_grow_with_the_length_of_client_ids() -> None:
+    buckets = MutationQuotas(config())
+    tracemalloc.start()
+    try:
+        for number in range(200):
+            spend(buckets, f"{'x' * 32_000}{number}", 1)
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert len(buckets) == 200
+    assert held < 200 * 1_000
+
+
+def test_eviction_does_not_visit_every_bucket() -> None:
+    buckets = MutationQuotas(config())
+    for number in range(MAX_BUCKETS):
+        spend(buckets, f"old{number}", 1)
+
+    with cProfile.Profile() as profile:
+        for number in range(10):
+            spend(buckets, f"new{number}", 1)
+
+    assert len(buckets) == MAX_BUCKETS
+    assert pstats.Stats(profile).total_calls < MAX_BUCKETS
+
+
+def test_many_new_clients_do_not_evict_the_debt_of_an_old_one() -> None:
+    buckets = MutationQuotas(config())
+    spend(buckets, "debtor", 1)
+    spend(buckets, "debtor", 1_000)
+
+    for number in range(MAX_BUCKETS + 1):
+        spend(buckets, f"c{number}", 2, now_ms=1)
+
+    with pytest.raises(RequestRejected):
+        buckets.budget(EVERY_CLIENT, "User:u", "debtor", 1, strict=True).take(1)
 
 
 # --- requests
