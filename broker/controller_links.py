@@ -60,9 +60,9 @@ class _Unsent:
 class ControllerLinks:
     """All links of one purpose. `run` owns their tasks; `send` needs it to have started."""
 
-    def __init__(self, open_connection: Open, *, distrust_silence: bool = False) -> None:
-        """`distrust_silence`: a link closes its connection when a request times out."""
-        self._distrust_silence = distrust_silence
+    def __init__(self, open_connection: Open, *, close_on_timeout: bool = False) -> None:
+        """`close_on_timeout`: a link closes its connection when a request times out."""
+        self._distrust_silence = close_on_timeout
         self._pool = LinkPool(open_connection, self._put, lambda unsent, failure: unsent.on_response(failure))
         self.run = self._pool.run
 

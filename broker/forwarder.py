@@ -11,7 +11,6 @@ from quorate.broker.controller_links import Sender
 from quorate.broker.forwarding import (
     FORWARD_TIMEOUT_MS,
     Abandoned,
-    Answered,
     Attempt,
     Controller,
     ControllerChanged,
@@ -19,18 +18,19 @@ from quorate.broker.forwarding import (
     Effect,
     Event,
     Failed,
-    Forwarder,
     ForwardFailure,
+    Forwarding,
     ImagePublished,
-    Refuse,
+    Reject,
+    ResponseReceived,
     Send,
     Submitted,
     Ticket,
     TimePassed,
-    patience_ms,
+    unsent_timeout_ms,
 )
 from quorate.broker.loader import Publication
-from quorate.broker.step_driver import Driver
+from quorate.broker.step_driver import StepDriver
 from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
@@ -45,7 +45,7 @@ _ENVELOPE_BYTES: Final = 256
 _NO_OFFSET_IS_HIGHER: Final = Offset(2**63 - 1)
 
 
-class Relay:
+class Forwarder:
     """Forwards to the active controller. `run` handles the deadlines; everything else is synchronous."""
 
     def __init__(
@@ -63,8 +63,8 @@ class Relay:
         self._await_commit = await_commit
         self._sender = sender
         self._asked_at = forwarded_by
-        forwarder = Forwarder()
-        self._driver: Driver[Event, Effect] = Driver(
+        forwarder = Forwarding()
+        self._driver: StepDriver[Event, Effect] = StepDriver(
             step=forwarder.step,
             next_deadline=forwarder.next_deadline,
             carry_out=self._carry_out,
@@ -85,7 +85,7 @@ class Relay:
     def forward(self, call: Call) -> None:
         """Forwards a client's request to the active controller."""
         is_read = APIS[call.api_key].reads
-        patience = patience_ms(getattr(call.request, "timeout_ms", None))
+        patience = unsent_timeout_ms(getattr(call.request, "timeout_ms", None))
         envelope = envelope_of(call, self._asked_at(call))
         size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
         if size + len(envelope.listener_name) + _ENVELOPE_BYTES > self._max_frame_bytes:
@@ -123,7 +123,7 @@ class Relay:
         """A publisher: releases the responses that waited for this image."""
         self._driver.take(ImagePublished(Offset(publication.image.offset)))
 
-    def shows_nothing(self) -> None:
+    def stop_waiting_for_images(self) -> None:
         """This broker has no image, so no response waits for one."""
         self._driver.take(ImagePublished(_NO_OFFSET_IS_HIGHER))
 
@@ -144,7 +144,7 @@ class Relay:
                 waiting = self._waiting.pop(effect.ticket, None)
                 if waiting is not None:
                     waiting.relay_response(effect.response_data)
-            case Refuse():
+            case Reject():
                 waiting = self._waiting.pop(effect.ticket, None)
                 if waiting is not None:
                     waiting.reject(effect.code, effect.message)
@@ -156,7 +156,7 @@ class Relay:
             if isinstance(reply, Failure):
                 self._driver.take(Failed(attempt, _failure(reply)))
             else:
-                self._driver.take(Answered(attempt, reply))
+                self._driver.take(ResponseReceived(attempt, reply))
 
         return on_response
 

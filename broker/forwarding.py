@@ -1,6 +1,6 @@
 """Forwarding of client requests to the active controller: routing, retries, and the errors that clients get.
 
-Pure: `Forwarder.step(event, now_ms) -> effects`, `next_deadline()`. An Envelope carries the client's unchanged
+Pure: `Forwarding.step(event, now_ms) -> effects`, `next_deadline()`. An Envelope carries the client's unchanged
 request with its principal and address (KIP-590); the response comes back unchanged. One connection has many envelopes
 in flight; the controller starts them in the order in which they arrive. The shell is `forwarder`.
 
@@ -26,14 +26,14 @@ from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 
 FORWARD_TIMEOUT_MS: Final = 60_000
 """Timeout of a request, as in Kafka."""
-PATIENCE_MS: Final = 27_000
+UNSENT_TIMEOUT_MS: Final = 27_000
 """Timeout for reaching a controller, for requests without a timeout of their own: most clients time out after 30 s, and
 would not get the reason."""
-MIN_PATIENCE_MS: Final = 5_000
+MIN_UNSENT_TIMEOUT_MS: Final = 5_000
 """A request with timeout 0 does not wait for the outcome, but should survive a failover."""
 MAX_IN_FLIGHT: Final = 64
 """Envelopes in flight. Below the limit of a listener per connection, so the listener never throttles."""
-LAST_WORD_MS: Final = 1_500
+FORMER_CONTROLLER_GRACE_MS: Final = 1_500
 """How long a former controller may still answer the writes that were sent to it."""
 MAX_WAITING: Final = 10_000
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
@@ -86,7 +86,7 @@ class Submitted:
 
 
 @attrs.frozen
-class Answered:
+class ResponseReceived:
     attempt: Attempt
     response: EnvelopeResponse
 
@@ -123,7 +123,7 @@ class TimePassed:
     """`next_deadline()` is reached."""
 
 
-Event = Submitted | Answered | Failed | ControllerChanged | ImagePublished | Abandoned | TimePassed
+Event = Submitted | ResponseReceived | Failed | ControllerChanged | ImagePublished | Abandoned | TimePassed
 
 
 # --- effects --------------------------------------------------------------------------------------------
@@ -148,7 +148,7 @@ class Deliver:
 
 
 @attrs.frozen
-class Refuse:
+class Reject:
     """Send the client an error response of its API."""
 
     ticket: Ticket
@@ -156,20 +156,20 @@ class Refuse:
     message: str
 
 
-Effect = Send | Deliver | Refuse
+Effect = Send | Deliver | Reject
 
 _PASSED_ON: Final = frozenset({ErrorCode.unsupported_version, ErrorCode.request_timed_out})
 """Envelope errors that are passed to the client. Others concern only the broker and the controller."""
 
 
-def patience_ms(timeout_ms: int | None) -> int:
+def unsent_timeout_ms(timeout_ms: int | None) -> int:
     """How long a request waits for a controller; `timeout_ms`: its own timeout, None if the API has none.
 
     A little less than that timeout: the client gets the reason before it times out itself.
     """
     if timeout_ms is None:
-        return PATIENCE_MS
-    return min(max(timeout_ms * 9 // 10, MIN_PATIENCE_MS), FORWARD_TIMEOUT_MS)
+        return UNSENT_TIMEOUT_MS
+    return min(max(timeout_ms * 9 // 10, MIN_UNSENT_TIMEOUT_MS), FORWARD_TIMEOUT_MS)
 
 
 @attrs.define
@@ -184,7 +184,7 @@ class _Request:
     held_until_ms: int = 0
 
 
-class Forwarder:
+class Forwarding:
     """All requests of this broker's clients that wait for the active controller or are in flight."""
 
     def __init__(self) -> None:
@@ -229,7 +229,7 @@ class Forwarder:
         match event:
             case Submitted():
                 self._on_submitted(event)
-            case Answered():
+            case ResponseReceived():
                 self._on_answered(event, now_ms)
             case Failed():
                 self._on_failed(event, now_ms)
@@ -254,7 +254,7 @@ class Forwarder:
         size = len(event.envelope.request_data)
         if self.waiting >= MAX_WAITING or self._waiting_bytes + size > MAX_WAITING_BYTES:
             self._effects.append(
-                Refuse(
+                Reject(
                     event.ticket,
                     ErrorCode.request_timed_out,
                     f"this broker already holds {self.waiting} requests ({self._waiting_bytes} bytes) "
@@ -266,7 +266,7 @@ class Forwarder:
         heapq.heappush(self._deadlines, (event.deadline_ms, event.ticket))
         self._put_back(event.ticket)
 
-    def _on_answered(self, event: Answered, now_ms: int) -> None:
+    def _on_answered(self, event: ResponseReceived, now_ms: int) -> None:
         request = self._take_back(event.attempt)
         if request is None:
             return
@@ -290,7 +290,7 @@ class Forwarder:
         ticket, patience_ends_ms = request.submitted.ticket, request.submitted.unsent_deadline_ms
         request.held = response
         request.held_until_ms = min(
-            request.submitted.deadline_ms, max(patience_ends_ms, now_ms + LAST_WORD_MS)
+            request.submitted.deadline_ms, max(patience_ends_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
         self._holds += 1
         heapq.heappush(self._held, (response.rests_on, ticket))
@@ -343,7 +343,7 @@ class Forwarder:
                 self._take_back(attempt)
                 self._put_back(ticket)
             else:
-                heapq.heappush(self._deadlines, (now_ms + LAST_WORD_MS, ticket))
+                heapq.heappush(self._deadlines, (now_ms + FORMER_CONTROLLER_GRACE_MS, ticket))
 
     # --- sending ----------------------------------------------------------------------------------------
 
@@ -434,7 +434,7 @@ class Forwarder:
         self._refuse(request.submitted.ticket, ErrorCode.request_timed_out, text)
 
     def _is_over(self, request: _Request, now_ms: int) -> bool:
-        """It timed out, or it is in flight to a former controller and `LAST_WORD_MS` is over."""
+        """It timed out, or it is in flight to a former controller and `FORMER_CONTROLLER_GRACE_MS` is over."""
         if request.held is not None:
             return request.held_until_ms <= now_ms
         if request.submitted.deadline_ms <= now_ms:
@@ -450,7 +450,7 @@ class Forwarder:
 
     def _refuse(self, ticket: Ticket, code: ErrorCode, message: str) -> None:
         self._finish(ticket)
-        self._effects.append(Refuse(ticket, code, message))
+        self._effects.append(Reject(ticket, code, message))
 
     def _finish(self, ticket: Ticket) -> None:
         request = self._requests.pop(ticket, None)

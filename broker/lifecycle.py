@@ -138,7 +138,7 @@ class Registered:
 
 
 @attrs.frozen(kw_only=True)
-class HeartbeatAnswered:
+class HeartbeatAccepted:
     """The controller accepted a heartbeat."""
 
     attempt: int
@@ -184,7 +184,7 @@ class ControllerChanged:
 
 
 @attrs.frozen
-class OtherLeaves:
+class OtherBrokerStopping:
     """The published image has another broker in controlled shutdown."""
 
 
@@ -203,12 +203,12 @@ class TimePassed:
 Event = (
     Started
     | Registered
-    | HeartbeatAnswered
+    | HeartbeatAccepted
     | RequestFailed
     | Published
     | RecoveryFinished
     | ControllerChanged
-    | OtherLeaves
+    | OtherBrokerStopping
     | ShutdownRequested
     | TimePassed
 )
@@ -331,7 +331,7 @@ class BrokerLifecycle:
                 self._on_started(now_ms)
             case Registered():
                 self._on_registered(event, now_ms)
-            case HeartbeatAnswered():
+            case HeartbeatAccepted():
                 self._on_heartbeat_answered(event, now_ms)
             case RequestFailed():
                 self._on_failed(event, now_ms)
@@ -344,7 +344,7 @@ class BrokerLifecycle:
             case ControllerChanged():
                 self._failures = 0
                 self._hurry_a_little(now_ms)
-            case OtherLeaves():
+            case OtherBrokerStopping():
                 if self._state is _S.RUNNING:
                     self._hurry_a_little(now_ms)
             case ShutdownRequested():
@@ -374,7 +374,7 @@ class BrokerLifecycle:
         self._note(f"registered with broker epoch {broker_epoch}")
         self._check_registration(now_ms)
 
-    def _on_heartbeat_answered(self, event: HeartbeatAnswered, now_ms: int) -> None:
+    def _on_heartbeat_answered(self, event: HeartbeatAccepted, now_ms: int) -> None:
         if not self._answers(event.attempt):
             return
         self.requests.heartbeats_accepted += 1

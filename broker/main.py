@@ -10,10 +10,10 @@ import trio
 
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.broker.health import broker_checks
-from quorate.broker.heartbeat import BrokerLife
 from quorate.broker.lifecycle import LifecycleSettings
+from quorate.broker.lifecycle_manager import LifecycleManager
 from quorate.broker.metrics import broker_samples
 from quorate.broker.publishers import Publishers, log_changes
 from quorate.broker.server import BrokerServer
@@ -26,16 +26,17 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import FeatureRange, features
+from quorate.metadata.server.bootstrap_check import check_bootstrap_servers
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.one_quorum import WAY_OUT
-from quorate.metadata.server.queries.large_queries import SlowReads
 from quorate.metadata.server.queries.quorum_status import quorum_status
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
+from quorate.metadata.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
 from quorate.metadata.server.startup import (
     DRAIN_MS,
-    Assembled,
     BoundListener,
     BoundMetrics,
+    NodeParts,
     Running,
     assemble,
     bound_sockets,
@@ -46,7 +47,6 @@ from quorate.metadata.server.startup import (
     restart_after_recovery,
     stop_listeners,
 )
-from quorate.metadata.server.which_quorum import objection_to
 
 _log = structlog.get_logger("broker")
 
@@ -74,13 +74,13 @@ async def run_broker(
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     certificates = NodeCertificates(config)
-    objection = await objection_to(config, certificates.login())
+    objection = await check_bootstrap_servers(config, certificates.login())
     if objection is not None:
         why = objection.replace("\n", "\n    ")
         raise CannotJoin(
             f"Broker {config.node_id} does not start: controller.quorum.bootstrap.servers names several quorums.\n"
             f"  why: {why}\n"
-            f"  what to do: {WAY_OUT}"
+            f"  what to do: {SEVERAL_QUORUMS_REMEDY}"
         )
     await restart_after_recovery(config, partial(_live, config, certificates, stop), task_status)
 
@@ -119,25 +119,29 @@ class _Broker:
         self._metrics = metrics
         client_id = f"broker-{config.node_id}"
         login = certificates.login()
-        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), distrust_silence=True)
+        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), close_on_timeout=True)
         self._forwarding = ControllerLinks(opener(f"{client_id}-forwarding", login))
-        self._relay = Relay(
+        self._forwarder = Forwarder(
             self._forwarding,
             await_commit=lambda: self._parts.node.await_commit(),
             max_frame_bytes=config.max_frame_bytes,
         )
-        self._slow = SlowReads()
-        self._life = BrokerLife(
+        self._scheduler = ReadScheduler()
+        self._lifecycle = LifecycleManager(
             _identity(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng
         )
         self._asked_to_stop = False
         self._leader_endpoint: Endpoint | None = None
         self._controller_versions: ApiVersionsResponse | None = None
         publishers = Publishers(
-            {"log": log_changes, "life cycle": self._life.published, "answers": self._relay.published}
+            {
+                "log": log_changes,
+                "life cycle": self._lifecycle.published,
+                "answers": self._forwarder.published,
+            }
         )
         self._machine = BrokerMachine(publish=publishers.publish, leader_changed=self._leader_changed)
-        self._parts: Assembled = assemble(
+        self._parts: NodeParts = assemble(
             config.quorum, directory, self._machine, is_controller=False, rng=rng, login=login
         )
         self._server = BrokerServer(
@@ -145,8 +149,8 @@ class _Broker:
             cluster_id=directory.meta.cluster_id,
             image=lambda: self._machine.image,
             published=lambda: self._machine.loader.published,
-            relay=self._relay,
-            slow=self._slow,
+            forwarder=self._forwarder,
+            scheduler=self._scheduler,
             kraft_version=lambda: self._parts.node.voters.kraft_version,
             quorum=lambda: quorum_status(self._parts.node.core, now_ms(), wall_ms()),
             controller_versions=self._versions_of_controller,
@@ -160,9 +164,9 @@ class _Broker:
         await nursery.start(self._forwarding.run)
         await nursery.start(self._parts.links.run, self._parts.node.submit)
         await nursery.start(self._parts.node.run)
-        nursery.start_soon(self._relay.run)
-        nursery.start_soon(self._slow.run)
-        nursery.start_soon(self._life.run)
+        nursery.start_soon(self._forwarder.run)
+        nursery.start_soon(self._scheduler.run)
+        nursery.start_soon(self._lifecycle.run)
         if self._metrics is not None:
             await nursery.start(
                 partial(
@@ -172,9 +176,9 @@ class _Broker:
                     image=lambda: self._machine.image,
                     listeners=lambda: self._listeners,
                     certificates=self._certificates,
-                    of_the_role=lambda: broker_samples(self._life.lifecycle, now_ms()),
+                    of_the_role=lambda: broker_samples(self._lifecycle.lifecycle, now_ms()),
                     readiness=lambda: broker_checks(
-                        self._life.lifecycle.state,
+                        self._lifecycle.lifecycle.state,
                         self._machine.image.cluster.broker(self._config.node_id),
                         self._parts.node.flush_overdue_ms,
                     ),
@@ -187,14 +191,14 @@ class _Broker:
         """Runs until the lifecycle has ended, on request or not."""
         nursery.start_soon(self._serve_when_running)
         nursery.start_soon(self._leave_when_asked, stop)
-        await self._life.ended.wait()
+        await self._lifecycle.ended.wait()
         with trio.move_on_after(DRAIN_MS * 2 / 1000):
             await stop_listeners(self._listeners)
         self._parts.node.stop()
 
     def check_ending(self) -> None:
         """Raises CannotJoin if the broker ended without a request to stop."""
-        ending = self._life.ending
+        ending = self._lifecycle.ending
         if ending is not None and not self._asked_to_stop:
             raise CannotJoin(
                 f"Broker {self._config.node_id} ends: {ending.reason}\n"
@@ -211,7 +215,7 @@ class _Broker:
         return "".join(["  asked for the active controller, and what each said last:\n", *lines])
 
     async def _serve_when_running(self) -> None:
-        await self._life.running.wait()
+        await self._lifecycle.running.wait()
         async with trio.open_nursery() as nursery:
             for listener, one in zip(self._listeners, self._bound, strict=True):
                 await nursery.start(listener.serve, one.sources)
@@ -221,15 +225,15 @@ class _Broker:
         await stop.wait()
         self._asked_to_stop = True
         _log.info("stopping", node=self._config.node_id)
-        self._life.shut_down()
+        self._lifecycle.shut_down()
         await trio.sleep(self._config.shutdown_timeout_ms / 1000)
         _log.warning("controlled shutdown timed out", node=self._config.node_id)
-        self._life.shut_down(at_once=True)
+        self._lifecycle.shut_down(at_once=True)
 
     def _leader_changed(self, leader: LeaderAndEpoch) -> None:
         self._leader_endpoint = leader.endpoint
-        self._relay.leader_changed(leader)
-        self._life.leader_changed(leader)
+        self._forwarder.leader_changed(leader)
+        self._lifecycle.leader_changed(leader)
 
     def _versions_of_controller(self) -> ApiVersionsResponse | None:
         """Those of the active controller; until this broker has connected to it, those of the previous one."""

@@ -9,10 +9,10 @@ ListTransactions. Clients would otherwise take it for too old and fail.
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.broker.autocreate import TopicMaker
+from quorate.broker.auto_topic_creator import AutoTopicCreator
 from quorate.broker.config import BrokerConfig
 from quorate.broker.cordoning import check_cordoning
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.broker.log_dirs import describe_log_dirs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.image import MetadataImage
@@ -20,13 +20,13 @@ from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries.api_versions import answer_api_versions, refuse_api_versions
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.coordinators import answer_find_coordinator
-from quorate.metadata.server.queries.large_queries import SlowReads
-from quorate.metadata.server.queries.quorum import QuorumStatus, answer_describe_quorum
-from quorate.metadata.server.queries.service import ImageReads, Reader
+from quorate.metadata.server.queries.coordinators import find_coordinator_response
+from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
+from quorate.metadata.server.queries.quorum import QuorumStatus, describe_quorum_response
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 
 _OF_CLIENTS_OF_DATA: Final = frozenset(
@@ -50,8 +50,8 @@ class BrokerServer:
         cluster_id: str,
         image: Callable[[], MetadataImage],
         published: Callable[[], MetadataImage | None],
-        relay: Relay,
-        slow: SlowReads,
+        forwarder: Forwarder,
+        scheduler: ReadScheduler,
         kraft_version: Callable[[], int],
         quorum: Callable[[], QuorumStatus],
         controller_versions: Callable[[], cluster.ApiVersionsResponse | None],
@@ -62,23 +62,23 @@ class BrokerServer:
         self._config = config
         self._cluster_id = cluster_id
         self._image = image
-        self._relay = relay
-        self._gate = RequestAuthorizer(config.authorizer, published, at_controller=False)
+        self._forwarder = forwarder
+        self._authorizer = RequestAuthorizer(config.authorizer, published, at_controller=False)
         self._kraft_version = kraft_version
         self._quorum = quorum
         self._controller_versions = controller_versions
-        self._topic_maker = TopicMaker(config, relay)
+        self._topic_creator = AutoTopicCreator(config, forwarder)
         self._reads = ImageReads(
-            Reader(
-                gate=self._gate,
+            ReadContext(
+                authorizer=self._authorizer,
                 viewpoint=self._viewpoint,
                 describing=DescribingNode(
                     node_id=config.node_id, static=config.static, own_keys=type(config).own_keys()
                 ),
                 token_secret=config.delegation_token_secret_key,
-                makes_topics=config.auto_create_topics_enable,
+                creates_topics=config.auto_create_topics_enable,
             ),
-            slow,
+            scheduler,
             {
                 log_dirs.DescribeLogDirsRequest: self._describe_log_dirs,
                 groups.ListGroupsRequest: self._list_groups,
@@ -92,12 +92,12 @@ class BrokerServer:
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
     ) -> cluster.ApiVersionsResponse:
-        refused = refuse_api_versions(request, broker=(self._cluster_id, self._config.node_id))
+        refused = rebootstrap_response(request, broker=(self._cluster_id, self._config.node_id))
         if refused is not None:
             return refused
         image = self._image()
         serves = self.serves if image.cluster.has_data else self.serves - _OF_CLIENTS_OF_DATA
-        return answer_api_versions(
+        return api_versions_response(
             image,
             (*serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._kraft_version(),
@@ -107,12 +107,12 @@ class BrokerServer:
     def handle(self, call: Call) -> None:
         if isinstance(call.request, DescribeQuorumRequest) and self._quorum().leader_id < 0:
             # Without a leader this broker answers from its own view of the quorum.
-            if self._gate.admits(call):
-                respond_to_read(call, lambda call: answer_describe_quorum(self._quorum(), call.request))
+            if self._authorizer.authorize(call):
+                respond_to_read(call, lambda call: describe_quorum_response(self._quorum(), call.request))
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
-        elif self._gate.admits(call):
-            self._reads.answer(call, self._image(), lambda name: self._topic_maker.make(name, call))
+        elif self._authorizer.authorize(call):
+            self._reads.answer(call, self._image(), lambda name: self._topic_creator.make(name, call))
 
     def _forward(self, call: Call) -> None:
         """Forwards without authorization: the controller does that."""
@@ -121,7 +121,7 @@ class BrokerServer:
         except RequestRejected as refusal:
             call.reject(refusal.code, refusal.message)
         else:
-            self._relay.forward(call)
+            self._forwarder.forward(call)
 
     def _viewpoint(self, call: Call) -> AtBroker:
         return AtBroker(
@@ -136,8 +136,10 @@ class BrokerServer:
         return groups.ListGroupsResponse()
 
     def _find_coordinator(self, call: Call, image: MetadataImage) -> Any:
-        permits = self._gate.permits(call)
-        return answer_find_coordinator(image, call.request, self._viewpoint(call), call.api_version, permits)
+        permits = self._authorizer.permits(call)
+        return find_coordinator_response(
+            image, call.request, self._viewpoint(call), call.api_version, permits
+        )
 
     def _list_transactions(self, call: Call, image: MetadataImage) -> Any:
         """Empty: clients ask every broker. Only coordinators validate the names of states."""

@@ -20,7 +20,7 @@ _PAUSE_MS: Final = 100
 """After a failed step, which may have left its deadline in the past."""
 
 
-class Driver(Generic[Event, Effect]):
+class StepDriver(Generic[Event, Effect]):
     """`take` is synchronous; `run` only handles the deadlines."""
 
     def __init__(

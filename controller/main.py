@@ -32,13 +32,14 @@ from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import AnyDataRecord, features
+from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.queries.large_queries import SlowReads
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.startup import (
-    Assembled,
     BoundListener,
     BoundMetrics,
+    NodeParts,
     Running,
     assemble,
     bound_sockets,
@@ -49,7 +50,6 @@ from quorate.metadata.server.startup import (
     restart_after_recovery,
     stop_listeners,
 )
-from quorate.metadata.server.which_quorum import tell_of_other_quorums
 from quorate.metadata.zookeeper.tls_settings import tls_settings
 
 if TYPE_CHECKING:
@@ -128,14 +128,14 @@ async def _run(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     # A foreign record among them fails when it is replayed.
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
-    slow = SlowReads()
+    scheduler = ReadScheduler()
     snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
     kafka = KafkaServing(parts.node, snapshots, parts.cluster_id)
     server = ControllerServer(
         config=config,
         machine=machine,
         node=parts.node,
-        slow=slow,
+        scheduler=scheduler,
         kafka=kafka,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
@@ -145,7 +145,7 @@ async def _run(
         await certificates.start(nursery, lambda: machine.image)
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
-        nursery.start_soon(slow.run)
+        nursery.start_soon(scheduler.run)
         supervise(nursery, "serving Kafka's brokers", kafka.run)
         if migration is not None:
             nursery.start_soon(migration.run)
@@ -153,7 +153,7 @@ async def _run(
             await nursery.start(listener.serve, one.sources)
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
-        supervise(nursery, "comparing quorums", tell_of_other_quorums, config, parts.login, parts.node)
+        supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
         if metrics is not None:
             await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
@@ -202,7 +202,7 @@ def _migration(
 async def _serve_metrics(
     nursery: trio.Nursery,
     bound: BoundMetrics,
-    parts: Assembled,
+    parts: NodeParts,
     machine: ControllerMachine,
     listeners: list[Listener],
     certificates: NodeCertificates,
@@ -228,7 +228,7 @@ async def _serve_metrics(
     )
 
 
-async def _take_down(config: ControllerConfig, parts: Assembled, listeners: list[Listener]) -> None:
+async def _take_down(config: ControllerConfig, parts: NodeParts, listeners: list[Listener]) -> None:
     """Transfers the leadership first, while the connections are open; then stops the listeners."""
     with trio.move_on_after(config.shutdown_timeout_ms / 1000):
         _log.info("stopping", node=config.node_id)

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.counters import Counters
-from quorate.metadata.server.metrics.declared import Family, Sample, counter, gauge
+from quorate.metadata.server.metrics.families import Family, Sample, counter, gauge
 
 ACTIVE: Final = gauge(
     "controller_active",

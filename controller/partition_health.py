@@ -14,7 +14,7 @@ import trio
 
 from quorate.metadata.image.rows import row_leaders, rows_of
 from quorate.metadata.image.topics import TopicImage, TopicsImage
-from quorate.metadata.server.metrics.declared import Sample, gauge
+from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.slices import in_slices
 
 _INTERVAL_S: Final = 1.0

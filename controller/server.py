@@ -24,18 +24,18 @@ from quorate.metadata.protocol import brokers, cluster, configs, envelope, migra
 from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
-from quorate.metadata.server.access.authorization import RequestAuthorizer
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
-from quorate.metadata.server.queries.api_versions import answer_api_versions
+from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.large_queries import SlowReads
-from quorate.metadata.server.queries.service import SAME_EVERYWHERE, ImageReads, Reader
+from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE, ImageReads, ReadContext
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from quorate.metadata.server.quorum_service import QuorumService
 from quorate.metadata.server.shared_ids import (
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
-    id_of_broker,
+    describe_id_taken_by_broker,
     observed,
     shared_ids,
 )
@@ -66,7 +66,7 @@ class ControllerServer:
         config: ControllerConfig,
         machine: ControllerMachine,
         node: RaftNode,
-        slow: SlowReads,
+        scheduler: ReadScheduler,
         kafka: KafkaServing,
         cluster_id: str,
         migration_requests: "MigrationRequests | None" = None,
@@ -76,7 +76,9 @@ class ControllerServer:
         self._node = node
         self._kafka = kafka
         self._cluster_id = cluster_id
-        self._gate = RequestAuthorizer(config.authorizer, lambda: machine.caught_up_image, at_controller=True)
+        self._authorizer = RequestAuthorizer(
+            config.authorizer, lambda: machine.caught_up_image, at_controller=True
+        )
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
         self._raft = self._quorum.raft
@@ -88,13 +90,13 @@ class ControllerServer:
             log_levels=LOG_LEVELS.all,
         )
         self._reads = ImageReads(
-            Reader(
-                gate=self._gate,
+            ReadContext(
+                authorizer=self._authorizer,
                 viewpoint=self._viewpoint,
                 describing=describing,
                 token_secret=config.delegation_token_secret_key,
             ),
-            slow,
+            scheduler,
             {raft.DescribeQuorumRequest: self._describe_quorum},
         )
         of_migration = () if migration_requests is None else (migration.SteerMigrationRequest,)
@@ -110,7 +112,7 @@ class ControllerServer:
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
     ) -> cluster.ApiVersionsResponse:
-        response = answer_api_versions(
+        response = api_versions_response(
             self._machine.image,
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
@@ -118,13 +120,13 @@ class ControllerServer:
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
-        if not self._gate.admits(call):
+        if not self._authorizer.authorize(call):
             return
         request = call.request
         if call.raft_message is not None:
             self._raft.handle(call)
         elif not call.forwarded and is_about_loggers(request):
-            permits = self._gate.permits(call)
+            permits = self._authorizer.permits(call)
             respond_to_read(
                 call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits)
             )
@@ -160,7 +162,7 @@ class ControllerServer:
         if broker is None or broker.fenced or not self._node.core.leads:
             return None
         has_voted = any(node_id in voters.voters for _, voters in self._node.voters.sets)
-        return None if has_voted else id_of_broker(node_id, broker)
+        return None if has_voted else describe_id_taken_by_broker(node_id, broker)
 
     def _shared_ids(self) -> dict[int, str]:
         return shared_ids(self._machine.image.cluster, self._node.voters.last, self._observers())
@@ -198,7 +200,7 @@ class ControllerServer:
             client_id=call.client_id,
             client_host=call.client_host,
             direct=not call.forwarded,
-            permits=self._gate.permits(call),
+            permits=self._authorizer.permits(call),
             connected=call.connected,
             observers=self._observers,
             size_bytes=len(call.frame),

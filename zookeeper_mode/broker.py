@@ -11,7 +11,7 @@ import structlog
 import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.background import background_tasks, first_error
@@ -203,8 +203,8 @@ class _ZooKeeperBroker:
         self._links = ControllerLinks(opener(f"{client_id}-forwarding", between))
         self._quorum_links = ControllerLinks(opener(f"{client_id}-forwarding", to_controllers))
         sender = LocalControllerFirst(self._links, self._quorum_links, self.controller, own)
-        self._relay = Relay(sender, ForwardingContext(config), max_frame_bytes=config.max_frame_bytes)
-        self._relay.shows_nothing()
+        self._forwarder = Forwarder(sender, ForwardingContext(config), max_frame_bytes=config.max_frame_bytes)
+        self._forwarder.stop_waiting_for_images()
         self._quorum: QuorumFollower | None = None
         self._membership: HybridMembership | None = None
         if config.migrates and directory_id is not None:
@@ -225,7 +225,7 @@ class _ZooKeeperBroker:
         )
         self._registration = _registration(config, zookeeper, bound)
         server = ZooKeeperBrokerServer(
-            config=config, cluster_id=cluster_id, relay=self._relay, controller=self.controller
+            config=config, cluster_id=cluster_id, forwarder=self._forwarder, controller=self.controller
         )
         self._users = UserFollower(zookeeper) if needs_users(config) else None
         self.listeners = make_listeners(config, certificates, server, self._known_users)
@@ -241,7 +241,7 @@ class _ZooKeeperBroker:
         """Registers first: other brokers find a controller's endpoint in its registration."""
         await nursery.start(self._links.run)
         await nursery.start(self._quorum_links.run)
-        nursery.start_soon(self._relay.run)
+        nursery.start_soon(self._forwarder.run)
         nursery.start_soon(self._registration.run)
         await self._registration.registered.wait()
         nursery.start_soon(self._finder.run)
@@ -268,7 +268,7 @@ class _ZooKeeperBroker:
 
     def _controller_changed(self, leader: LeaderAndEpoch) -> None:
         _log.info("controller", node=leader.leader_id, at=str(leader.endpoint))
-        self._relay.leader_changed(leader)
+        self._forwarder.leader_changed(leader)
 
 
 def _registration(

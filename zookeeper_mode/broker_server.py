@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorate.broker.controller_links import Sender
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.broker.log_dirs import describe_log_dirs
 from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
@@ -20,8 +20,8 @@ from quorate.metadata.network.connection import OnResponse
 from quorate.metadata.protocol import cluster, configs, log_dirs
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.table import decode_response, encode_request, offered
-from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries.api_versions import refuse_api_versions
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.queries.api_versions import rebootstrap_response
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.controller import ZooKeeperController
 
@@ -32,14 +32,19 @@ class ZooKeeperBrokerServer:
     """A `call.Service`."""
 
     def __init__(
-        self, *, config: ZooKeeperBrokerConfig, cluster_id: str, relay: Relay, controller: ZooKeeperController
+        self,
+        *,
+        config: ZooKeeperBrokerConfig,
+        cluster_id: str,
+        forwarder: Forwarder,
+        controller: ZooKeeperController,
     ) -> None:
         self._config = config
         self._cluster_id = cluster_id
-        self._relay = relay
+        self._forwarder = forwarder
         self._controller = controller
         # Without an image only super users are authorized; used for DescribeLogDirs only.
-        self._gate = RequestAuthorizer(config.authorizer, lambda: None, at_controller=False)
+        self._authorizer = RequestAuthorizer(config.authorizer, lambda: None, at_controller=False)
         own = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)
         self.serves: Final = frozenset((*controller.serves, *own))
 
@@ -48,7 +53,7 @@ class ZooKeeperBrokerServer:
     ) -> cluster.ApiVersionsResponse:
         """No features: ZooKeeper mode has inter.broker.protocol.version instead."""
         broker = (self._cluster_id, self._config.node_id)
-        return refuse_api_versions(request, broker=broker) or cluster.ApiVersionsResponse(
+        return rebootstrap_response(request, broker=broker) or cluster.ApiVersionsResponse(
             api_keys=offered((*self.serves, cluster.ApiVersionsRequest.api_key))
         )
 
@@ -56,10 +61,10 @@ class ZooKeeperBrokerServer:
         if isinstance(call.request, EnvelopeRequest):
             self._controller.handle(call)
         elif isinstance(call.request, log_dirs.DescribeLogDirsRequest):
-            if self._gate.admits(call):
+            if self._authorizer.authorize(call):
                 respond_to_read(call, self._describe_log_dirs)
         else:
-            self._relay.forward(call)
+            self._forwarder.forward(call)
 
     def _describe_log_dirs(self, call: Call) -> Any:
         return describe_log_dirs(self._config.metadata_log_dir)

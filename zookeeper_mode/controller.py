@@ -36,8 +36,8 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.call import Call, handle_envelope
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.network.workers import Worker
-from quorate.metadata.server.metrics.declared import Sample
-from quorate.metadata.server.queries.large_queries import SlowReads
+from quorate.metadata.server.metrics.families import Sample
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
@@ -126,7 +126,7 @@ class ZooKeeperController:
         self._cluster_id = cluster_id
         self._rng = rng
         self._policies = policies
-        self._slow = SlowReads()
+        self._scheduler = ReadScheduler()
         self._counters = Counters()
         self.loads = 0
         """Times the metadata was loaded: once per claim, and after writes by other clients."""
@@ -139,7 +139,11 @@ class ZooKeeperController:
         self._done = trio.Event()
         self._done.set()
         self._server = ZooKeeperControllerServer(
-            config=config, cluster_id=cluster_id, image=self.image, slow=self._slow, own_keys=own_keys
+            config=config,
+            cluster_id=cluster_id,
+            image=self.image,
+            scheduler=self._scheduler,
+            own_keys=own_keys,
         )
 
     @property
@@ -176,7 +180,7 @@ class ZooKeeperController:
         self._done = trio.Event()
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._slow.run)
+                nursery.start_soon(self._scheduler.run)
                 task_status.started()
                 with self._candidacy_scope:
                     async with trio.open_nursery() as inner:
@@ -200,7 +204,7 @@ class ZooKeeperController:
 
         `own`: sent by this broker itself; others need CLUSTER_ACTION.
         """
-        if not own and not self._server.gate.admits(envelope):
+        if not own and not self._server.authorizer.authorize(envelope):
             return
         if self._serving is None:
             envelope.reject(ErrorCode.not_controller)
@@ -212,7 +216,7 @@ class ZooKeeperController:
         if active is None:  # it ended while a large request was decoded
             envelope.reject(ErrorCode.not_controller)
             return
-        if not self._server.gate.admits(call):
+        if not self._server.authorizer.authorize(call):
             return
         if self._server.is_change(call):
             self._submit(self._server.pending(call))

@@ -18,10 +18,10 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
-from quorate.metadata.server.access.authorization import RequestAuthorizer
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.large_queries import SlowReads
-from quorate.metadata.server.queries.service import ImageReads, Reader
+from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.core import CHANGES
@@ -43,23 +43,23 @@ class ZooKeeperControllerServer:
         config: ZooKeeperControllerConfig,
         cluster_id: str,
         image: Callable[[], MetadataImage | None],
-        slow: SlowReads,
+        scheduler: ReadScheduler,
         own_keys: Mapping[str, ConfigKey],
     ) -> None:
         """`image`: None unless this broker is the controller. `own_keys`: configs that Kafka does not have."""
-        self.gate: Final = RequestAuthorizer(config.authorizer, image, at_controller=False)
+        self.authorizer: Final = RequestAuthorizer(config.authorizer, image, at_controller=False)
         self._config = config
         self._cluster_id = cluster_id
         self._making: set[str] = set()
         self._reads = ImageReads(
-            Reader(
-                gate=self.gate,
+            ReadContext(
+                authorizer=self.authorizer,
                 viewpoint=self._viewpoint,
                 describing=DescribingNode(node_id=config.node_id, static=config.static, own_keys=own_keys),
                 token_secret=config.delegation_token_secret_key,
-                makes_topics=config.auto_create_topics_enable,
+                creates_topics=config.auto_create_topics_enable,
             ),
-            slow,
+            scheduler,
         )
         kinds = (*CHANGES, *self._reads.kinds)
         self.serves: Final = frozenset(kind.api_key for kind in kinds)  # type: ignore[attr-defined]
@@ -78,7 +78,7 @@ class ZooKeeperControllerServer:
             by_token=call.by_token,
             client_id=call.client_id,
             client_host=call.client_host,
-            permits=self.gate.permits(call),
+            permits=self.authorizer.permits(call),
             size_bytes=len(call.frame),
             elements=call.elements,
         )

@@ -15,7 +15,7 @@ import structlog
 import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
-from quorate.broker.heartbeat import BrokerLife
+from quorate.broker.lifecycle_manager import LifecycleManager
 from quorate.broker.main import lifecycle_settings
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, random_uuid
 from quorate.metadata.network.addresses import Address
@@ -101,10 +101,10 @@ class HybridMembership:
         rng: random.Random,
     ) -> None:
         self._links = ControllerLinks(
-            opener(f"broker-{config.node_id}-heartbeat", security), distrust_silence=True
+            opener(f"broker-{config.node_id}-heartbeat", security), close_on_timeout=True
         )
         identity = _identity(config, cluster_id, directory_id, bound, rng)
-        self.life = BrokerLife(
+        self.life = LifecycleManager(
             identity,
             attrs.evolve(lifecycle_settings(config), initial_registration_timeout_ms=_FOR_EVER_MS),
             self._links,

@@ -19,7 +19,7 @@ from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import Reader, Setting, at_least
-from quorate.metadata.server.config.unused_keys import is_of_others
+from quorate.metadata.server.config.unused_keys import belongs_to_other_program
 
 _MAX_TIMEOUT_MS: Final = 3_600_000
 
@@ -82,14 +82,18 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     Raises:
         InvalidSettings: lists all errors in the file.
     """
-    raw = config_providers.resolved(read(path), os.environ).as_meant(_takes_no_marks)
+    raw = config_providers.resolved(read(path), os.environ).cleaned(_takes_no_marks)
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
     for key in raw.texts:
         if key in REFUSED:
             reader.problem(key, REFUSED[key], hide=_may_be_secret(key))
-        elif key not in _KNOWN and not key.startswith(_ALSO_KNOWN) and not is_of_others(key, _KNOWN):
+        elif (
+            key not in _KNOWN
+            and not key.startswith(_ALSO_KNOWN)
+            and not belongs_to_other_program(key, _KNOWN)
+        ):
             reader.unknown(key, _KNOWN, "client")
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     way = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))

@@ -45,7 +45,7 @@ def configure_logs(config: NodeConfig, stream: TextIO | None = None) -> None:
 def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | None = None) -> None:
     """For a process that is not a node."""
     stream = stream or sys.stderr
-    LOG_LEVELS.begin(_LEVELS[level])
+    LOG_LEVELS.reset(_LEVELS[level])
     stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
     render: Any = structlog.processors.JSONRenderer()
     if form is not LogForm.JSON:
@@ -76,11 +76,11 @@ class _Speaker(structlog.WriteLogger):
     def __init__(self, file: TextIO | None, name: str = ROOT) -> None:
         super().__init__(file)
         self.name = name
-        LOG_LEVELS.heard_of(name)
+        LOG_LEVELS.register(name)
 
 
 def _drop_what_is_not_wanted(logger: _Speaker, method: str, event: Any) -> Any:
-    if not LOG_LEVELS.lets_pass(logger.name, _WEIGHTS[method]):
+    if not LOG_LEVELS.is_enabled(logger.name, _WEIGHTS[method]):
         raise structlog.DropEvent
     return event
 

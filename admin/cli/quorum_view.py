@@ -3,7 +3,7 @@
 Only the leader knows the lag of the others. But it may not have noticed yet that a voter is down, and there may be no
 leader. So every voter is asked too, and every one is listed, with the reason if it does not answer. A voter that
 refuses this client is running: its status is the leader's report. Every given server is also asked for its quorum,
-since they may belong to several (`one_quorum`).
+since they may belong to several (`reported_quorums`).
 """
 
 import uuid
@@ -44,7 +44,13 @@ from quorate.metadata.raft.disk.disk_speed import (
     is_slow,
     verdict,
 )
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM, WAY_OUT, Quorum, objection, quorums
+from quorate.metadata.server.reported_quorums import (
+    DESCRIBE_QUORUM,
+    SEVERAL_QUORUMS_REMEDY,
+    ReportedQuorum,
+    describe_conflict,
+    group_by_quorum,
+)
 
 NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
@@ -125,7 +131,7 @@ class QuorumView:
     recovery_id: uuid.UUID | None = None
     """The id of the last recovery without a majority; None: there was none."""
     replicas: tuple[Replica, ...]
-    quorums: Mapping[Quorum, tuple[Address, ...]] = attrs.field(factory=dict)
+    quorums: Mapping[ReportedQuorum, tuple[Address, ...]] = attrs.field(factory=dict)
     """The quorum of each given server."""
     remarks: tuple[str, ...] = ()
     """Problems that the leader or a given server reports."""
@@ -140,7 +146,7 @@ class QuorumView:
 
     def problems(self) -> list[str]:
         """Problems for the operator; empty: the quorum is healthy."""
-        found = [] if (several := objection(self.quorums)) is None else [several]
+        found = [] if (several := describe_conflict(self.quorums)) is None else [several]
         if self.leader_id is None and self.answered:
             found += ["there is no active controller", *self._votes()]
         found += self.remarks
@@ -173,7 +179,7 @@ class QuorumView:
     def remedy(self) -> str | None:
         """The remedy, if there is one for the whole quorum."""
         if len(self.quorums) > 1:
-            return WAY_OUT
+            return SEVERAL_QUORUMS_REMEDY
         silent = [one for one in self.voters if one.error is not None]
         if self.leader_id is None and 2 * len(silent) >= len(self.voters) > 0:
             return "start the voters that do not answer. If a majority of the disks is lost: docs/recovery.md"
@@ -285,8 +291,8 @@ def _of_servers(session: Session) -> dict[Any, tuple[Address, Any]]:
     return {address: (address, DESCRIBE_QUORUM) for address in session.servers}
 
 
-def _quorums(session: Session, answers: Mapping[Any, Any]) -> dict[Quorum, tuple[Address, ...]]:
-    return quorums({
+def _quorums(session: Session, answers: Mapping[Any, Any]) -> dict[ReportedQuorum, tuple[Address, ...]]:
+    return group_by_quorum({
         address: answers[address] for address in session.servers if failure_text(answers[address]) is None
     })  # fmt: skip
 

@@ -24,7 +24,7 @@ def load_zookeeper_settings(hosts: str, path: pathlib.Path | None) -> ConnectSet
     """
     if path is None:
         return connect_settings(hosts, {}, lambda key, why: None)
-    raw = config_providers.resolved(read(path), os.environ).as_meant(lambda key: key in KEYS - SECRET)
+    raw = config_providers.resolved(read(path), os.environ).cleaned(lambda key: key in KEYS - SECRET)
     warn(one for one in config_providers.unresolved(raw) if one.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     problems = list(raw.problems)

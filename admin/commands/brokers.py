@@ -21,7 +21,7 @@ from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 
 app = command_group("List, describe and unregister brokers.")

@@ -427,7 +427,7 @@ def _changes(
 def _from_file(path: pathlib.Path | None, type: ResourceType) -> list[IncrementalAlterableConfig]:
     if path is None:
         return []
-    raw = read(path).as_meant(lambda key: not is_sensitive(type, key))
+    raw = read(path).cleaned(lambda key: not is_sensitive(type, key))
     raw.check()
     return [
         IncrementalAlterableConfig(name=name, config_operation=AlterOperation.SET, value=text.value)

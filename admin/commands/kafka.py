@@ -34,7 +34,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
 app = command_group("Run Apache Kafka's own brokers on this quorum.")
 

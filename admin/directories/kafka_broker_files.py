@@ -186,7 +186,7 @@ def read_properties(path: pathlib.Path) -> dict[str, str]:
     """
     if not path.exists():
         return {}
-    return {key: text.meant.strip() for key, text in config_files.read_properties(path).items()}
+    return {key: text.cleaned.strip() for key, text in config_files.read_properties(path).items()}
 
 
 def _escaped(value: str) -> str:

@@ -27,7 +27,7 @@ def format_kafka_broker(
         InvalidSettings: it cannot be read.
         Refused: it is not a broker's configuration, or a directory belongs to another node, or is already formatted.
     """
-    raw = read(config).as_meant(lambda key: key in _KEYS)
+    raw = read(config).cleaned(lambda key: key in _KEYS)
     raw.check()
     values = {key: text.value.strip() for key, text in raw.texts.items()}
     broker_id = _broker_id(config, values)

@@ -41,7 +41,7 @@ from quorate.admin.clusters.kafka_distribution import from_maven, java
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
 _IDS: Final = (1, 2, 3)
 _TIMEOUT_S: Final = 10

@@ -54,7 +54,12 @@ from quorate.metadata.records.features import (
     UNREGISTERED,
     UNREGISTERED_CONTROLLERS_SINCE,
 )
-from quorate.metadata.server.shared_ids import controller_with, first_address, id_of_broker, sentence
+from quorate.metadata.server.shared_ids import (
+    controller_with,
+    describe_id_taken_by_broker,
+    describe_shared_id,
+    first_address,
+)
 
 _UNLISTED = (0, 0)
 """The supported range of a feature that the broker does not list."""
@@ -206,7 +211,7 @@ def _check_controllers(
             f"{controller}. Controllers and brokers share one space of ids: give the broker another node.id and a new "
             "directory.",
         )
-    return sentence(known, controller)
+    return describe_shared_id(known, controller)
 
 
 def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
@@ -340,7 +345,10 @@ def register_controller(
         and request.controller_id not in context.voters.last.voters
         and context.sessions.is_alive(broker.id, broker.epoch, context.now_ms)
     ):
-        reject(ErrorCode.duplicate_broker_registration, id_of_broker(request.controller_id, broker))
+        reject(
+            ErrorCode.duplicate_broker_registration,
+            describe_id_taken_by_broker(request.controller_id, broker),
+        )
     record = RegisterControllerRecord(
         version=context.version_of(RegisterControllerRecord),
         controller_id=NodeId(request.controller_id),

@@ -25,7 +25,7 @@ from quorate.metadata.protocol.tokens import (
     RenewDelegationTokenResponse,
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
-from quorate.metadata.server.access.tokens import check_may_ask_for_tokens, split_principal
+from quorate.metadata.server.access.tokens import check_token_request_allowed, split_principal
 
 MAX_PRINCIPAL_BYTES: Final = 32_767
 """The longest string in a record of Kafka's form; type and name are joined."""
@@ -45,7 +45,7 @@ def create_delegation_token(
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, DELEGATION_TOKEN_AUTHORIZATION_FAILED,
             DELEGATION_TOKEN_AUTH_DISABLED, INVALID_PRINCIPAL_TYPE, INVALID_REQUEST.
     """
-    check_may_ask_for_tokens(context.principal, by_token=context.by_token)
+    check_token_request_allowed(context.principal, by_token=context.by_token)
     owner = _owner(context, request)
     if owner != context.principal and not context.permits(Operation.CREATE_TOKENS, Resource.USER, owner):
         reject(
@@ -186,7 +186,7 @@ def _fitting(principal: str) -> str:
 
 def _found(context: Context, secret_half: bytes) -> tuple[str, DelegationToken]:
     """The token with this HMAC."""
-    check_may_ask_for_tokens(context.principal, by_token=context.by_token)
+    check_token_request_allowed(context.principal, by_token=context.by_token)
     secret = _secret(context)
     token_id = next(
         (

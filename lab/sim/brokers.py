@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from quorate.broker import forwarding, lifecycle
-from quorate.broker.forwarding import Controller, Forwarder, Ticket
+from quorate.broker.forwarding import Controller, Forwarding, Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.lab.sim.controllers import snapshot_of
@@ -58,7 +58,7 @@ class SimBroker:
             incarnation_id=self._incarnation_id,
             rng=random.Random(rng.getrandbits(64)),
         )
-        self._forwarder = Forwarder()
+        self._forwarder = Forwarding()
         self._controller: Endpoint | None = None
         self._waiting: dict[Ticket, tuple[Any, Reply]] = {}
         self._events: list[lifecycle.Event] = [lifecycle.Started()]
@@ -145,7 +145,7 @@ class SimBroker:
             broker is not None and broker.in_controlled_shutdown and broker_id != self._node.id
             for broker_id, broker in publication.changes.changed_brokers.items()
         ):
-            self._step_lifecycle(lifecycle.OtherLeaves())
+            self._step_lifecycle(lifecycle.OtherBrokerStopping())
         if not self._recovered:
             self._recovered = True
             self._step_lifecycle(lifecycle.RecoveryFinished())
@@ -223,13 +223,13 @@ class SimBroker:
         self._waiting[ticket] = (request, reply)
         now_ms = self._node.clock_ms
         wrapped = envelope.EnvelopeRequest(request_data=self._parcels.wrap(request), client_host_address=b"")
-        patience_ms = forwarding.patience_ms(getattr(request, "timeout_ms", None))
+        unsent_timeout_ms = forwarding.unsent_timeout_ms(getattr(request, "timeout_ms", None))
         self._forward(
             forwarding.Submitted(
                 ticket=ticket,
                 envelope=wrapped,
                 deadline_ms=now_ms + forwarding.FORWARD_TIMEOUT_MS,
-                unsent_deadline_ms=now_ms + patience_ms,
+                unsent_deadline_ms=now_ms + unsent_timeout_ms,
                 is_read=False,
             )
         )
@@ -246,7 +246,7 @@ class SimBroker:
                     if code_of(response) is ErrorCode.none:
                         self._images.on_acknowledged(self._node.name, self.image, request)
                     reply(response)
-                case forwarding.Refuse():
+                case forwarding.Reject():
                     request, reply = self._waiting.pop(effect.ticket)
                     reply(error_response(request, effect.code, effect.message))
 
@@ -258,7 +258,7 @@ class SimBroker:
                 case NoResponse.LOST:
                     self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.LOST))
                 case _:
-                    self._forward(forwarding.Answered(attempt, reply))
+                    self._forward(forwarding.ResponseReceived(attempt, reply))
 
         return on_response
 
@@ -266,7 +266,7 @@ class SimBroker:
 def _accepted(attempt: int, reply: Any) -> lifecycle.Event:
     if isinstance(reply, brokers.BrokerRegistrationResponse):
         return lifecycle.Registered(attempt, reply.broker_epoch)
-    return lifecycle.HeartbeatAnswered(
+    return lifecycle.HeartbeatAccepted(
         attempt=attempt,
         is_caught_up=reply.is_caught_up,
         is_fenced=reply.is_fenced,

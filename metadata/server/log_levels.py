@@ -23,11 +23,11 @@ class LogLevels:
         self._own = {ROOT: "INFO"}
         self._speakers: set[str] = set()
 
-    def begin(self, level: str) -> None:
+    def reset(self, level: str) -> None:
         """Everybody has this level."""
         self._own = {ROOT: level}
 
-    def heard_of(self, name: str) -> None:
+    def register(self, name: str) -> None:
         """Somebody who writes to the log."""
         self._speakers.add(name)
 
@@ -42,7 +42,7 @@ class LogLevels:
         """The level of each that is known."""
         return {name: self._own.get(name, self._own[ROOT]) for name in sorted({ROOT, *self._speakers})}
 
-    def lets_pass(self, name: str, weight: int) -> bool:
+    def is_enabled(self, name: str, weight: int) -> bool:
         """Whether a line is written."""
         return weight >= LEVELS[self._own.get(name) or self._own[ROOT]]
 

@@ -10,8 +10,8 @@ from quorate.metadata.protocol.raft import DescribeQuorumRequest, DescribeQuorum
 from quorate.metadata.raft.disk.disk_speed import overdue
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.raft.service import RaftService
-from quorate.metadata.server.queries.quorum import answer_describe_quorum
-from quorate.metadata.server.queries.quorum_status import observers_heard, quorum_status
+from quorate.metadata.server.queries.quorum import describe_quorum_response
+from quorate.metadata.server.queries.quorum_status import live_observers, quorum_status
 
 
 class QuorumService:
@@ -32,11 +32,11 @@ class QuorumService:
             remarks.append(f"controller {node.core.id} has a stalled disk: {overdue(waited_ms)}")
         if node.is_stalled and status.leads:
             status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
-        return answer_describe_quorum(attrs.evolve(status, remarks=tuple(remarks)), request)
+        return describe_quorum_response(attrs.evolve(status, remarks=tuple(remarks)), request)
 
     def live_observers(self) -> frozenset[ReplicaKey]:
         """The observers that fetched from this leader within the fetch timeout; none on other replicas."""
-        return observers_heard(self._node.core, self._node.now_ms())
+        return live_observers(self._node.core, self._node.now_ms())
 
     def observed_disk(self) -> dict[str, str]:
         """The speed of this node's disk, as the configs that `quorum status` asks for."""

@@ -44,11 +44,11 @@ def shared_ids(cluster: ClusterImage, voters: VoterSet, observers: Collection[Re
     for broker_id, broker in sorted(cluster.brokers.items()):
         controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers)
         if controller is not None:
-            found[broker_id] = sentence(broker, controller)
+            found[broker_id] = describe_shared_id(broker, controller)
     return found
 
 
-def sentence(broker: BrokerRegistration, controller: str) -> str:
+def describe_shared_id(broker: BrokerRegistration, controller: str) -> str:
     """For logs, `quorum status` and `brokers describe`."""
     remedy = (
         "Give the broker another node.id and a new directory, and unregister this one."
@@ -61,7 +61,7 @@ def sentence(broker: BrokerRegistration, controller: str) -> str:
     )
 
 
-def id_of_broker(controller_id: int, broker: BrokerRegistration) -> str:
+def describe_id_taken_by_broker(controller_id: int, broker: BrokerRegistration) -> str:
     """Why a controller is refused, at its registration or as a voter."""
     return (
         f"Controller {controller_id} has the node.id of broker {broker.id} at {first_address(broker.listeners)}. "

@@ -76,7 +76,7 @@ class BoundMetrics:
 
 
 @attrs.frozen(kw_only=True)
-class Assembled:
+class NodeParts:
     """A node that has read its disk and not yet begun to run."""
 
     directory: OpenDirectory
@@ -173,7 +173,7 @@ def assemble(
     endpoints: tuple[Endpoint, ...] = (),
     auto_join: bool = False,
     login: ClientLogin,
-) -> Assembled:
+) -> NodeParts:
     """Core, node and links over an open directory. `endpoints`: where other controllers reach this one."""
     meta = directory.meta
     quorum = QuorumConfig(
@@ -219,7 +219,7 @@ def assemble(
         cache=_image_cache(config, directory),
         check_files=directory.check_files,
     )
-    return Assembled(directory=directory, node=node, links=links, login=login)
+    return NodeParts(directory=directory, node=node, links=links, login=login)
 
 
 def _image_cache(config: QuorumSettings, directory: OpenDirectory) -> ImageCache:

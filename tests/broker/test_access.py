@@ -15,7 +15,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
-from quorate.metadata.server.queries.large_queries import SLOW_PARTITIONS, SlowReads
+from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
 from tests.broker.test_server import CONFIG, QUORUM
 from tests.controller.test_server import Sent
 from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
@@ -41,19 +41,19 @@ def with_rights(
 
 
 class OneBroker:
-    """A broker with an authorizer; it is its own relay, and only notes what is forwarded."""
+    """A broker with an authorizer; it only records what is forwarded."""
 
     def __init__(self, *rights: Right, published: bool = True) -> None:
         self.image = with_rights(CLUSTER.image(), rights)
         self.forwarded: list[Any] = []
-        relay: Any = self
+        forwarder: Any = self
         self.server = BrokerServer(
             config=GUARDED,
             cluster_id="a-cluster",
             image=lambda: self.image if published else MetadataImage.EMPTY,
             published=lambda: self.image if published else None,
-            relay=relay,
-            slow=SlowReads(),
+            forwarder=forwarder,
+            scheduler=ReadScheduler(),
             kraft_version=lambda: 1,
             quorum=lambda: QUORUM,
             controller_versions=lambda: None,
@@ -171,18 +171,18 @@ def test_before_the_first_image_only_super_users_are_heard() -> None:
 
 
 def test_a_large_answer_for_one_client_never_reaches_another() -> None:
-    """What `SlowReads` keeps is returned again to the same question; who asks is part of it, and so are the ACLs."""
+    """A cached response is sent again only to the same principal, and under the same ACLs."""
     many = tuple(Partition(replicas=(1,), isr=(1,), leader=1) for _ in range(SLOW_PARTITIONS + 1))
     image = Cluster(brokers=CLUSTER.brokers, topics={SECRET: many}).image()
     asked: list[Any] = []
 
-    class Slow(SlowReads):
+    class Slow(ReadScheduler):
         def answer(self, call: Any, work: Any, sources: Any = None) -> None:
             asked.append(sources)
 
     broker = OneBroker()
     broker.image = image
-    broker.server._reads._slow = Slow()
+    broker.server._reads._scheduler = Slow()
     for principal in (ALICE, ANONYMOUS):
         broker.ask(cluster.MetadataRequest(topics=None), principal)
     broker.image = with_rights(image, [on_topic(Operation.DESCRIBE, SECRET)])

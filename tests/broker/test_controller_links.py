@@ -107,9 +107,9 @@ class Outcomes:
 
 
 @asynccontextmanager
-async def playing(*, distrust_silence: bool = False) -> AsyncIterator[tuple[Outcomes, Controllers]]:
+async def playing(*, close_on_timeout: bool = False) -> AsyncIterator[tuple[Outcomes, Controllers]]:
     controllers = Controllers()
-    links = ControllerLinks(controllers.open, distrust_silence=distrust_silence)
+    links = ControllerLinks(controllers.open, close_on_timeout=close_on_timeout)
     async with trio.open_nursery() as nursery:
         await controllers.run(nursery)
         await nursery.start(links.run)
@@ -190,8 +190,8 @@ async def test_time_spent_connecting_counts(autojump_clock: Clock) -> None:
 async def test_a_controller_that_is_silent_loses_its_connection_if_silence_is_distrusted(
     autojump_clock: Clock,
 ) -> None:
-    for distrust_silence, connections in ((True, 2), (False, 1)):
-        async with playing(distrust_silence=distrust_silence) as (out, controllers):
+    for close_on_timeout, connections in ((True, 2), (False, 1)):
+        async with playing(close_on_timeout=close_on_timeout) as (out, controllers):
             out.send(-1, timeout_ms=100)
             await trio.sleep(0.2)
             out.send(2)

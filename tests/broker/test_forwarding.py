@@ -7,29 +7,29 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.broker.forwarding import (
-    LAST_WORD_MS,
+    FORMER_CONTROLLER_GRACE_MS,
     MAX_IN_FLIGHT,
     MAX_RETRY_MS,
     MAX_WAITING,
     MAX_WAITING_BYTES,
     RETRY_MS,
     Abandoned,
-    Answered,
     Attempt,
     Controller,
     ControllerChanged,
     Deliver,
     Effect,
     Failed,
-    Forwarder,
     ForwardFailure,
+    Forwarding,
     ImagePublished,
-    Refuse,
+    Reject,
+    ResponseReceived,
     Send,
     Submitted,
     Ticket,
     TimePassed,
-    patience_ms,
+    unsent_timeout_ms,
 )
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
@@ -56,8 +56,8 @@ def _submit(
     )
 
 
-def _forwarder(controller: Controller | None = ONE) -> Forwarder:
-    forwarder = Forwarder()
+def _forwarder(controller: Controller | None = ONE) -> Forwarding:
+    forwarder = Forwarding()
     assert not forwarder.step(ControllerChanged(controller), 0)
     return forwarder
 
@@ -68,9 +68,9 @@ def _send(effects: tuple[Effect, ...]) -> Send:
     return effect
 
 
-def _refusal(effects: tuple[Effect, ...]) -> Refuse:
+def _refusal(effects: tuple[Effect, ...]) -> Reject:
     (effect,) = effects
-    assert isinstance(effect, Refuse)
+    assert isinstance(effect, Reject)
     return effect
 
 
@@ -82,7 +82,7 @@ def test_an_answer_travels_back_untouched() -> None:
     forwarder = _forwarder()
 
     send = _send(forwarder.step(_submit(7, deadline_ms=900), 100))
-    effects = forwarder.step(Answered(send.attempt, EnvelopeResponse(response_data=b"frame")), 110)
+    effects = forwarder.step(ResponseReceived(send.attempt, EnvelopeResponse(response_data=b"frame")), 110)
 
     assert (send.controller, send.timeout_ms) == (ONE, 800)
     assert effects == (Deliver(Ticket(7), b"frame"),)
@@ -99,9 +99,9 @@ def test_an_answer_waits_until_this_broker_shows_what_it_rests_on() -> None:
     forwarder.step(ImagePublished(Offset(10)), 0)
     shown, later, latest = [_send(forwarder.step(_submit(n), 0)) for n in (1, 2, 3)]
 
-    assert forwarder.step(Answered(shown.attempt, _rests_on(10)), 1) == (Deliver(Ticket(1), b"x"),)
-    assert not forwarder.step(Answered(latest.attempt, _rests_on(12)), 1)
-    assert not forwarder.step(Answered(later.attempt, _rests_on(11)), 1)
+    assert forwarder.step(ResponseReceived(shown.attempt, _rests_on(10)), 1) == (Deliver(Ticket(1), b"x"),)
+    assert not forwarder.step(ResponseReceived(latest.attempt, _rests_on(12)), 1)
+    assert not forwarder.step(ResponseReceived(later.attempt, _rests_on(11)), 1)
     assert (forwarder.waiting, forwarder.in_flight) == (0, 0)
 
     assert forwarder.step(ImagePublished(Offset(11)), 2) == (Deliver(Ticket(2), b"x"),)
@@ -112,7 +112,7 @@ def test_an_answer_waits_until_this_broker_shows_what_it_rests_on() -> None:
 def test_a_broker_that_does_not_catch_up_does_not_hand_the_answer_on() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
-    forwarder.step(Answered(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
     assert forwarder.next_deadline() == 5_000
 
     refusal = _refusal(forwarder.step(TimePassed(), 5_000))
@@ -127,26 +127,28 @@ def test_a_late_answer_is_waited_for_a_moment_more() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
 
-    forwarder.step(Answered(send.attempt, _rests_on(12)), 20_000)
+    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 20_000)
 
-    assert forwarder.next_deadline() == 20_000 + LAST_WORD_MS
+    assert forwarder.next_deadline() == 20_000 + FORMER_CONTROLLER_GRACE_MS
     assert forwarder.step(ImagePublished(Offset(12)), 20_001) == (Deliver(Ticket(1), b"x"),)
 
 
 def test_an_answer_that_is_held_is_no_business_of_the_next_controller() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
-    forwarder.step(Answered(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
 
     assert not forwarder.step(ControllerChanged(TWO), 2)
-    assert not forwarder.step(TimePassed(), 2 + LAST_WORD_MS)
-    assert forwarder.step(ImagePublished(Offset(12)), 3 + LAST_WORD_MS) == (Deliver(Ticket(1), b"x"),)
+    assert not forwarder.step(TimePassed(), 2 + FORMER_CONTROLLER_GRACE_MS)
+    assert forwarder.step(ImagePublished(Offset(12)), 3 + FORMER_CONTROLLER_GRACE_MS) == (
+        Deliver(Ticket(1), b"x"),
+    )
 
 
 def test_nobody_waits_for_an_answer_whose_client_has_gone() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
-    forwarder.step(Answered(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
 
     forwarder.step(Abandoned(Ticket(1)), 2)
 
@@ -163,9 +165,11 @@ def test_many_are_under_way_at_once_and_the_rest_follows_in_order() -> None:
     first, second = sent[0], sent[1]
     assert isinstance(first, Send)
     assert isinstance(second, Send)
-    after_first = forwarder.step(Answered(first.attempt, EnvelopeResponse(response_data=b"1")), 1)
+    after_first = forwarder.step(ResponseReceived(first.attempt, EnvelopeResponse(response_data=b"1")), 1)
     assert isinstance(after_first[1], Send)
-    after_second = forwarder.step(Answered(after_first[1].attempt, EnvelopeResponse(response_data=b"2")), 1)
+    after_second = forwarder.step(
+        ResponseReceived(after_first[1].attempt, EnvelopeResponse(response_data=b"2")), 1
+    )
 
     assert after_second[0] == Deliver(Ticket(MAX_IN_FLIGHT), b"2")
 
@@ -173,7 +177,7 @@ def test_many_are_under_way_at_once_and_the_rest_follows_in_order() -> None:
 def test_not_controller_goes_to_the_next_controller_before_what_came_later() -> None:
     forwarder = _forwarder()
     first = _send(forwarder.step(_submit(1), 0))
-    assert not forwarder.step(Answered(first.attempt, _error(ErrorCode.not_controller)), 1)
+    assert not forwarder.step(ResponseReceived(first.attempt, _error(ErrorCode.not_controller)), 1)
     assert not forwarder.step(_submit(2), 2)
 
     resent, later = forwarder.step(ControllerChanged(TWO), 3)
@@ -181,7 +185,7 @@ def test_not_controller_goes_to_the_next_controller_before_what_came_later() -> 
     assert isinstance(resent, Send)
     assert isinstance(later, Send)
     assert (resent.controller, later.controller) == (TWO, TWO)
-    assert forwarder.step(Answered(resent.attempt, EnvelopeResponse(response_data=b"x")), 4) == (
+    assert forwarder.step(ResponseReceived(resent.attempt, EnvelopeResponse(response_data=b"x")), 4) == (
         Deliver(Ticket(1), b"x"),
     )
 
@@ -192,7 +196,8 @@ def test_not_controller_from_a_former_controller_is_sent_again_at_once() -> None
     forwarder.step(ControllerChanged(TWO), 1)
 
     assert (
-        _send(forwarder.step(Answered(first.attempt, _error(ErrorCode.not_controller)), 2)).controller == TWO
+        _send(forwarder.step(ResponseReceived(first.attempt, _error(ErrorCode.not_controller)), 2)).controller
+        == TWO
     )
 
 
@@ -201,7 +206,7 @@ def test_the_same_controller_is_asked_again_later_and_ever_more_rarely() -> None
     send = _send(forwarder.step(_submit(1, deadline_ms=10**9), 0))
     now_ms, waits = 0, []
     for _ in range(8):
-        forwarder.step(Answered(send.attempt, _error(ErrorCode.not_controller)), now_ms)
+        forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), now_ms)
         deadline = forwarder.next_deadline()
         assert deadline is not None
         assert not forwarder.step(TimePassed(), deadline - 1)
@@ -250,8 +255,8 @@ def test_a_new_controller_gets_the_reads_at_once_and_writes_wait_for_the_old_one
     again = _send(forwarder.step(ControllerChanged(TWO), 1))
 
     assert (again.controller, again.envelope) == (TWO, read.envelope)
-    assert not forwarder.step(Answered(read.attempt, EnvelopeResponse(response_data=b"old")), 2)
-    assert forwarder.step(Answered(write.attempt, EnvelopeResponse(response_data=b"w")), 3) == (
+    assert not forwarder.step(ResponseReceived(read.attempt, EnvelopeResponse(response_data=b"old")), 2)
+    assert forwarder.step(ResponseReceived(write.attempt, EnvelopeResponse(response_data=b"w")), 3) == (
         Deliver(Ticket(1), b"w"),
     )
 
@@ -261,8 +266,8 @@ def test_a_controller_that_was_paused_has_its_last_word_and_holds_nobody_up() ->
     _send(forwarder.step(_submit(1), 0))
     assert not forwarder.step(ControllerChanged(TWO), 100)
 
-    assert forwarder.next_deadline() == 100 + LAST_WORD_MS
-    refusal = _refusal(forwarder.step(TimePassed(), 100 + LAST_WORD_MS))
+    assert forwarder.next_deadline() == 100 + FORMER_CONTROLLER_GRACE_MS
+    refusal = _refusal(forwarder.step(TimePassed(), 100 + FORMER_CONTROLLER_GRACE_MS))
 
     assert refusal.code is ErrorCode.request_timed_out
     assert "may have been carried out" in refusal.message or "unknown" in refusal.message
@@ -272,9 +277,9 @@ def test_a_request_that_went_on_to_the_next_controller_keeps_its_own_deadline() 
     forwarder = _forwarder()
     first = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ControllerChanged(TWO), 100)
-    _send(forwarder.step(Answered(first.attempt, _error(ErrorCode.not_controller)), 110))
+    _send(forwarder.step(ResponseReceived(first.attempt, _error(ErrorCode.not_controller)), 110))
 
-    assert not forwarder.step(TimePassed(), 100 + LAST_WORD_MS)
+    assert not forwarder.step(TimePassed(), 100 + FORMER_CONTROLLER_GRACE_MS)
     assert forwarder.next_deadline() == 60_000
 
 
@@ -301,7 +306,7 @@ def test_a_refused_envelope(response: EnvelopeResponse, code: ErrorCode) -> None
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    assert _refusal(forwarder.step(Answered(send.attempt, response), 1)).code is code
+    assert _refusal(forwarder.step(ResponseReceived(send.attempt, response), 1)).code is code
     assert forwarder.in_flight == 0
 
 
@@ -337,7 +342,7 @@ def test_what_a_controller_can_take_at_the_last_moment_is_sent() -> None:
 
     # Under way it has all of its time; back again it has none.
     assert not forwarder.step(TimePassed(), 400)
-    refusal = _refusal(forwarder.step(Answered(send.attempt, _error(ErrorCode.not_controller)), 401))
+    refusal = _refusal(forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), 401))
     assert "did not take the request" in refusal.message
 
 
@@ -346,7 +351,7 @@ def test_what_a_controller_can_take_at_the_last_moment_is_sent() -> None:
     [(None, 27_000), (0, 5_000), (-1, 5_000), (30_000, 27_000), (10_000, 9_000), (2**31 - 1, 60_000)],
 )
 def test_patience_follows_what_the_request_says(said: int | None, waits: int) -> None:
-    assert patience_ms(said) == waits
+    assert unsent_timeout_ms(said) == waits
 
 
 def test_no_answer_until_the_deadline() -> None:
@@ -354,7 +359,7 @@ def test_no_answer_until_the_deadline() -> None:
     send = _send(forwarder.step(_submit(1, deadline_ms=500), 0))
 
     assert "unknown" in _refusal(forwarder.step(TimePassed(), 500)).message
-    assert not forwarder.step(Answered(send.attempt, EnvelopeResponse(response_data=b"late")), 501)
+    assert not forwarder.step(ResponseReceived(send.attempt, EnvelopeResponse(response_data=b"late")), 501)
 
 
 def test_limits_are_refused_early() -> None:
@@ -379,7 +384,7 @@ def test_an_abandoned_request_is_not_sent_and_its_answer_is_ignored() -> None:
 
     send = _send(forwarder.step(_submit(2), 3))
     assert not forwarder.step(Abandoned(Ticket(2)), 4)
-    assert not forwarder.step(Answered(send.attempt, EnvelopeResponse(response_data=b"x")), 5)
+    assert not forwarder.step(ResponseReceived(send.attempt, EnvelopeResponse(response_data=b"x")), 5)
 
 
 class _World:
@@ -387,16 +392,16 @@ class _World:
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
-        self.forwarder = Forwarder()
+        self.forwarder = Forwarding()
         self.now_ms = 0
         self.applied: dict[bytes, int] = {}
         self.offsets: dict[Ticket, int] = {}
         self.end = self.shown = 0
         self.under_way: list[Send] = []
-        self.endings: dict[Ticket, Deliver | Refuse] = {}
+        self.endings: dict[Ticket, Deliver | Reject] = {}
 
     def step(
-        self, event: Submitted | Answered | Failed | ControllerChanged | ImagePublished | TimePassed
+        self, event: Submitted | ResponseReceived | Failed | ControllerChanged | ImagePublished | TimePassed
     ) -> None:
         for effect in self.forwarder.step(event, self.now_ms):
             if isinstance(effect, Send):
@@ -404,7 +409,7 @@ class _World:
             else:
                 assert not isinstance(effect, Abandoned)
                 assert effect.ticket not in self.endings
-                assert isinstance(effect, Refuse) or self.offsets.get(effect.ticket, 0) <= self.shown
+                assert isinstance(effect, Reject) or self.offsets.get(effect.ticket, 0) <= self.shown
                 self.endings[effect.ticket] = effect
 
     def show_more(self) -> None:
@@ -425,12 +430,12 @@ class _World:
                     Failed(send.attempt, self.rng.choice([ForwardFailure.LOST, ForwardFailure.TIMED_OUT]))
                 )
             case 2 | 3:
-                self.step(Answered(send.attempt, _error(ErrorCode.not_controller)))
+                self.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)))
             case 4:
                 self.applied[key] = self.applied.get(key, 0) + 1
                 self.end += 1
                 self.offsets[Ticket(int(key))] = self.end
-                self.step(Answered(send.attempt, _rests_on(self.end, key)))
+                self.step(ResponseReceived(send.attempt, _rests_on(self.end, key)))
             case _:  # carried out, and the answer never comes
                 self.applied[key] = self.applied.get(key, 0) + 1
 
@@ -488,5 +493,5 @@ def test_attempts_are_never_used_twice() -> None:
     for now_ms in range(1, 5):
         assert send.attempt not in seen
         seen.add(send.attempt)
-        forwarder.step(Answered(send.attempt, _error(ErrorCode.not_controller)), now_ms)
+        forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), now_ms)
         send = _send(forwarder.step(ControllerChanged(TWO if now_ms % 2 else ONE), now_ms))

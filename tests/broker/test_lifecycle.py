@@ -15,7 +15,7 @@ from quorate.broker.lifecycle import (
     ControllerChanged,
     Entered,
     Event,
-    HeartbeatAnswered,
+    HeartbeatAccepted,
     LifecycleSettings,
     Published,
     RecoveryFinished,
@@ -62,7 +62,7 @@ events: st.SearchStrategy[Event] = st.one_of(
     st.just(Started()),
     st.builds(Registered, attempts, st.integers(0, 30)),
     st.builds(
-        HeartbeatAnswered,
+        HeartbeatAccepted,
         attempt=attempts,
         is_caught_up=st.booleans(),
         is_fenced=st.booleans(),
@@ -129,7 +129,7 @@ def _running(settings: LifecycleSettings = SETTINGS) -> BrokerLifecycle:
     lifecycle.step(Published(Offset(5), SeenRegistration(OURS, 5, True)), 0)
     lifecycle.step(RecoveryFinished(), 0)
     lifecycle.step(
-        HeartbeatAnswered(attempt=2, is_caught_up=True, is_fenced=False, should_shut_down=False), 0
+        HeartbeatAccepted(attempt=2, is_caught_up=True, is_fenced=False, should_shut_down=False), 0
     )
     assert lifecycle.state is BrokerState.RUNNING
     return lifecycle
@@ -148,7 +148,7 @@ def test_leave_that_nobody_asked_for_is_ignored() -> None:
     lifecycle.step(TimePassed(), 2000)
 
     lifecycle.step(
-        HeartbeatAnswered(attempt=3, is_caught_up=True, is_fenced=False, should_shut_down=True), 2001
+        HeartbeatAccepted(attempt=3, is_caught_up=True, is_fenced=False, should_shut_down=True), 2001
     )
 
     assert lifecycle.state is BrokerState.RUNNING

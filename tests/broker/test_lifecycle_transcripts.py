@@ -23,10 +23,10 @@ from quorate.broker.lifecycle import (
     Effect,
     Entered,
     Event,
-    HeartbeatAnswered,
+    HeartbeatAccepted,
     LifecycleSettings,
     Note,
-    OtherLeaves,
+    OtherBrokerStopping,
     Published,
     RecoveryFinished,
     Registered,
@@ -100,7 +100,7 @@ class _Player:
             case ["registered", epoch]:
                 return Registered(attempt, int(epoch))
             case ["beat", *answers]:
-                return HeartbeatAnswered(
+                return HeartbeatAccepted(
                     attempt=attempt,
                     is_caught_up="caught-up" in answers,
                     is_fenced="unfenced" not in answers,
@@ -121,7 +121,7 @@ class _Player:
             case ["controller"]:
                 return ControllerChanged()
             case ["other", "leaves"]:
-                return OtherLeaves()
+                return OtherBrokerStopping()
             case ["shutdown", *how]:
                 return ShutdownRequested(at_once=how == ["at-once"])
         raise ValueError(f"no such command: {words}")

@@ -267,7 +267,7 @@ async def test_a_controller_warns_of_another_quorum(
         said.update(why)
         warned.set()
 
-    monkeypatch.setattr("quorate.metadata.server.which_quorum._log", SimpleNamespace(warning=warning))
+    monkeypatch.setattr("quorate.metadata.server.bootstrap_check._log", SimpleNamespace(warning=warning))
     both = [Address("127.0.0.1", one.port) for one in (place, other)]
     later = attrs.evolve(other.controller(), bootstrap_servers=tuple(both))
     with trio.fail_after(LONGEST_S):

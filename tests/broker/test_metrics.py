@@ -8,7 +8,7 @@ from quorate.broker.lifecycle import (
     BrokerLifecycle,
     BrokerState,
     Event,
-    HeartbeatAnswered,
+    HeartbeatAccepted,
     LifecycleSettings,
     Registered,
     RequestFailed,
@@ -25,7 +25,7 @@ from quorate.broker.metrics import (
     STATE,
     broker_samples,
 )
-from quorate.metadata.server.metrics.declared import Family
+from quorate.metadata.server.metrics.families import Family
 from tests.metadata.server.metrics.page import declared_in
 
 
@@ -44,8 +44,8 @@ class Life:
         return {sample.family: sample.value for sample in broker_samples(self.lifecycle, self.now_ms)}
 
 
-def accepted(attempt: int) -> HeartbeatAnswered:
-    return HeartbeatAnswered(attempt=attempt, is_caught_up=True, is_fenced=True, should_shut_down=False)
+def accepted(attempt: int) -> HeartbeatAccepted:
+    return HeartbeatAccepted(attempt=attempt, is_caught_up=True, is_fenced=True, should_shut_down=False)
 
 
 def test_before_it_starts() -> None:

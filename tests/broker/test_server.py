@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from quorate.broker.config import BrokerConfig
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.broker.forwarding import FORWARD_TIMEOUT_MS
 from quorate.broker.server import BrokerServer
 from quorate.metadata.configs.codes import AlterOperation
@@ -57,9 +57,9 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsResponse,
     DescribeTopicPartitionsRequest,
 )
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
-from quorate.metadata.server.queries.large_queries import SLOW_PARTITIONS, SlowReads
 from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus
+from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.wire import Sent, Wire, failure, leader
 from tests.metadata.network.streams import Client, MemorySource
 from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
@@ -102,8 +102,8 @@ class World:
     def __init__(self, config: BrokerConfig) -> None:
         self.wire = Wire()
         self.commit_awaited = trio.Event()
-        self.relay = Relay(self.wire, await_commit=self.commit_awaited.set)
-        self.slow = SlowReads()
+        self.forwarder = Forwarder(self.wire, await_commit=self.commit_awaited.set)
+        self.scheduler = ReadScheduler()
         self.image: MetadataImage = IMAGE
         self.controller: ApiVersionsResponse | None = None
         self.quorum = QUORUM
@@ -112,8 +112,8 @@ class World:
             cluster_id="a-cluster",
             image=lambda: self.image,
             published=lambda: self.image,
-            relay=self.relay,
-            slow=self.slow,
+            forwarder=self.forwarder,
+            scheduler=self.scheduler,
             kraft_version=lambda: 1,
             quorum=lambda: self.quorum,
             controller_versions=lambda: self.controller,
@@ -137,10 +137,10 @@ class World:
 async def serving(config: BrokerConfig = CONFIG, *, active: int | None = 3001) -> AsyncIterator[World]:
     world = World(config)
     listener = Listener("PLAINTEXT", world.server)
-    world.relay.leader_changed(leader(active))
+    world.forwarder.leader_changed(leader(active))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(world.relay.run)
-        nursery.start_soon(world.slow.run)
+        nursery.start_soon(world.forwarder.run)
+        nursery.start_soon(world.scheduler.run)
         await nursery.start(listener.serve, [world.source])
         yield world
         nursery.cancel_scope.cancel()
@@ -255,7 +255,7 @@ async def test_a_request_that_trips_the_broker_is_answered_and_the_next_one_too(
 
     async with serving() as world:
         with monkeypatch.context() as patched, structlog.testing.capture_logs() as logs:
-            patched.setattr("quorate.metadata.server.queries.service.answer_metadata", tripped)
+            patched.setattr("quorate.metadata.server.queries.image_reads.metadata_response", tripped)
             answer = await world.ask(MetadataRequest(topics=None), 13)
         assert answer.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["unexpected error"]
@@ -407,7 +407,7 @@ async def test_a_controller_that_is_none_any_more_hands_over_to_the_next() -> No
         await world.client.send(CREATE, VERSION, 1)
         first = await world.forwarded()
         first.on_response(EnvelopeResponse(error_code=ErrorCode.not_controller))
-        world.relay.leader_changed(leader(3002, epoch=2))
+        world.forwarder.leader_changed(leader(3002, epoch=2))
         second = await world.forwarded()
         assert (second.endpoint.host, second.request) == ("c3002", first.request)
         second.on_response(created(second))
@@ -418,8 +418,8 @@ async def test_without_a_controller_a_write_waits_for_one() -> None:
     async with serving(active=None) as world:
         await world.client.send(CREATE, VERSION, 1)
         await trio.testing.wait_all_tasks_blocked()
-        assert (world.wire.sent, world.relay.pending) == ([], 1)
-        world.relay.leader_changed(leader(3001))
+        assert (world.wire.sent, world.forwarder.pending) == ([], 1)
+        world.forwarder.leader_changed(leader(3001))
         assert inner(await world.forwarded()).body == CREATE
 
 
@@ -480,7 +480,7 @@ async def test_a_client_that_has_gone_is_forgotten() -> None:
         sent = await world.forwarded()
         await world.client.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
-        assert world.relay.pending == 0
+        assert world.forwarder.pending == 0
         sent.on_response(created(sent))  # nobody waits; nobody is harmed
         assert (await world.source.connect().send(CREATE, VERSION, 1)) is None
         assert inner(await world.forwarded()).body == CREATE

@@ -4,7 +4,7 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.broker.step_driver import Driver
+from quorate.broker.step_driver import StepDriver
 from quorate.metadata.clock import now_ms
 
 Clock = trio.testing.MockClock
@@ -17,7 +17,7 @@ class Counter:
         self.deadlines: list[int] = []
         self.woken: list[int] = []
         self.done: list[str] = []
-        self.driver: Driver[str, str] = Driver(
+        self.driver: StepDriver[str, str] = StepDriver(
             step=self.step,
             next_deadline=lambda: min(self.deadlines, default=None),
             carry_out=self.carry_out,

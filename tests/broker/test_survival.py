@@ -15,7 +15,7 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import connect
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.test_main import LONGEST_S, TIMEOUT_MS, broker_running, client_of, place
 
 __all__ = ["place"]
@@ -62,7 +62,7 @@ def creating(name):
 async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_errors):
     names = [
         "controller.main.keep_registered",
-        "controller.main.tell_of_other_quorums",
+        "controller.main.warn_of_other_quorums",
         "controller.partition_health.PartitionHealth.run",
         "metadata.raft.kafka_brokers.snapshots.KafkaSnapshots.run",
         "metadata.raft.image_cache.ImageCache.keep_current",
@@ -84,7 +84,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
     [
         "controller.server.ControllerServer.handle",
         "controller.server.ControllerServer._read_now",
-        "controller.server.answer_describe_quorum",
+        "controller.server.describe_quorum_response",
     ],
 )
 async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch, unexpected_errors, name):
@@ -101,7 +101,7 @@ async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch,
 
 
 @pytest.mark.parametrize(
-    "name", ["controller.server._FetchAnswers.answer", "broker.heartbeat.BrokerLife._carry_out"]
+    "name", ["controller.server._FetchAnswers.answer", "broker.heartbeat.LifecycleManager._carry_out"]
 )
 async def test_broker_joins_and_forwards_despite_a_bug(place, monkeypatch, unexpected_errors, name):
     plant(monkeypatch, name)

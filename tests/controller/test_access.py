@@ -55,7 +55,7 @@ class Controller:
             config=self.state.config,
             machine=stands,
             node=stands,
-            slow=stands,
+            scheduler=stands,
             kafka=KafkaServing(stands, stands, CLUSTER),
             cluster_id=CLUSTER,
         ).handle(sent.call)
@@ -103,7 +103,7 @@ def test_every_api_that_asks_thing_by_thing_is_tried() -> None:
         config=config(),
         machine=behind,
         node=behind,
-        slow=behind,
+        scheduler=behind,
         kafka=KafkaServing(behind, behind, CLUSTER),
         cluster_id=CLUSTER,
     ).serves

@@ -46,8 +46,8 @@ def alter(
 @pytest.fixture
 def levels() -> LogLevels:
     found = LogLevels()
-    found.heard_of("raft")
-    found.heard_of("tls")
+    found.register("raft")
+    found.register("tls")
     return found
 
 
@@ -113,7 +113,7 @@ def written() -> Iterator[io.StringIO]:
     configure_process_logs(LogForm.JSON, "warning", stream)
     yield stream
     structlog.configure(**before)
-    LOG_LEVELS.begin("INFO")
+    LOG_LEVELS.reset("INFO")
 
 
 def test_the_log_heeds_a_level_at_once(written: io.StringIO) -> None:

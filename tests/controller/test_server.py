@@ -142,7 +142,7 @@ def serving(behind: Behind) -> ControllerServer:
         config=trusting,
         machine=stands,
         node=stands,
-        slow=stands,
+        scheduler=stands,
         kafka=KafkaServing(stands, stands, CLUSTER),
         cluster_id=CLUSTER,
     )

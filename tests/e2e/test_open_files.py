@@ -15,7 +15,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.test_process import QUORATE, process_of, serves, single, until
 

@@ -12,7 +12,7 @@ from unittest.mock import patch
 import attrs
 
 from quorate.broker import forwarding
-from quorate.broker.forwarding import Forwarder, ForwardFailure
+from quorate.broker.forwarding import ForwardFailure, Forwarding
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.faults import Situation
@@ -174,14 +174,14 @@ def refused_though_appended() -> Iterator[None]:
     worlds=busy_failovers,
 )
 def lost_write_sent_again() -> Iterator[None]:
-    real = Forwarder._on_failed
+    real = Forwarding._on_failed
 
-    def on_failed(forwarder: Forwarder, event: forwarding.Failed, now_ms: int) -> None:
+    def on_failed(forwarder: Forwarding, event: forwarding.Failed, now_ms: int) -> None:
         if event.failure is ForwardFailure.LOST:
             event = forwarding.Failed(event.attempt, ForwardFailure.NOT_WRITTEN)
         real(forwarder, event, now_ms)
 
-    with patch.object(Forwarder, "_on_failed", on_failed):
+    with patch.object(Forwarding, "_on_failed", on_failed):
         yield
 
 
@@ -302,10 +302,10 @@ def read_by_a_lease() -> Iterator[None]:
     only="… tells a client that",
 )
 def answer_not_held_until_it_shows() -> Iterator[None]:
-    def hold(forwarder: Forwarder, request: Any, response: Any, now_ms: int) -> None:
+    def hold(forwarder: Forwarding, request: Any, response: Any, now_ms: int) -> None:
         forwarder._deliver(request.submitted.ticket, response.response_data)
 
-    with patch.object(Forwarder, "_hold", hold):
+    with patch.object(Forwarding, "_hold", hold):
         yield
 
 

@@ -31,7 +31,7 @@ def storage_info(
 
 def _kafkas_directory(config: pathlib.Path) -> pathlib.Path | None:
     """The metadata directory that a configuration names, if Kafka wrote it. Our rules do not apply to such a file."""
-    values = {key: text.meant.strip() for key, text in read(config).texts.items()}
+    values = {key: text.cleaned.strip() for key, text in read(config).texts.items()}
     log_dirs = values.get("log.dirs") or values.get("log.dir", "")
     named = values.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
     return pathlib.Path(named) if os.path.isdir(named) and is_kafkas(pathlib.Path(named)) else None

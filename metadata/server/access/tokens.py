@@ -9,7 +9,7 @@ from quorate.metadata.image.security import DelegationToken
 _ANONYMOUS: Final = "User:ANONYMOUS"
 
 
-def check_may_ask_for_tokens(principal: str, *, by_token: bool) -> None:
+def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
     """Who logged in by a token gets no further ones, or they would never end; nor does who did not say who it is.
 
     Raises:
@@ -23,7 +23,7 @@ def check_may_ask_for_tokens(principal: str, *, by_token: bool) -> None:
         )
 
 
-def may_see(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:
+def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:
     """Owners and renewers see their own; others by a right on the token, or on its owner (KIP-373)."""
     if principal == token.owner or principal in token.renewers:
         return True

@@ -294,7 +294,7 @@ class NodeConfig:
         Raises:
             InvalidSettings: all that is wrong with them.
         """
-        reader = Reader(_with_synonyms(_with_advice(raw.as_meant(cls._takes_no_marks))))
+        reader = Reader(_with_synonyms(_with_advice(raw.cleaned(cls._takes_no_marks))))
         for _, declared in settings.settings_of(cls):
             reader.read(declared)
         for key in sorted(_inherited_keys() - reader.values.keys()):
@@ -383,7 +383,7 @@ class NodeConfig:
 def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
     """The roles that a file names, for commands that serve either role; empty: it does not say."""
     text = raw.texts.get("process.roles")
-    words = [] if text is None else text.meant.split(",")
+    words = [] if text is None else text.cleaned.split(",")
     return tuple(sorted(word.strip() for word in words if word.strip()))
 
 

@@ -64,7 +64,7 @@ def unresolved(raw: RawSettings) -> list[SettingsWarning]:
 def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[Problem] = []
     providers: dict[str, _Ask] = {}
-    for name in filter(None, (word.strip() for word in names.meant.split(","))):
+    for name in filter(None, (word.strip() for word in names.cleaned.split(","))):
         try:
             providers[name] = _provider(name, raw, environ)
         except ValueError as error:
@@ -102,12 +102,12 @@ def _replaced(key: str, text: Text, providers: Mapping[str, _Ask], problems: lis
 
 def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
     given = raw.texts.get(f"{PREFIX}{name}.class")
-    kind = "" if given is None else given.meant.strip().removeprefix(_CLASSES)
+    kind = "" if given is None else given.cleaned.strip().removeprefix(_CLASSES)
     allowed = _allowed_paths(raw.texts.get(f"{PREFIX}{name}.param.allowed.paths"))
     pattern = raw.texts.get(f"{PREFIX}{name}.param.allowlist.pattern")
     match kind:
         case "EnvVarConfigProvider":
-            return _environment(environ, None if pattern is None else pattern.meant.strip())
+            return _environment(environ, None if pattern is None else pattern.cleaned.strip())
         case "FileConfigProvider":
             return lambda path, key: _from_file(_checked(path, allowed), key)
         case "DirectoryConfigProvider":
@@ -159,9 +159,9 @@ def _why(path: pathlib.Path, error: InvalidSettings) -> str:
 
 
 def _allowed_paths(text: Text | None) -> tuple[pathlib.Path, ...] | None:
-    if text is None or not text.meant.strip():
+    if text is None or not text.cleaned.strip():
         return None
-    return tuple(pathlib.Path(part.strip()).resolve() for part in text.meant.split(",") if part.strip())
+    return tuple(pathlib.Path(part.strip()).resolve() for part in text.cleaned.split(",") if part.strip())
 
 
 def _checked(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:

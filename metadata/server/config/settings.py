@@ -86,7 +86,7 @@ class Text:
     """The files that config providers read for it."""
 
     @property
-    def meant(self) -> str:
+    def cleaned(self) -> str:
         """The value before validation."""
         return self.value if self.bare is None else self.bare
 
@@ -106,7 +106,7 @@ class RawSettings:
         """As if a file of this name held these values."""
         return cls(file=file, texts={key: Text(value, file) for key, value in values.items()})
 
-    def as_meant(self, is_strict: Callable[[str], bool]) -> "RawSettings":
+    def cleaned(self, is_strict: Callable[[str], bool]) -> "RawSettings":
         """Removes comments and quotation marks from values that cannot contain them, and adds a problem for each.
 
         `is_strict` tells these keys from those that take any text: a password may well have ` #` in it.
@@ -119,7 +119,7 @@ class RawSettings:
         return attrs.evolve(self, texts=texts, problems=tuple(problems))
 
     def check(self) -> None:
-        """Raises InvalidSettings if `as_meant` found anything; for callers with their own validation."""
+        """Raises InvalidSettings if `cleaned` found anything; for callers with their own validation."""
         if self.problems:
             raise InvalidSettings(self.problems)
 

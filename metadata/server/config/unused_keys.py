@@ -88,7 +88,7 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
         reader.problem(key, f"It is an option of a command line. Here it is written {text}")
     elif key.startswith(OWN_PREFIX):
         reader.unknown(key, used, role)
-    elif is_of_others(key, known):
+    elif belongs_to_other_program(key, known):
         reader.warn(
             key, "no key of Kafka begins so; it belongs to another program and has no effect on this node"
         )
@@ -96,7 +96,7 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
         reader.unknown(key, known, role)
 
 
-def is_of_others(key: str, known: Iterable[str]) -> bool:
+def belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
     """Whether its first word is none of the known keys', nor nearly one: `confluent.license`, but not `brokr.id`."""
     first, dot, _ = key.partition(".")
     words = {name.partition(".")[0] for name in known}

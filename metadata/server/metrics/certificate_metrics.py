@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.server.metrics.declared import Sample, gauge
+from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.server.node_certificates import NodeCertificates
 
 EXPIRY: Final = gauge(

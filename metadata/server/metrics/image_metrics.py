@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.server.metrics.declared import Sample, gauge
+from quorate.metadata.server.metrics.families import Sample, gauge
 
 _BROKER_STATES: Final = ("active", "fenced", "controlled_shutdown")
 

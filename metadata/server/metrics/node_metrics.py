@@ -5,7 +5,7 @@ from typing import Final, Protocol
 
 from quorate.metadata.clock import now_ms
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.server.metrics.declared import Sample, counter, gauge, histogram
+from quorate.metadata.server.metrics.families import Sample, counter, gauge, histogram
 from quorate.metadata.server.metrics.quorum_metrics import quorum_samples
 
 FLUSH_TIME: Final = histogram(

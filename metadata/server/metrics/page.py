@@ -15,7 +15,7 @@ from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
 from quorate.metadata.raft.disk.histogram import Histogram
-from quorate.metadata.server.metrics.declared import Family, Kind, Sample, Source
+from quorate.metadata.server.metrics.families import Family, Kind, Sample, Source
 
 CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
 

@@ -13,7 +13,7 @@ import trio
 
 from quorate.metadata.raft.disk.histogram import Histogram
 from quorate.metadata.server.log_sink import LogSink
-from quorate.metadata.server.metrics.declared import Family, Kind, Sample, counter, gauge, histogram
+from quorate.metadata.server.metrics.families import Family, Kind, Sample, counter, gauge, histogram
 
 _LAG_SAMPLE_S: Final = 0.25
 _LAG_BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)

@@ -10,7 +10,7 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
-from quorate.metadata.server.metrics.declared import Sample, counter, gauge, state_set
+from quorate.metadata.server.metrics.families import Sample, counter, gauge, state_set
 
 _REPLICA: Final = ("replica", "directory", "kind")
 _OBSERVER_IS_GONE_MS: Final = 300_000

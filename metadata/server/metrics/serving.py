@@ -9,8 +9,8 @@ import trio
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.metrics.certificate_metrics import certificate_samples
-from quorate.metadata.server.metrics.declared import Source
 from quorate.metadata.server.metrics.endpoint import Endpoint
+from quorate.metadata.server.metrics.families import Source
 from quorate.metadata.server.metrics.health import Checks, shutdown_check
 from quorate.metadata.server.metrics.image_metrics import image_samples
 from quorate.metadata.server.metrics.node_metrics import CountedListener, listener_samples, node_samples

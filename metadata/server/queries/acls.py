@@ -13,7 +13,7 @@ from quorate.metadata.protocol.acls import (
 )
 
 
-def answer_describe_acls(image: MetadataImage, request: DescribeAclsRequest) -> DescribeAclsResponse:
+def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -> DescribeAclsResponse:
     """Raises:
     RequestRejected: INVALID_REQUEST, for a filter with a number that Kafka does not have.
     """

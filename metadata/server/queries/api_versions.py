@@ -20,7 +20,7 @@ from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import SUPPORTED
 
 
-def answer_api_versions(
+def api_versions_response(
     image: MetadataImage,
     keys: Iterable[int],
     *,
@@ -46,7 +46,7 @@ def answer_api_versions(
     )
 
 
-def refuse_api_versions(
+def rebootstrap_response(
     request: ApiVersionsRequest | None, *, broker: tuple[str, int]
 ) -> ApiVersionsResponse | None:
     """The error response for a client that reached another broker than expected, and must rebootstrap (KIP-1242).

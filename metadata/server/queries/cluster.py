@@ -21,11 +21,11 @@ from quorate.metadata.server.queries.viewpoint import (
     NO_NODE,
     AtBroker,
     AtController,
-    SeenNode,
     Viewpoint,
-    brokers_seen,
-    controllers_seen,
-    nodes_seen,
+    VisibleNode,
+    visible_brokers,
+    visible_controllers,
+    visible_nodes,
 )
 
 BROKERS: Final = 1
@@ -33,7 +33,7 @@ CONTROLLERS: Final = 2
 """Kafka's endpoint types."""
 
 
-def answer_describe_cluster(
+def describe_cluster_response(
     image: MetadataImage,
     request: DescribeClusterRequest,
     viewpoint: Viewpoint,
@@ -53,12 +53,12 @@ def answer_describe_cluster(
                 "(--bootstrap-controller)",
             )
         case AtBroker():
-            nodes, controller_id = nodes_seen(image, viewpoint)
+            nodes, controller_id = visible_nodes(image, viewpoint)
         case AtController() if request.endpoint_type == CONTROLLERS:
-            nodes = controllers_seen(image, viewpoint)
+            nodes = visible_controllers(image, viewpoint)
             controller_id = viewpoint.leader.leader_id if viewpoint.leader.leader_id is not None else NO_NODE
         case AtController():
-            nodes, controller_id = nodes_seen(image, viewpoint)
+            nodes, controller_id = visible_nodes(image, viewpoint)
         case _:
             assert_never(viewpoint)
     if request.include_fenced_brokers and request.endpoint_type == BROKERS:
@@ -67,17 +67,17 @@ def answer_describe_cluster(
 
 
 def _with_fenced(
-    image: MetadataImage, viewpoint: Viewpoint, nodes: tuple[SeenNode, ...]
-) -> tuple[SeenNode, ...]:
+    image: MetadataImage, viewpoint: Viewpoint, nodes: tuple[VisibleNode, ...]
+) -> tuple[VisibleNode, ...]:
     """The request is for registrations: a broker is listed even if the active controller has its id."""
-    every = {node.id: node for node in (*nodes, *brokers_seen(image, viewpoint, with_fenced=True))}
+    every = {node.id: node for node in (*nodes, *visible_brokers(image, viewpoint, with_fenced=True))}
     return tuple(every[node_id] for node_id in sorted(every))
 
 
 def _described(
     cluster_id: str,
     request: DescribeClusterRequest,
-    nodes: tuple[SeenNode, ...],
+    nodes: tuple[VisibleNode, ...],
     controller_id: NodeId,
     permits: Permits,
 ) -> DescribeClusterResponse:

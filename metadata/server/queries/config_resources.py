@@ -12,7 +12,7 @@ from quorate.metadata.protocol.configs import (
 )
 
 
-def answer_list_config_resources(
+def list_config_resources_response(
     image: MetadataImage, request: ListConfigResourcesRequest
 ) -> ListConfigResourcesResponse:
     """Topics and unfenced brokers, whether anything is set on them or not; of groups and client metrics those on which

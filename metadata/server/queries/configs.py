@@ -40,7 +40,7 @@ _CLUSTER_DEFAULT: Final = ""
 """The name of the resource BROKER that stands for all of them."""
 
 
-MAX_CONFIGS_MADE: Final = 2_000_000
+MAX_DISTINCT_CONFIGS: Final = 2_000_000
 """Of one response. What resources inherit alike is made once."""
 _ALIKE_WITHOUT_OVERRIDES: Final = frozenset(
     {ResourceType.TOPIC, ResourceType.GROUP, ResourceType.CLIENT_METRICS}
@@ -79,7 +79,7 @@ class DescribingNode:
         )
 
 
-def answer_describe_configs(
+def describe_configs_response(
     image: MetadataImage,
     request: DescribeConfigsRequest,
     node: DescribingNode,
@@ -88,7 +88,7 @@ def answer_describe_configs(
     """One result per resource; one that cannot be described does not keep the others from it.
 
     Raises:
-        RequestRejected: INVALID_REQUEST; the response would have more than `MAX_CONFIGS_MADE` different configs.
+        RequestRejected: INVALID_REQUEST; the response would have more than `MAX_DISTINCT_CONFIGS` different configs.
     """
     describer = _Describer(image, request, node, permits)
     return DescribeConfigsResponse(results=tuple(map(describer.result, request.resources)))
@@ -110,10 +110,10 @@ class _Describer:
         self._made = 0
 
     def result(self, resource: DescribeConfigsResource) -> DescribeConfigsResult:
-        if self._made > MAX_CONFIGS_MADE:
+        if self._made > MAX_DISTINCT_CONFIGS:
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"The response would have over {MAX_CONFIGS_MADE} configs. Ask for less.",
+                f"The response would have over {MAX_DISTINCT_CONFIGS} configs. Ask for less.",
             )
         try:
             configs = self._configs(resource)

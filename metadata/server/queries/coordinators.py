@@ -24,7 +24,7 @@ from quorate.metadata.protocol.coordinators import (
     FindCoordinatorRequest,
     FindCoordinatorResponse,
 )
-from quorate.metadata.server.queries.viewpoint import AtBroker, endpoint_seen
+from quorate.metadata.server.queries.viewpoint import AtBroker, visible_endpoint
 
 _TOPICS: Final[Mapping[int, str]] = {
     GROUP: "__consumer_offsets",
@@ -43,7 +43,7 @@ _KEYS_SINCE: Final = 4
 _SHARE_SINCE: Final = 6
 
 
-def answer_find_coordinator(
+def find_coordinator_response(
     image: MetadataImage, request: FindCoordinatorRequest, viewpoint: AtBroker, version: int, permits: Permits
 ) -> FindCoordinatorResponse:
     """Raises:
@@ -90,7 +90,7 @@ def _coordinator(
     else:
         partition = topic.partition(partition_of(key, sum(1 for _ in topic.indexes())))
         broker = None if partition is None else image.cluster.broker(partition.leader)
-    endpoint = None if broker is None or broker.fenced else endpoint_seen(broker, viewpoint)
+    endpoint = None if broker is None or broker.fenced else visible_endpoint(broker, viewpoint)
     if broker is None or endpoint is None:
         return Coordinator(key=key, error_code=ErrorCode.coordinator_not_available)
     return Coordinator(key=key, node_id=broker.id, host=endpoint.host, port=endpoint.port)
@@ -101,7 +101,7 @@ def _maker(image: MetadataImage, key: str, viewpoint: AtBroker) -> BrokerRegistr
     able = [
         broker
         for _, broker in sorted(image.cluster.brokers.items())
-        if not broker.is_lightweight and not broker.fenced and endpoint_seen(broker, viewpoint) is not None
+        if not broker.is_lightweight and not broker.fenced and visible_endpoint(broker, viewpoint) is not None
     ]
     return able[partition_of(key, len(able))] if able else None
 

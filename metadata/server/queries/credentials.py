@@ -12,7 +12,7 @@ from quorate.metadata.protocol.credentials import (
 )
 
 
-def answer_user_scram_credentials(
+def user_scram_credentials_response(
     image: MetadataImage, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
     """One result for each user that was asked for; for each that there is, where none was named."""

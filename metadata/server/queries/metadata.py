@@ -23,33 +23,33 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponseTopic,
 )
 from quorate.metadata.server.queries.operations import operations_on_cluster, operations_on_topic
-from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionSight, unknown_topic
-from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint, nodes_seen
+from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView, unknown_topic
+from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint, visible_nodes
 
 _FIRST_WITH_LISTENER_NOT_FOUND: Final = 6
 _FIRST_WITH_TOPIC_IDS: Final = 12
 """The schema has ids since v10, but a server may use them only since v12 (KAFKA-13296)."""
 
 
-def answer_metadata(
+def metadata_response(
     image: MetadataImage,
     request: MetadataRequest,
     viewpoint: Viewpoint,
     api_version: int,
     permits: Permits = permit_everything,
     *,
-    may_not_make: Set[str] = frozenset(),
+    may_not_create: Set[str] = frozenset(),
 ) -> MetadataResponse:
     """What the image says, as `api_version` sees it, and as far as the caller may know it.
 
     A topic that the caller may not DESCRIBE is left out of all topics; asked for by name it is answered like one
-    that does not exist and may not be seen. `may_not_make`: names that would be created on demand, but not for him.
+    that does not exist and may not be seen. `may_not_create`: names that would be created on demand, but not for him.
 
     Raises:
         RequestRejected: topics are asked for by id, or without any name, in a version that cannot.
     """
-    nodes, controller_id = nodes_seen(image, viewpoint)
-    asked = _Asked(image, request, viewpoint, api_version, permits, may_not_make)
+    nodes, controller_id = visible_nodes(image, viewpoint)
+    asked = _Asked(image, request, viewpoint, api_version, permits, may_not_create)
     return MetadataResponse(
         brokers=tuple(
             MetadataResponseBroker(node_id=node.id, host=node.host, port=node.port, rack=node.rack)
@@ -81,7 +81,7 @@ def unknown_names(
     )
 
 
-def may_make(permits: Permits, name: str, *, log_if_denied: bool = True) -> bool:
+def may_create(permits: Permits, name: str, *, log_if_denied: bool = True) -> bool:
     """Whether the caller may have this topic made."""
     everywhere = permits(Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
     return everywhere or permits(Operation.CREATE, Resource.TOPIC, name, log_if_denied=log_if_denied)
@@ -97,14 +97,14 @@ class _Asked:
         viewpoint: Viewpoint,
         api_version: int,
         permits: Permits,
-        may_not_make: Set[str],
+        may_not_create: Set[str],
     ) -> None:
         self._image = image
         self._request = request
         self._version = api_version
-        self._sight = PartitionSight(image, viewpoint)
+        self._view = PartitionView(image, viewpoint)
         self._permits = permits
-        self._may_not_make = may_not_make
+        self._may_not_make = may_not_create
 
     def topics(self) -> Iterator[MetadataResponseTopic]:
         wanted = self._request.topics
@@ -158,15 +158,15 @@ class _Asked:
         )
 
     def _partition(self, index: int, partition: PartitionRegistration) -> MetadataResponsePartition:
-        sight = self._sight
-        error = sight.leader_error(partition.leader)
+        view = self._view
+        error = view.leader_error(partition.leader)
         leader = partition.leader if error is ErrorCode.none else NO_NODE
         if error is ErrorCode.listener_not_found and self._version < _FIRST_WITH_LISTENER_NOT_FOUND:
             error = ErrorCode.leader_not_available
         replicas, isr = partition.replicas, partition.isr
         if self._version == 0:
             # Clients of v0 look up the address of every replica and know nothing of offline ones.
-            replicas, isr = sight.reachable(replicas), sight.reachable(isr)
+            replicas, isr = view.reachable(replicas), view.reachable(isr)
             if error is ErrorCode.none and (len(replicas), len(isr)) != (
                 len(partition.replicas),
                 len(partition.isr),
@@ -179,7 +179,7 @@ class _Asked:
             leader_epoch=partition.leader_epoch,
             replica_nodes=replicas,
             isr_nodes=isr,
-            offline_replicas=sight.offline_replicas(partition),
+            offline_replicas=view.offline_replicas(partition),
         )
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.server.queries.viewpoint import Viewpoint, endpoint_seen
+from quorate.metadata.server.queries.viewpoint import Viewpoint, visible_endpoint
 
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 """Topics that Kafka's brokers keep for themselves."""
@@ -26,7 +26,7 @@ def unknown_topic(name: str) -> ErrorCode:
     return ErrorCode.unknown_topic_or_partition
 
 
-class PartitionSight:
+class PartitionView:
     """Partitions of one image from one viewpoint."""
 
     __slots__ = ("_image", "_leaders", "_viewpoint", "_works")
@@ -48,7 +48,7 @@ class PartitionSight:
         broker = self._image.cluster.broker(leader)
         if broker is None:
             return ErrorCode.leader_not_available
-        return ErrorCode.none if endpoint_seen(broker, self._viewpoint) else ErrorCode.listener_not_found
+        return ErrorCode.none if visible_endpoint(broker, self._viewpoint) else ErrorCode.listener_not_found
 
     def reachable(self, brokers: tuple[int, ...]) -> tuple[int, ...]:
         """Those of them that are registered and have the client's listener, in the same order."""
@@ -68,7 +68,7 @@ class PartitionSight:
             found = self._works[place] = (
                 broker is not None
                 and not broker.fenced
-                and endpoint_seen(broker, self._viewpoint) is not None
+                and visible_endpoint(broker, self._viewpoint) is not None
                 and broker.has_online_directory(directory)
             )
         return found

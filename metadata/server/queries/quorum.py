@@ -58,7 +58,7 @@ class QuorumStatus:
     """What is wrong with it, in sentences for people."""
 
 
-def answer_describe_quorum(status: QuorumStatus, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
+def describe_quorum_response(status: QuorumStatus, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
     asked = [
         (topic.topic_name, part.partition_index) for topic in request.topics for part in topic.partitions
     ]

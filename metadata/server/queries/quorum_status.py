@@ -80,7 +80,7 @@ def _full_disk(core: RaftCore) -> tuple[str, ...]:
     return (text,)
 
 
-def observers_heard(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
+def live_observers(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
     """Who follows this leader now and does not vote."""
     role = core.role
     if not isinstance(role, Leader):

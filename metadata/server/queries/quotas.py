@@ -25,7 +25,7 @@ class _Match(enum.IntEnum):
     """Whatever its name, the default included."""
 
 
-def answer_client_quotas(
+def client_quotas_response(
     image: MetadataImage, request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
     """The entities that satisfy every component; with `strict`, that have no other part besides.

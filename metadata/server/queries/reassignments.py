@@ -12,7 +12,7 @@ from quorate.metadata.protocol.topics import (
 )
 
 
-def answer_partition_reassignments(
+def partition_reassignments_response(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
     """Those of the partitions asked for, or of all; what does not exist or does not move is left out."""

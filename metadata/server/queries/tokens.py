@@ -11,10 +11,14 @@ from quorate.metadata.protocol.tokens import (
     DescribeDelegationTokenResponse,
     TokenPrincipal,
 )
-from quorate.metadata.server.access.tokens import check_may_ask_for_tokens, may_see, split_principal
+from quorate.metadata.server.access.tokens import (
+    check_token_request_allowed,
+    may_describe_token,
+    split_principal,
+)
 
 
-def answer_describe_tokens(
+def describe_tokens_response(
     image: MetadataImage,
     request: DescribeDelegationTokenRequest,
     *,
@@ -29,7 +33,7 @@ def answer_describe_tokens(
     Raises:
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, DELEGATION_TOKEN_AUTH_DISABLED.
     """
-    check_may_ask_for_tokens(principal, by_token=by_token)
+    check_token_request_allowed(principal, by_token=by_token)
     if secret is None:
         raise RequestRejected(
             ErrorCode.delegation_token_auth_disabled,
@@ -42,7 +46,7 @@ def answer_describe_tokens(
         tokens=tuple(
             _described(token_id, token, secret)
             for token_id, token in image.tokens.sorted()
-            if _is_asked_for(token, owners) and may_see(token_id, token, principal, permits)
+            if _is_asked_for(token, owners) and may_describe_token(token_id, token, principal, permits)
         )
     )
 

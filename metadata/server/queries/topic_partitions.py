@@ -19,14 +19,14 @@ from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsResponseTopic,
 )
 from quorate.metadata.server.queries.operations import operations_on_topic
-from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionSight, unknown_topic
+from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView, unknown_topic
 from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint
 
 MAX_PARTITIONS_PER_PAGE: Final = 2000
 """Kafka's `max.request.partition.size.limit`; a request may ask for fewer."""
 
 
-def answer_topic_partitions(
+def topic_partitions_response(
     image: MetadataImage,
     request: DescribeTopicPartitionsRequest,
     viewpoint: Viewpoint,
@@ -64,7 +64,7 @@ class _Page:
         self.topics: list[DescribeTopicPartitionsResponseTopic] = []
         self.next_cursor: Cursor | None = None
         self._image = image
-        self._sight = PartitionSight(image, viewpoint)
+        self._view = PartitionView(image, viewpoint)
         self._room = limit
         self._permits = permits
 
@@ -118,7 +118,7 @@ class _Page:
     def _partition(
         self, index: int, partition: PartitionRegistration
     ) -> DescribeTopicPartitionsResponsePartition:
-        error = self._sight.leader_error(partition.leader)
+        error = self._view.leader_error(partition.leader)
         return DescribeTopicPartitionsResponsePartition(
             error_code=error,
             partition_index=index,
@@ -128,5 +128,5 @@ class _Page:
             isr_nodes=partition.isr,
             eligible_leader_replicas=partition.eligible_leader_replicas,
             last_known_elr=partition.last_known_elr,
-            offline_replicas=self._sight.offline_replicas(partition),
+            offline_replicas=self._view.offline_replicas(partition),
         )

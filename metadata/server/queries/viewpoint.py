@@ -42,7 +42,7 @@ Viewpoint: TypeAlias = AtBroker | AtController
 
 
 @attrs.frozen(kw_only=True)
-class SeenNode:
+class VisibleNode:
     """A node as a client sees it."""
 
     id: NodeId
@@ -52,7 +52,7 @@ class SeenNode:
     fenced: bool = False
 
 
-def endpoint_seen(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
+def visible_endpoint(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
     """Where the client reaches the broker; None if it cannot."""
     same = broker.listener(viewpoint.listener_name)
     if same is None and isinstance(viewpoint, AtController) and broker.listeners:
@@ -60,17 +60,17 @@ def endpoint_seen(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEnd
     return same
 
 
-def brokers_seen(
+def visible_brokers(
     image: MetadataImage, viewpoint: Viewpoint, *, with_fenced: bool = False
-) -> tuple[SeenNode, ...]:
+) -> tuple[VisibleNode, ...]:
     """The brokers that the client can reach, by id; fenced ones only if asked for."""
-    seen: list[SeenNode] = []
+    seen: list[VisibleNode] = []
     for broker_id in sorted(image.cluster.brokers):
         broker = image.cluster.brokers[broker_id]
-        endpoint = endpoint_seen(broker, viewpoint)
+        endpoint = visible_endpoint(broker, viewpoint)
         if endpoint is not None and (with_fenced or not broker.fenced):
             seen.append(
-                SeenNode(
+                VisibleNode(
                     id=broker_id,
                     host=endpoint.host,
                     port=endpoint.port,
@@ -81,7 +81,7 @@ def brokers_seen(
     return tuple(seen)
 
 
-def active_controller_seen(image: MetadataImage, viewpoint: AtController) -> SeenNode | None:
+def visible_active_controller(image: MetadataImage, viewpoint: AtController) -> VisibleNode | None:
     """The active controller under the client's listener; before it is registered, where the quorum reaches it.
 
     On the listener of the quorum that address counts in any case: it works, and what a registration says is untried.
@@ -94,30 +94,30 @@ def active_controller_seen(image: MetadataImage, viewpoint: AtController) -> See
         registration = image.cluster.controllers.get(active)
         endpoint = None if registration is None else registration.listener(viewpoint.listener_name)
         reached = endpoint or reached
-    return None if reached is None else SeenNode(id=active, host=reached.host, port=reached.port)
+    return None if reached is None else VisibleNode(id=active, host=reached.host, port=reached.port)
 
 
-def controllers_seen(image: MetadataImage, viewpoint: AtController) -> tuple[SeenNode, ...]:
+def visible_controllers(image: MetadataImage, viewpoint: AtController) -> tuple[VisibleNode, ...]:
     """All controllers that have the client's listener, by id."""
-    seen: dict[NodeId, SeenNode] = {}
+    seen: dict[NodeId, VisibleNode] = {}
     for controller_id, controller in image.cluster.controllers.items():
         endpoint = controller.listener(viewpoint.listener_name)
         if endpoint is not None:
-            seen[controller_id] = SeenNode(id=controller_id, host=endpoint.host, port=endpoint.port)
-    active = active_controller_seen(image, viewpoint)
+            seen[controller_id] = VisibleNode(id=controller_id, host=endpoint.host, port=endpoint.port)
+    active = visible_active_controller(image, viewpoint)
     if active is not None:
         seen[active.id] = active
     return tuple(seen[controller_id] for controller_id in sorted(seen))
 
 
-def nodes_seen(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[SeenNode, ...], NodeId]:
+def visible_nodes(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[VisibleNode, ...], NodeId]:
     """(nodes by id, the id of the one that takes writes or -1): what Metadata and DescribeCluster list as brokers."""
-    brokers = brokers_seen(image, viewpoint)
+    brokers = visible_brokers(image, viewpoint)
     match viewpoint:
         case AtBroker():
             return brokers, _forwarding_broker(brokers, viewpoint.node_id)
         case AtController():
-            active = active_controller_seen(image, viewpoint)
+            active = visible_active_controller(image, viewpoint)
             if active is None:
                 return brokers, NO_NODE
             others = [broker for broker in brokers if broker.id != active.id]  # an id has one address
@@ -126,7 +126,7 @@ def nodes_seen(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[SeenNo
             assert_never(viewpoint)
 
 
-def _forwarding_broker(brokers: tuple[SeenNode, ...], answering: NodeId) -> NodeId:
+def _forwarding_broker(brokers: tuple[VisibleNode, ...], answering: NodeId) -> NodeId:
     """The answering broker; while it is fenced, another one that the client can reach: all of them forward."""
     ids = [broker.id for broker in brokers]
     if answering in ids:

@@ -33,7 +33,7 @@ from quorate.metadata.protocol.raft import (
     Listener,
 )
 from quorate.metadata.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH
-from quorate.metadata.server.one_quorum import Quorum
+from quorate.metadata.server.reported_quorums import ReportedQuorum
 
 _DIRECTORY = uuid.UUID(int=500)
 _NOW = 1_000_000
@@ -223,7 +223,8 @@ def test_without_a_leader_the_voters_are_named_and_how_many_are_needed():
 
 def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
     alone = [
-        Quorum(leads=True, leader_id=id, epoch=1, voters=frozenset({ReplicaKey(NodeId(id))})) for id in (1, 2)
+        ReportedQuorum(leads=True, leader_id=id, epoch=1, voters=frozenset({ReplicaKey(NodeId(id))}))
+        for id in (1, 2)
     ]
     view = attrs.evolve(
         _view(replicas_of(_partition(_state(2, 10, _NOW)), {}, {})),

@@ -10,7 +10,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, raft
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.test_server import CLUSTER, Behind, Sent, leads, serving

@@ -47,7 +47,7 @@ def _read(path: Path, data: bytes) -> dict[str, str]:
     path.write_bytes(data)
     texts = files.read(path).texts
     for key, text in texts.items():
-        (key + text.value + text.meant).encode()
+        (key + text.value + text.cleaned).encode()
     return {key: text.value for key, text in texts.items()}
 
 

@@ -14,7 +14,7 @@ from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import APIS, Access, Api
-from quorate.metadata.server.queries.service import SAME_EVERYWHERE
+from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
 from tests import ROOT
 from tests.broker.test_access import OneBroker
 from tests.controller.test_server import Behind, serving

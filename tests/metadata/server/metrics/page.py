@@ -14,7 +14,7 @@ from quorate.metadata.server.metrics import (
     process_metrics,
     quorum_metrics,
 )
-from quorate.metadata.server.metrics.declared import Family, Kind
+from quorate.metadata.server.metrics.families import Family, Kind
 from tests import ROOT
 
 PAGE: Final = ROOT / "docs" / "metrics.md"

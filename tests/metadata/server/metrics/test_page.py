@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.disk.histogram import Histogram
-from quorate.metadata.server.metrics.declared import (
+from quorate.metadata.server.metrics.families import (
     Kind,
     Sample,
     Source,

@@ -6,7 +6,7 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.raft.core.events import ResignRequested, SnapshotCreated
 from quorate.metadata.raft.core.transitions import RoleName
 from quorate.metadata.server.metrics import quorum_metrics
-from quorate.metadata.server.metrics.declared import Family
+from quorate.metadata.server.metrics.families import Family
 from quorate.metadata.server.metrics.quorum_metrics import (
     BATCHES,
     ELECTIONS_LOST,

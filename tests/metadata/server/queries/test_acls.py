@@ -7,7 +7,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol.acls import DescribeAclsRequest
-from quorate.metadata.server.queries.acls import answer_describe_acls
+from quorate.metadata.server.queries.acls import describe_acls_response
 from tests.metadata.network.security.rights import acl_records, on_cluster, on_topic
 
 
@@ -30,7 +30,7 @@ def asked(**conditions: object) -> DescribeAclsRequest:
 
 
 def told(image: MetadataImage, **conditions: object) -> list[tuple[str, list[tuple[str, int, int]]]]:
-    found = answer_describe_acls(image, asked(**conditions))
+    found = describe_acls_response(image, asked(**conditions))
     return [
         (one.resource_name, [(acl.principal, acl.operation, acl.permission_type) for acl in one.acls])
         for one in found.resources
@@ -54,6 +54,6 @@ def test_conditions(image: MetadataImage) -> None:
 
 def test_a_number_that_kafka_does_not_have(image: MetadataImage) -> None:
     with pytest.raises(RequestRejected) as refusal:
-        answer_describe_acls(image, asked(operation=77))
+        describe_acls_response(image, asked(operation=77))
 
     assert refusal.value.code is ErrorCode.invalid_request

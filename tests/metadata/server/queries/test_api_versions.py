@@ -7,7 +7,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.records.features import SUPPORTED
-from quorate.metadata.server.queries.api_versions import answer_api_versions, refuse_api_versions
+from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from tests.metadata.server.queries.small_clusters import Cluster
 
 IMAGE = Cluster(brokers={}, topics={}).image()
@@ -25,14 +25,14 @@ def shown(answer: ApiVersionsResponse) -> dict[int, tuple[int, int]]:
 
 
 def test_a_service_shows_what_it_serves_in_the_versions_of_the_table() -> None:
-    answer = answer_api_versions(IMAGE, [CREATE_TOPICS, METADATA], kraft_version=1)
+    answer = api_versions_response(IMAGE, [CREATE_TOPICS, METADATA], kraft_version=1)
     assert list(shown(answer)) == [METADATA, CREATE_TOPICS]
     assert shown(answer)[METADATA] == (APIS[METADATA].first, APIS[METADATA].last)
 
 
 def test_what_is_forwarded_is_shown_as_far_as_the_controller_goes() -> None:
     keys = [METADATA, CREATE_TOPICS, DELETE_TOPICS, ELECT_LEADERS]
-    answer = answer_api_versions(
+    answer = api_versions_response(
         IMAGE,
         keys,
         kraft_version=1,
@@ -49,7 +49,7 @@ def test_what_is_forwarded_is_shown_as_far_as_the_controller_goes() -> None:
 
 
 def test_features_are_those_supported_here_and_finalized_at_the_image() -> None:
-    answer = answer_api_versions(IMAGE, [METADATA], kraft_version=1)
+    answer = api_versions_response(IMAGE, [METADATA], kraft_version=1)
     assert {f.name: (f.min_version, f.max_version) for f in answer.supported_features} == {
         name: (levels.lowest, levels.highest) for name, levels in SUPPORTED.items()
     }
@@ -61,12 +61,12 @@ def test_features_are_those_supported_here_and_finalized_at_the_image() -> None:
 
 
 def test_before_there_is_an_image_nothing_is_finalized() -> None:
-    answer = answer_api_versions(MetadataImage.EMPTY, [METADATA], kraft_version=1)
+    answer = api_versions_response(MetadataImage.EMPTY, [METADATA], kraft_version=1)
     assert (answer.finalized_features, answer.finalized_features_epoch) == ((), -1)
 
 
 def test_kraft_version_0_is_not_a_finalized_feature() -> None:
-    answer = answer_api_versions(IMAGE, [METADATA], kraft_version=0)
+    answer = api_versions_response(IMAGE, [METADATA], kraft_version=0)
     assert [f.name for f in answer.finalized_features] == ["metadata.version"]
 
 
@@ -85,6 +85,6 @@ def test_a_client_that_has_come_to_another_broker_starts_over(
     """KIP-1242, as `KafkaApis` of 4.4 judges; no API is listed then."""
     request = ApiVersionsRequest(cluster_id=cluster_id, node_id=node_id)
 
-    answer = refuse_api_versions(request, broker=("ours", 1))
+    answer = rebootstrap_response(request, broker=("ours", 1))
 
     assert answer == (None if code is None else ApiVersionsResponse(error_code=code))

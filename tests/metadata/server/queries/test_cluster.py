@@ -14,8 +14,8 @@ from quorate.metadata.protocol.cluster import (
     DescribeClusterResponse,
     MetadataRequest,
 )
-from quorate.metadata.server.queries.cluster import answer_describe_cluster
-from quorate.metadata.server.queries.metadata import answer_metadata
+from quorate.metadata.server.queries.cluster import describe_cluster_response
+from quorate.metadata.server.queries.metadata import metadata_response
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries.small_clusters import CLUSTER_ID, Broker, Cluster, clusters, leader
 
@@ -37,7 +37,7 @@ def at_controller(active: int | None = 3002) -> AtController:
 
 
 def ask(at: Viewpoint, cluster: Cluster = CLUSTER, **asked: Any) -> DescribeClusterResponse:
-    return answer_describe_cluster(cluster.image(), DescribeClusterRequest(**asked), at)
+    return describe_cluster_response(cluster.image(), DescribeClusterRequest(**asked), at)
 
 
 def ids(answer: DescribeClusterResponse) -> list[int]:
@@ -112,7 +112,7 @@ def test_operations_are_reported_only_if_asked_for() -> None:
 def test_brokers_are_those_of_metadata(cluster: Cluster, active: int | None, controller: bool) -> None:
     at: Viewpoint = at_controller(active) if controller else AT_BROKER
     answer = ask(at, cluster)
-    metadata = answer_metadata(cluster.image(), MetadataRequest(topics=()), at, api_version=12)
+    metadata = metadata_response(cluster.image(), MetadataRequest(topics=()), at, api_version=12)
     assert [(n.broker_id, n.host, n.port, n.rack) for n in answer.brokers] == [
         (n.node_id, n.host, n.port, n.rack) for n in metadata.brokers
     ]

@@ -7,7 +7,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.configs import ListConfigResourcesRequest
 from quorate.metadata.protocol.table import decode_request, encode_request
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.server.queries.config_resources import answer_list_config_resources
+from quorate.metadata.server.queries.config_resources import list_config_resources_response
 from tests.metadata.server.queries.small_clusters import Broker, Cluster
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = (int(kind) for kind in ResourceType)
@@ -35,7 +35,9 @@ CLUSTER = Cluster(
 
 
 def listed(*types: int) -> list[tuple[int, str]]:
-    response = answer_list_config_resources(CLUSTER.image(), ListConfigResourcesRequest(resource_types=types))
+    response = list_config_resources_response(
+        CLUSTER.image(), ListConfigResourcesRequest(resource_types=types)
+    )
     return [(one.resource_type, one.resource_name) for one in response.config_resources]
 
 

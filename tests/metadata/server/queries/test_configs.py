@@ -20,7 +20,7 @@ from quorate.metadata.protocol.configs import (
     DescribeConfigsResult,
 )
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.server.queries.configs import DescribingNode, answer_describe_configs
+from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 
@@ -58,7 +58,7 @@ def describe(
     request = DescribeConfigsRequest(
         resources=(resource,), include_synonyms=synonyms, include_documentation=docs
     )
-    (result,) = answer_describe_configs(IMAGE, request, NODE).results
+    (result,) = describe_configs_response(IMAGE, request, NODE).results
     assert (result.resource_type, result.resource_name) == (kind, name)
     return result
 
@@ -158,7 +158,7 @@ def test_a_node_tells_the_log_levels_that_can_be_changed_there() -> None:
         asked = DescribeConfigsResource(
             resource_type=ResourceType.BROKER_LOGGER, resource_name=name, configuration_keys=keys
         )
-        return answer_describe_configs(IMAGE, DescribeConfigsRequest(resources=(asked,)), node).results[0]
+        return describe_configs_response(IMAGE, DescribeConfigsRequest(resources=(asked,)), node).results[0]
 
     assert [(one.name, one.value, one.config_source, one.read_only) for one in told("1").configs] == [
         ("raft", "DEBUG", ConfigSource.DYNAMIC_BROKER_LOGGER, False),
@@ -175,7 +175,7 @@ def test_one_bad_resource_does_not_hide_the_others() -> None:
             DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name="t"),
         )
     )
-    bad, good = answer_describe_configs(IMAGE, request, NODE).results
+    bad, good = describe_configs_response(IMAGE, request, NODE).results
     assert (bad.error_code, bad.configs) == (ErrorCode.unknown_topic_or_partition, ())
     assert good.error_code is ErrorCode.none
     assert good.configs
@@ -213,7 +213,7 @@ def test_many_topics_together_are_described_as_each_alone(
 
     def described(*some: DescribeConfigsResource) -> tuple[DescribeConfigsResult, ...]:
         request = DescribeConfigsRequest(resources=some, include_synonyms=True)
-        return answer_describe_configs(image, request, NODE).results
+        return describe_configs_response(image, request, NODE).results
 
     assert described(*resources) == tuple(described(one)[0] for one in resources)
     for resource, result in zip(resources, described(*resources), strict=True):

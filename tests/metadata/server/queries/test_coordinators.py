@@ -14,7 +14,7 @@ from quorate.metadata.protocol.coordinators import (
     Coordinator,
     FindCoordinatorRequest,
 )
-from quorate.metadata.server.queries.coordinators import answer_find_coordinator, partition_of
+from quorate.metadata.server.queries.coordinators import find_coordinator_response, partition_of
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.metadata.server.queries.small_clusters import CLUSTER_ID, Broker, Cluster, Partition
 
@@ -37,7 +37,7 @@ def ask(key_type: int, *keys: str, version: int = 6, listener: str = "PLAINTEXT"
         key_type=key_type, key=keys[0], coordinator_keys=keys if version >= 4 else ()
     )
     viewpoint = AtBroker(cluster_id=CLUSTER_ID, node_id=NodeId(9), listener_name=listener)
-    return answer_find_coordinator(IMAGE, request, viewpoint, version, permits or permit_everything)
+    return find_coordinator_response(IMAGE, request, viewpoint, version, permits or permit_everything)
 
 
 def group_on(partition: int) -> str:

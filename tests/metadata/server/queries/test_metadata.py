@@ -17,7 +17,7 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponse,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
-from quorate.metadata.server.queries.metadata import answer_metadata, unknown_names
+from quorate.metadata.server.queries.metadata import metadata_response, unknown_names
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries import naive
 from tests.metadata.server.queries.small_clusters import (
@@ -54,7 +54,7 @@ def ask(
     cluster: Cluster, *names: str, at: Viewpoint | None = None, version: int = NEWEST
 ) -> MetadataResponse:
     topics = tuple(MetadataRequestTopic(name=name) for name in names)
-    return answer_metadata(
+    return metadata_response(
         cluster.image(), MetadataRequest(topics=topics), at or at_broker(), api_version=version
     )
 
@@ -70,7 +70,7 @@ def test_every_topic_is_reported_as_the_model_has_it(
 ) -> None:
     at: Viewpoint = at_controller(3001, listener) if controller else at_broker(1, listener)
     asked = MetadataRequest(topics=() if version == 0 else None)
-    answer = answer_metadata(cluster.image(), asked, at, api_version=version)
+    answer = metadata_response(cluster.image(), asked, at, api_version=version)
 
     told = [(n.node_id, n.host, n.port, n.rack) for n in answer.brokers if n.node_id < 3000]
     assert told == naive.brokers(cluster, listener, controller)
@@ -89,7 +89,7 @@ def test_every_topic_is_reported_as_the_model_has_it(
 @given(clusters(), st.lists(st.sampled_from([*TOPIC_NAMES, "nowhere", "not legal"])))
 def test_named_topics_are_those_of_the_whole_answer(cluster: Cluster, names: list[str]) -> None:
     image = cluster.image()
-    whole = {t.name: t for t in answer_metadata(image, ALL, at_broker(), api_version=NEWEST).topics}
+    whole = {t.name: t for t in metadata_response(image, ALL, at_broker(), api_version=NEWEST).topics}
     answer = ask(cluster, *names)
     assert [topic.name for topic in answer.topics] == list(dict.fromkeys(names))
     for topic in answer.topics:
@@ -106,7 +106,7 @@ def test_named_topics_are_those_of_the_whole_answer(cluster: Cluster, names: lis
 @given(clusters(), st.sampled_from([0, 1, 4, 8, 9, 10, 12, NEWEST]))
 def test_every_version_can_carry_the_answer(cluster: Cluster, version: int) -> None:
     request = MetadataRequest(topics=() if version == 0 else None)
-    answer = answer_metadata(cluster.image(), request, at_broker(), api_version=version)
+    answer = metadata_response(cluster.image(), request, at_broker(), api_version=version)
     data = encode_response(MetadataRequest.api_key, version, 1, answer)
     read = decode_response(MetadataRequest.api_key, version, data[4:])
     assert [(t.name, len(t.partitions)) for t in read.topics] == [
@@ -119,11 +119,11 @@ def test_topics_are_found_by_id_since_version_12() -> None:
     request = MetadataRequest(
         topics=(MetadataRequestTopic(topic_id=known), MetadataRequestTopic(topic_id=unknown))
     )
-    found, missing = answer_metadata(image, request, at_broker(), api_version=12).topics
+    found, missing = metadata_response(image, request, at_broker(), api_version=12).topics
     assert (found.name, found.error_code) == ("a", ErrorCode.none)
     assert (missing.name, missing.topic_id, missing.error_code) == (None, unknown, ErrorCode.unknown_topic_id)
     with pytest.raises(RequestRejected, match="by id") as refusal:
-        answer_metadata(image, request, at_broker(), api_version=11)
+        metadata_response(image, request, at_broker(), api_version=11)
     assert refusal.value.code is ErrorCode.invalid_request
 
 
@@ -170,7 +170,7 @@ def test_an_active_controller_that_is_not_registered_yet_is_found_where_the_quor
 
 def test_operations_are_reported_only_if_asked_for() -> None:
     image = TWO.image()
-    silent = answer_metadata(image, ALL, at_broker(), api_version=NEWEST)
+    silent = metadata_response(image, ALL, at_broker(), api_version=NEWEST)
     assert {
         silent.cluster_authorized_operations,
         *(t.topic_authorized_operations for t in silent.topics),
@@ -178,7 +178,7 @@ def test_operations_are_reported_only_if_asked_for() -> None:
     asked = attrs.evolve(
         ALL, include_topic_authorized_operations=True, include_cluster_authorized_operations=True
     )
-    told = answer_metadata(image, asked, at_broker(), api_version=8)
+    told = metadata_response(image, asked, at_broker(), api_version=8)
     # What Kafka without an authorizer answers.
     assert told.cluster_authorized_operations == 8096
     assert {topic.topic_authorized_operations for topic in told.topics} == {3576}

@@ -14,7 +14,7 @@ from quorate.metadata.protocol.raft import (
     Listener,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
-from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus, answer_describe_quorum
+from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus, describe_quorum_response
 
 DISK = uuid.UUID(int=77)
 STATUS = QuorumStatus(
@@ -47,7 +47,7 @@ def request(*places: tuple[str, int]) -> DescribeQuorumRequest:
 
 
 def test_the_leader_tells_what_it_knows() -> None:
-    answer = answer_describe_quorum(STATUS, request((METADATA_TOPIC, 0)))
+    answer = describe_quorum_response(STATUS, request((METADATA_TOPIC, 0)))
     data = encode_response(DescribeQuorumRequest.api_key, 2, 1, answer)
     assert decode_response(DescribeQuorumRequest.api_key, 2, data[4:]) == answer
     (topic,) = answer.topics
@@ -78,7 +78,7 @@ def test_the_leader_tells_what_it_knows() -> None:
 
 
 def test_a_high_watermark_that_is_not_known_yet_is_minus_one() -> None:
-    answer = answer_describe_quorum(attrs.evolve(STATUS, high_watermark=None), request((METADATA_TOPIC, 0)))
+    answer = describe_quorum_response(attrs.evolve(STATUS, high_watermark=None), request((METADATA_TOPIC, 0)))
     assert answer.topics[0].partitions[0].high_watermark == -1
 
 
@@ -86,7 +86,7 @@ def test_who_does_not_lead_says_so() -> None:
     status = attrs.evolve(
         STATUS, leads=False, leader_id=NodeId(-1), observers=(), remarks=("Controller 1 takes no part.",)
     )
-    answer = answer_describe_quorum(status, request((METADATA_TOPIC, 0)))
+    answer = describe_quorum_response(status, request((METADATA_TOPIC, 0)))
     partition = answer.topics[0].partitions[0]
 
     assert answer.error_code is ErrorCode.not_leader_or_follower
@@ -99,6 +99,6 @@ def test_who_does_not_lead_says_so() -> None:
 
 def test_no_other_partition_has_a_quorum() -> None:
     for places in ([("t", 0)], [(METADATA_TOPIC, 1)], [(METADATA_TOPIC, 0), ("t", 0)]):
-        answer = answer_describe_quorum(STATUS, request(*places))
+        answer = describe_quorum_response(STATUS, request(*places))
         told = [(t.topic_name, p.partition_index, p.error_code) for t in answer.topics for p in t.partitions]
         assert told == [(name, index, ErrorCode.unknown_topic_or_partition) for name, index in places]

@@ -6,8 +6,8 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsTopics,
 )
-from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
-from quorate.metadata.server.queries.service import SAME_EVERYWHERE
+from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
+from quorate.metadata.server.queries.reassignments import partition_reassignments_response
 from tests.controller.cluster_state import ClusterState
 
 
@@ -28,7 +28,7 @@ def asked(cluster: ClusterState, *wanted: tuple[str, tuple[int, ...]] | None) ->
         ListPartitionReassignmentsTopics(name=one[0], partition_indexes=one[1]) for one in wanted if one
     )
     request = ListPartitionReassignmentsRequest(topics=None if wanted == (None,) else topics)
-    found = answer_partition_reassignments(cluster.image, request).topics
+    found = partition_reassignments_response(cluster.image, request).topics
     return [(topic.name, [one.partition_index for one in topic.partitions]) for topic in found]
 
 

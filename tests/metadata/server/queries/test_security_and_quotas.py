@@ -9,8 +9,8 @@ from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRe
 from quorate.metadata.protocol.quotas import ComponentData, DescribeClientQuotasRequest
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, UserScramCredentialRecord
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
-from quorate.metadata.server.queries.credentials import answer_user_scram_credentials
-from quorate.metadata.server.queries.quotas import answer_client_quotas
+from quorate.metadata.server.queries.credentials import user_scram_credentials_response
+from quorate.metadata.server.queries.quotas import client_quotas_response
 
 EXACT, DEFAULT, SPECIFIED = 0, 1, 2
 Parts = tuple[tuple[str, str | None], ...]
@@ -49,7 +49,7 @@ def asked(image: MetadataImage, *components: tuple[str, int, str | None], strict
         components=tuple(ComponentData(entity_type=t, match_type=m, match=n) for t, m, n in components),
         strict=strict,
     )
-    entries = answer_client_quotas(image, request).entries or ()
+    entries = client_quotas_response(image, request).entries or ()
     for entry in entries:
         assert len(entry.values) == 1
     return {tuple((part.entity_type, part.entity_name) for part in entry.entity) for entry in entries}
@@ -111,7 +111,7 @@ def test_questions_that_mean_nothing(
 
 @pytest.mark.parametrize("users", [None, ()])
 def test_nobody_named_means_every_user(image: MetadataImage, users: tuple[UserName, ...] | None) -> None:
-    found = answer_user_scram_credentials(image, DescribeUserScramCredentialsRequest(users=users)).results
+    found = user_scram_credentials_response(image, DescribeUserScramCredentialsRequest(users=users)).results
 
     assert [(r.user, [(c.mechanism, c.iterations) for c in r.credential_infos]) for r in found] == [
         ("alice", [(SCRAM_SHA_256, 4097), (SCRAM_SHA_512, 4098)]),
@@ -123,7 +123,7 @@ def test_nobody_named_means_every_user(image: MetadataImage, users: tuple[UserNa
 def test_each_user_is_answered_by_itself(image: MetadataImage) -> None:
     users = tuple(UserName(name=name) for name in ("nobody", "bob", "alice", "alice"))
 
-    found = answer_user_scram_credentials(image, DescribeUserScramCredentialsRequest(users=users)).results
+    found = user_scram_credentials_response(image, DescribeUserScramCredentialsRequest(users=users)).results
 
     assert {result.user: result.error_code for result in found} == {
         "nobody": ErrorCode.resource_not_found,

@@ -9,7 +9,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.security.credentials import token_hmac
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest, TokenPrincipal
 from quorate.metadata.records import DelegationTokenRecord
-from quorate.metadata.server.queries.tokens import answer_describe_tokens
+from quorate.metadata.server.queries.tokens import describe_tokens_response
 from tests.controller.cluster_state import permit_only
 
 SECRET = "secret"
@@ -45,7 +45,7 @@ def seen(
     everybody: bool = False,
 ) -> list[str]:
     named = tuple(TokenPrincipal(principal_type="User", principal_name=one) for one in owners)
-    response = answer_describe_tokens(
+    response = describe_tokens_response(
         image,
         DescribeDelegationTokenRequest(owners=None if everybody else named),
         principal=principal,
@@ -78,7 +78,7 @@ def test_rights_show_those_of_others(image: MetadataImage) -> None:
 
 
 def test_a_described_token_has_all_its_fields(image: MetadataImage) -> None:
-    response = answer_describe_tokens(
+    response = describe_tokens_response(
         image,
         DescribeDelegationTokenRequest(),
         principal="User:bob",

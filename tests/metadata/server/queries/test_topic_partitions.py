@@ -14,7 +14,10 @@ from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsResponse,
     TopicRequest,
 )
-from quorate.metadata.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE, answer_topic_partitions
+from quorate.metadata.server.queries.topic_partitions import (
+    MAX_PARTITIONS_PER_PAGE,
+    topic_partitions_response,
+)
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.metadata.server.queries import naive
 from tests.metadata.server.queries.small_clusters import (
@@ -35,7 +38,7 @@ ALL = DescribeTopicPartitionsRequest()
 
 
 def page(cluster: Cluster, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
-    return answer_topic_partitions(cluster.image(), request, AT)
+    return topic_partitions_response(cluster.image(), request, AT)
 
 
 def places(response: DescribeTopicPartitionsResponse) -> list[tuple[str | None, int]]:
@@ -46,9 +49,9 @@ def read_all(
     image: MetadataImage, request: DescribeTopicPartitionsRequest
 ) -> list[DescribeTopicPartitionsResponse]:
     """Follows the cursor to the end."""
-    pages = [answer_topic_partitions(image, request, AT)]
+    pages = [topic_partitions_response(image, request, AT)]
     while (cursor := pages[-1].next_cursor) is not None:
-        pages.append(answer_topic_partitions(image, attrs.evolve(request, cursor=cursor), AT))
+        pages.append(topic_partitions_response(image, attrs.evolve(request, cursor=cursor), AT))
     return pages
 
 

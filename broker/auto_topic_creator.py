@@ -11,13 +11,13 @@ from typing import Any, Final
 import structlog
 
 from quorate.broker.config import BrokerConfig
-from quorate.broker.forwarder import Relay
+from quorate.broker.forwarder import Forwarder
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.table import decode_response, encode_request
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 
-MAX_UNDER_WAY: Final = 100
+MAX_IN_FLIGHT_TOPICS: Final = 100
 """Further topics are not created now; their clients retry."""
 _TIMEOUT_MS: Final = 30_000
 _VERSION: Final = 5
@@ -29,21 +29,21 @@ _SUCCESS: Final = frozenset({ErrorCode.none, ErrorCode.topic_already_exists})
 _log = structlog.get_logger("broker")
 
 
-class TopicMaker:
-    """Creates topics on demand, through the relay."""
+class AutoTopicCreator:
+    """Creates topics on demand, through the forwarder."""
 
-    def __init__(self, config: BrokerConfig, relay: Relay) -> None:
+    def __init__(self, config: BrokerConfig, forwarder: Forwarder) -> None:
         said = config.static
         self._partitions = config.num_partitions if "num.partitions" in said else _AS_CONTROLLERS_SAY
         self._replication_factor = (
             config.default_replication_factor if "default.replication.factor" in said else _AS_CONTROLLERS_SAY
         )
-        self._relay = relay
+        self._forwarder = forwarder
         self._under_way: set[str] = set()
 
     def make(self, name: str, asked_by: Call) -> None:
         """Sends CreateTopics for the topic, unless one is in flight."""
-        if name in self._under_way or len(self._under_way) >= MAX_UNDER_WAY:
+        if name in self._under_way or len(self._under_way) >= MAX_IN_FLIGHT_TOPICS:
             return
         self._under_way.add(name)
         topic = CreatableTopic(
@@ -51,7 +51,7 @@ class TopicMaker:
         )
         request = CreateTopicsRequest(topics=(topic,), timeout_ms=_TIMEOUT_MS)
         frame = encode_request(request, _VERSION, 0, asked_by.client_id)[_LENGTH_BYTES:]
-        self._relay.forward(
+        self._forwarder.forward(
             Call(
                 _Outcome(name, self._under_way),
                 frame,

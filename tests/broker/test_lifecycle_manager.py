@@ -8,8 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.broker.heartbeat import BrokerLife
 from quorate.broker.lifecycle import BrokerState, LifecycleSettings
+from quorate.broker.lifecycle_manager import LifecycleManager
 from quorate.broker.loader import Cause, Publication
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
@@ -48,9 +48,9 @@ def wire() -> Wire:
 
 
 @pytest.fixture
-async def life(wire: Wire, nursery: trio.Nursery) -> BrokerLife:
+async def life(wire: Wire, nursery: trio.Nursery) -> LifecycleManager:
     """Started, and has met no controller yet."""
-    life = BrokerLife(IDENTITY, LifecycleSettings(), wire, random.Random(1))
+    life = LifecycleManager(IDENTITY, LifecycleSettings(), wire, random.Random(1))
     nursery.start_soon(life.run)
     await trio.sleep(0.07)
     return life
@@ -80,7 +80,7 @@ def beat(caught_up: bool = False, fenced: bool = True, stop: bool = False) -> Br
     return BrokerHeartbeatResponse(is_caught_up=caught_up, is_fenced=fenced, should_shut_down=stop)
 
 
-def running(life: BrokerLife, wire: Wire) -> None:
+def running(life: LifecycleManager, wire: Wire) -> None:
     """Takes it through the life of a healthy broker, up to the answer to its last heartbeat."""
     life.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
@@ -90,7 +90,7 @@ def running(life: BrokerLife, wire: Wire) -> None:
     assert life.state is BrokerState.RUNNING
 
 
-async def test_it_registers_as_who_it_is(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
+async def test_it_registers_as_who_it_is(life: LifecycleManager, wire: Wire, autojump_clock: Clock) -> None:
     assert wire.sent == []  # nobody to send to yet
     life.leader_changed(leader(1))
     sent = wire.take()
@@ -106,7 +106,7 @@ async def test_it_registers_as_who_it_is(life: BrokerLife, wire: Wire, autojump_
     )
 
 
-async def test_a_healthy_life(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
+async def test_a_healthy_life(life: LifecycleManager, wire: Wire, autojump_clock: Clock) -> None:
     life.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
     first = wire.take()
@@ -129,7 +129,7 @@ async def test_a_healthy_life(life: BrokerLife, wire: Wire, autojump_clock: Cloc
 
 
 async def test_without_a_controller_it_waits_for_one(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     await trio.sleep(5)
     assert wire.sent == []
@@ -141,7 +141,7 @@ async def test_without_a_controller_it_waits_for_one(
 
 
 async def test_a_controller_that_leads_no_more_is_left_alone(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     running(life, wire)
     life.leader_changed(leader(None, epoch=2))
@@ -150,7 +150,7 @@ async def test_a_controller_that_leads_no_more_is_left_alone(
 
 
 async def test_a_refusal_and_a_broken_connection_are_tried_again_elsewhere(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     life.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(error_code=ErrorCode.not_controller))
@@ -164,7 +164,7 @@ async def test_a_refusal_and_a_broken_connection_are_tried_again_elsewhere(
 
 
 async def test_a_controller_that_refuses_connections_at_once_does_no_harm(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     wire.refuses = True
     life.leader_changed(leader(1))
@@ -175,7 +175,7 @@ async def test_a_controller_that_refuses_connections_at_once_does_no_harm(
 
 
 async def test_another_brokers_leave_is_acknowledged_at_once(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     running(life, wire)
     for broker_id, beats in ((BROKER, []), (NodeId(6), [20])):
@@ -190,7 +190,7 @@ async def test_another_brokers_leave_is_acknowledged_at_once(
 
 
 async def test_it_leaves_when_the_controller_lets_it(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     running(life, wire)
     wire.sent.clear()
@@ -204,7 +204,9 @@ async def test_it_leaves_when_the_controller_lets_it(
     assert life.ending.clean
 
 
-async def test_it_leaves_at_once_on_request(life: BrokerLife, wire: Wire, autojump_clock: Clock) -> None:
+async def test_it_leaves_at_once_on_request(
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+) -> None:
     running(life, wire)
     life.shut_down(at_once=True)
     assert life.ending is not None
@@ -212,7 +214,7 @@ async def test_it_leaves_at_once_on_request(life: BrokerLife, wire: Wire, autoju
 
 
 async def test_it_gives_up_when_nobody_registers_it(
-    life: BrokerLife, wire: Wire, autojump_clock: Clock
+    life: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     with trio.fail_after(61):
         await life.ended.wait()
@@ -225,17 +227,17 @@ async def test_it_gives_up_when_nobody_registers_it(
 
 
 @pytest.fixture
-async def without_log(wire: Wire, nursery: trio.Nursery) -> BrokerLife:
+async def without_log(wire: Wire, nursery: trio.Nursery) -> LifecycleManager:
     """A life that knows only what controllers answer."""
     identity = attrs.evolve(IDENTITY, is_migrating_zk_broker=True)
-    life = BrokerLife(identity, LifecycleSettings(), wire, random.Random(1), follows_log=False)
+    life = LifecycleManager(identity, LifecycleSettings(), wire, random.Random(1), follows_log=False)
     nursery.start_soon(life.run)
     await trio.sleep(0.07)
     return life
 
 
 async def test_without_a_log_it_is_caught_up_as_soon_as_it_is_registered(
-    without_log: BrokerLife, wire: Wire, autojump_clock: Clock
+    without_log: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     without_log.leader_changed(leader(1))
     asks = wire.take()
@@ -252,7 +254,7 @@ async def test_without_a_log_it_is_caught_up_as_soon_as_it_is_registered(
 
 
 async def test_without_a_log_a_registration_that_is_gone_shows_in_the_answer_to_a_heartbeat(
-    without_log: BrokerLife, wire: Wire, autojump_clock: Clock
+    without_log: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     without_log.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))

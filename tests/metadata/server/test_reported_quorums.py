@@ -13,7 +13,7 @@ from quorate.metadata.protocol.raft import (
     DescribeQuorumResponsePartitionData,
     DescribeQuorumResponseTopicData,
 )
-from quorate.metadata.server.one_quorum import objection, quorums
+from quorate.metadata.server.reported_quorums import describe_conflict, group_by_quorum
 
 
 def says(leader: int, epoch: int, *voters: str, leads: bool = True) -> DescribeQuorumResponse:
@@ -61,14 +61,16 @@ def follows(leader: int, epoch: int, *voters: str) -> DescribeQuorumResponse:
 )
 def test_how_many_quorums_servers_are_of(answers: list[DescribeQuorumResponse], count: int) -> None:
     for order in (answers, answers[::-1]):
-        found = quorums({Address("host", port): answer for port, answer in enumerate(order, 1)})
+        found = group_by_quorum({Address("host", port): answer for port, answer in enumerate(order, 1)})
         assert len(found) == count
-        assert (objection(found) is None) == (count < 2)
+        assert (describe_conflict(found) is None) == (count < 2)
 
 
 def test_each_quorum_is_named_with_its_servers() -> None:
     answers = [follows(1, 4, "1", "2"), says(1, 4, "1", "2"), says(3, 4, "3")]
-    assert objection(quorums({Address("host", port): answer for port, answer in enumerate(answers, 1)})) == (
+    assert describe_conflict(
+        group_by_quorum({Address("host", port): answer for port, answer in enumerate(answers, 1)})
+    ) == (
         "these servers are of 2 quorums, which know nothing of each other:\n"
         "host:2, host:1: controller 1 leads epoch 4; voters: 1, 2\n"
         "host:3: controller 3 leads epoch 4; voters: 3"

@@ -28,7 +28,7 @@ DESCRIBE_QUORUM: Final = DescribeQuorumRequest(
         ),
     )
 )
-WAY_OUT: Final = (
+SEVERAL_QUORUMS_REMEDY: Final = (
     "keep one of them. On every controller of the others: stop it, move its metadata.log.dir away, format it with "
     "--no-initial-controllers, start it, and give it a vote with `quorate quorum add-controller`. What was written to "
     "the others is not in the one that you keep"
@@ -36,7 +36,7 @@ WAY_OUT: Final = (
 
 
 @attrs.frozen(kw_only=True)
-class Quorum:
+class ReportedQuorum:
     """One quorum, as a server of it sees it."""
 
     leads: bool
@@ -46,7 +46,7 @@ class Quorum:
     voters: frozenset[ReplicaKey]
 
     @classmethod
-    def said_in(cls, answer: DescribeQuorumResponse) -> "Quorum | None":
+    def from_response(cls, answer: DescribeQuorumResponse) -> "ReportedQuorum | None":
         """None: the server knows of no leader, or does not say."""
         if not answer.topics or not answer.topics[0].partitions:
             return None
@@ -66,7 +66,7 @@ class Quorum:
             ),
         )
 
-    def may_be(self, other: "Quorum") -> bool:
+    def may_be(self, other: "ReportedQuorum") -> bool:
         """Whether both can be the same one. An epoch has one leader; voters change one by one."""
         if self.epoch == other.epoch and self.leader_id != other.leader_id:
             return False
@@ -81,10 +81,12 @@ class Quorum:
         return f"controller {self.leader_id} leads epoch {self.epoch}; voters: {voters}"
 
 
-def quorums(answers: Mapping[Address, DescribeQuorumResponse]) -> dict[Quorum, tuple[Address, ...]]:
+def group_by_quorum(
+    answers: Mapping[Address, DescribeQuorumResponse],
+) -> dict[ReportedQuorum, tuple[Address, ...]]:
     """The quorums that the servers are of, each with its servers. More than one: they do not belong together."""
-    said = [(address, Quorum.said_in(answer)) for address, answer in answers.items()]
-    found: dict[Quorum, tuple[Address, ...]] = {}
+    said = [(address, ReportedQuorum.from_response(answer)) for address, answer in answers.items()]
+    found: dict[ReportedQuorum, tuple[Address, ...]] = {}
     # Leaders first: they know best, and the others only have to fit one of them.
     for address, quorum in sorted(said, key=lambda one: one[1] is None or not one[1].leads):
         if quorum is not None:
@@ -93,7 +95,7 @@ def quorums(answers: Mapping[Address, DescribeQuorumResponse]) -> dict[Quorum, t
     return found
 
 
-def objection(found: Mapping[Quorum, tuple[Address, ...]]) -> str | None:
+def describe_conflict(found: Mapping[ReportedQuorum, tuple[Address, ...]]) -> str | None:
     """What is wrong with servers of several quorums, a line for each; None: they are of one."""
     if len(found) < 2:
         return None

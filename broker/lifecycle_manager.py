@@ -19,10 +19,10 @@ from quorate.broker.lifecycle import (
     Effect,
     Entered,
     Event,
-    HeartbeatAnswered,
+    HeartbeatAccepted,
     LifecycleSettings,
     Note,
-    OtherLeaves,
+    OtherBrokerStopping,
     Published,
     RecoveryFinished,
     Registered,
@@ -36,7 +36,7 @@ from quorate.broker.lifecycle import (
     TimePassed,
 )
 from quorate.broker.loader import Cause, Publication
-from quorate.broker.step_driver import Driver
+from quorate.broker.step_driver import StepDriver
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset
 from quorate.metadata.network.connection import Failure
@@ -46,11 +46,11 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 _log = structlog.get_logger("broker")
 
 
-NOTHING_TO_READ: Final = Offset(2**62)
+ALWAYS_CAUGHT_UP: Final = Offset(2**62)
 """The metadata offset in heartbeats of a broker that does not follow the log: it counts as caught up."""
 
 
-class BrokerLife:
+class LifecycleManager:
     """Runs a broker's lifecycle. `run` starts it; `ended` is set when the process must stop."""
 
     def __init__(
@@ -72,7 +72,7 @@ class BrokerLife:
         self._sender = sender
         self._controller: Endpoint | None = None
         self._lifecycle = BrokerLifecycle(settings, incarnation_id=identity.incarnation_id, rng=rng)
-        self._driver: Driver[Event, Effect] = Driver(
+        self._driver: StepDriver[Event, Effect] = StepDriver(
             step=self._lifecycle.step,
             next_deadline=self._lifecycle.next_deadline,
             carry_out=self._carry_out,
@@ -103,7 +103,7 @@ class BrokerLife:
         )
         self._driver.take(Published(Offset(publication.image.offset), registration))
         if self._sees_another_leave(publication):
-            self._driver.take(OtherLeaves())
+            self._driver.take(OtherBrokerStopping())
         if not self._recovered:
             # This broker stores no topic data, so the first image completes its recovery.
             self._recovered = True
@@ -179,10 +179,10 @@ class BrokerLife:
         if isinstance(reply, Failure):
             return
         if reply.error_code is ErrorCode.stale_broker_epoch:
-            self._driver.take(Published(NOTHING_TO_READ, None))
+            self._driver.take(Published(ALWAYS_CAUGHT_UP, None))
         elif isinstance(reply, brokers.BrokerRegistrationResponse) and reply.error_code is ErrorCode.none:
             mine = SeenRegistration(self._identity.incarnation_id, reply.broker_epoch, fenced=True)
-            self._driver.take(Published(NOTHING_TO_READ, mine))
+            self._driver.take(Published(ALWAYS_CAUGHT_UP, mine))
             self._driver.take(RecoveryFinished())
 
 
@@ -191,7 +191,7 @@ def _registered(attempt: int, answer: brokers.BrokerRegistrationResponse) -> Eve
 
 
 def _heard(attempt: int, answer: brokers.BrokerHeartbeatResponse) -> Event:
-    return HeartbeatAnswered(
+    return HeartbeatAccepted(
         attempt=attempt,
         is_caught_up=answer.is_caught_up,
         is_fenced=answer.is_fenced,

@@ -29,11 +29,11 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsTopics,
 )
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, SLOW_RESOURCES, cost_of
-from quorate.metadata.server.queries.large_queries import (
-    MAX_KEPT_ANSWERS,
-    MAX_KEPT_BYTES,
+from quorate.metadata.server.queries.read_scheduler import (
+    MAX_CACHED_BYTES,
+    MAX_CACHED_RESPONSES,
     MAX_WAITING,
-    SlowReads,
+    ReadScheduler,
     Sources,
     sources_of,
 )
@@ -112,13 +112,13 @@ def test_reassignments_are_slow_by_the_partitions_that_are_looked_at(more: int) 
 
 
 @pytest.fixture
-async def reads(nursery: trio.Nursery) -> SlowReads:
-    reads = SlowReads()
+async def reads(nursery: trio.Nursery) -> ReadScheduler:
+    reads = ReadScheduler()
     nursery.start_soon(reads.run)
     return reads
 
 
-async def test_the_loop_goes_on_while_a_thread_works(reads: SlowReads) -> None:
+async def test_the_loop_goes_on_while_a_thread_works(reads: ReadScheduler) -> None:
     answers, may_end = Answers(), threading.Event()
     arrived = answers.arrived
 
@@ -143,7 +143,7 @@ def raising(error: Exception) -> Callable[[], Any]:
     return work
 
 
-async def test_a_refusal_is_an_answer(reads: SlowReads) -> None:
+async def test_a_refusal_is_an_answer(reads: ReadScheduler) -> None:
     answers = Answers()
     arrived = answers.arrived
     reads.answer(answers.call(), raising(RequestRejected(ErrorCode.invalid_request, "no")))
@@ -153,7 +153,7 @@ async def test_a_refusal_is_an_answer(reads: SlowReads) -> None:
     assert reads.faults == 0
 
 
-async def test_an_internal_error_is_answered_and_logged(reads: SlowReads) -> None:
+async def test_an_internal_error_is_answered_and_logged(reads: ReadScheduler) -> None:
     answers = Answers()
     arrived = answers.arrived
     with structlog.testing.capture_logs() as logs, trio.fail_after(20):
@@ -164,7 +164,7 @@ async def test_an_internal_error_is_answered_and_logged(reads: SlowReads) -> Non
     assert reads.faults == 1
 
 
-async def test_who_has_gone_is_not_worked_for(reads: SlowReads) -> None:
+async def test_who_has_gone_is_not_worked_for(reads: ReadScheduler) -> None:
     answers, worked = Answers(), []
     call = answers.call()
     reads.answer(call, lambda: worked.append(1))
@@ -173,7 +173,7 @@ async def test_who_has_gone_is_not_worked_for(reads: SlowReads) -> None:
     assert (answers.values, worked) == ([], [])
 
 
-async def test_an_answer_that_cannot_be_written_is_a_bug_too(reads: SlowReads) -> None:
+async def test_an_answer_that_cannot_be_written_is_a_bug_too(reads: ReadScheduler) -> None:
     answers = Answers()
     with structlog.testing.capture_logs(), trio.fail_after(20):
         arrived = answers.arrived
@@ -186,7 +186,7 @@ async def test_an_answer_that_cannot_be_written_is_a_bug_too(reads: SlowReads) -
 class Asker:
     """Asks again and again; each answer that is worked out has another number."""
 
-    def __init__(self, reads: SlowReads) -> None:
+    def __init__(self, reads: ReadScheduler) -> None:
         self._reads = reads
         self._answers = Answers()
         self._numbers = itertools.count(1)
@@ -211,7 +211,7 @@ class Asker:
         return number
 
 
-async def test_the_same_question_of_the_same_image_is_worked_out_once(reads: SlowReads) -> None:
+async def test_the_same_question_of_the_same_image_is_worked_out_once(reads: ReadScheduler) -> None:
     asker = Asker(reads)
     image = LARGE.image()
     here = sources_of(ALL, image, "here")
@@ -231,7 +231,7 @@ async def test_the_same_question_of_the_same_image_is_worked_out_once(reads: Slo
     assert await asker.told(None) == 7
 
 
-async def test_refusals_and_bugs_are_not_reported_again(reads: SlowReads) -> None:
+async def test_refusals_and_bugs_are_not_reported_again(reads: ReadScheduler) -> None:
     asker = Asker(reads)
     here = sources_of(ALL, LARGE.image(), "here")
     with structlog.testing.capture_logs():
@@ -240,11 +240,11 @@ async def test_refusals_and_bugs_are_not_reported_again(reads: SlowReads) -> Non
     assert await asker.told(here) == 1
 
 
-async def test_kept_answers_do_not_grow_without_bound(reads: SlowReads) -> None:
+async def test_kept_answers_do_not_grow_without_bound(reads: ReadScheduler) -> None:
     asker = Asker(reads)
     image = LARGE.image()
 
-    brokers = MAX_KEPT_BYTES // 30_100 // 3
+    brokers = MAX_CACHED_BYTES // 30_100 // 3
 
     def large() -> MetadataResponse:
         node = MetadataResponseBroker(node_id=1, host="h" * 30_000, port=1)
@@ -260,16 +260,16 @@ async def test_kept_answers_do_not_grow_without_bound(reads: SlowReads) -> None:
     assert await asker.told(at(1), large) == 5
 
 
-async def test_the_cache_keeps_a_limited_number_of_small_answers(reads: SlowReads) -> None:
+async def test_the_cache_keeps_a_limited_number_of_small_answers(reads: ReadScheduler) -> None:
     asker, image = Asker(reads), LARGE.image()
-    for place in range(MAX_KEPT_ANSWERS + 1):
+    for place in range(MAX_CACHED_RESPONSES + 1):
         await asker.told(sources_of(ALL, image, place))
 
     assert await asker.told(sources_of(ALL, image, 1)) == 2
-    assert await asker.told(sources_of(ALL, image, 0)) == MAX_KEPT_ANSWERS + 2
+    assert await asker.told(sources_of(ALL, image, 0)) == MAX_CACHED_RESPONSES + 2
 
 
-async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: SlowReads) -> None:
+async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: ReadScheduler) -> None:
     answers, image = Answers(), LARGE.image()
     call, arrived = answers.call(asking_for("large")), answers.arrived
     alive = [weakref.ref(call.request), weakref.ref(image.topics)]
@@ -284,7 +284,7 @@ async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: Sl
 
 
 async def test_beyond_the_limit_reads_are_refused_early() -> None:
-    reads = SlowReads()  # nobody works
+    reads = ReadScheduler()  # nobody works
     answers = Answers()
     for _ in range(MAX_WAITING):
         reads.answer(answers.call(), MetadataResponse)
@@ -293,7 +293,7 @@ async def test_beyond_the_limit_reads_are_refused_early() -> None:
     assert [value.error_code for value in answers.values] == [ErrorCode.request_timed_out]
 
 
-async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads: SlowReads) -> None:
+async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads: ReadScheduler) -> None:
     answers = Answers()
     calls = [answers.call() for _ in range(10)]
     for call in calls:

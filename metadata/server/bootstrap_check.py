@@ -16,7 +16,12 @@ from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.config.node import NodeConfig
-from quorate.metadata.server.one_quorum import DESCRIBE_QUORUM, WAY_OUT, objection, quorums
+from quorate.metadata.server.reported_quorums import (
+    DESCRIBE_QUORUM,
+    SEVERAL_QUORUMS_REMEDY,
+    describe_conflict,
+    group_by_quorum,
+)
 
 _LOOK_AGAIN_S: Final = 1.0
 
@@ -28,16 +33,18 @@ class HearsOfLeaders(Protocol):
     def leader(self) -> LeaderAndEpoch: ...
 
 
-async def tell_of_other_quorums(config: NodeConfig, login: ClientSecurity, quorum: HearsOfLeaders) -> None:
+async def warn_of_other_quorums(config: NodeConfig, login: ClientSecurity, quorum: HearsOfLeaders) -> None:
     """Asks once, as soon as there is a leader, and warns in the log."""
     while quorum.leader.leader_id is None:  # noqa: ASYNC110 - there is no event for a new leader
         await trio.sleep(_LOOK_AGAIN_S)
-    why = await objection_to(config, login)
+    why = await check_bootstrap_servers(config, login)
     if why is not None:
-        _log.warning("the bootstrap servers are of several quorums", why=why, what_to_do=WAY_OUT)
+        _log.warning(
+            "the bootstrap servers are of several quorums", why=why, what_to_do=SEVERAL_QUORUMS_REMEDY
+        )
 
 
-async def objection_to(config: NodeConfig, login: ClientSecurity) -> str | None:
+async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> str | None:
     """Asks each server once, for one request timeout; None: they are of one quorum, or do not say."""
     servers = config.bootstrap_servers
     if len(servers) < 2:
@@ -57,4 +64,4 @@ async def objection_to(config: NodeConfig, login: ClientSecurity) -> str | None:
         for address in servers:
             nursery.start_soon(ask, client, address)
     in_order = {address: answers[address] for address in servers if address in answers}
-    return objection(quorums(in_order))
+    return describe_conflict(group_by_quorum(in_order))

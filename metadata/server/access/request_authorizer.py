@@ -60,7 +60,7 @@ class RequestAuthorizer:
         """Whether an authorizer is configured."""
         return self._authorizer is not None
 
-    def admits(self, call: Call) -> bool:
+    def authorize(self, call: Call) -> bool:
         """Whether the call may go on; if not, it has been refused."""
         if self._authorizer is None:
             if call.api_key not in _ABOUT_ACLS:
@@ -86,7 +86,7 @@ class RequestAuthorizer:
             return permit_everything
         return _Rights(self._authorizer, self._image, call)
 
-    def sees(self, call: Call) -> Hashable:
+    def cache_key(self, call: Call) -> Hashable:
         """What the answer to a read depends on besides the image: whom it is for, and whether ACLs count yet. The same
         for all without an authorizer."""
         if self._authorizer is None:

@@ -42,9 +42,9 @@ MAX_COST_PER_TURN: Final = 3 * SLOW_PARTITIONS
 _COST_OF_ANY_READ: Final = 5
 MAX_WAITING: Final = 100
 """Further slow reads are refused; each answer may be a hundred megabytes."""
-MAX_KEPT_BYTES: Final = 32 * 1024 * 1024
+MAX_CACHED_BYTES: Final = 32 * 1024 * 1024
 """Of cached responses and their keys."""
-MAX_KEPT_ANSWERS: Final = 64
+MAX_CACHED_RESPONSES: Final = 64
 
 _log = structlog.get_logger(__name__)
 
@@ -138,15 +138,15 @@ class _Kept:
             return
         self._entries = {old: one for old, one in self._entries.items() if old != key and not one.is_stale}
         size_bytes = len(data) + len(repr(key))
-        if size_bytes > MAX_KEPT_BYTES:
+        if size_bytes > MAX_CACHED_BYTES:
             return
         parts = tuple(map(weakref.ref, question.parts))
         self._entries[key] = _Entry(parts, data, size_bytes)
-        while len(self._entries) > MAX_KEPT_ANSWERS or self.size_bytes > MAX_KEPT_BYTES:
+        while len(self._entries) > MAX_CACHED_RESPONSES or self.size_bytes > MAX_CACHED_BYTES:
             del self._entries[next(iter(self._entries))]
 
 
-class SlowReads:
+class ReadScheduler:
     """`run` works; `answer` only queues."""
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The gate, API by API from the request table: who gets past it, at a broker and at a controller."""
+"""The authorizer, API by API from the request table: who gets past it, at a broker and at a controller."""
 
 from collections.abc import Iterable
 from functools import cache
@@ -16,8 +16,8 @@ from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, holds_error
-from quorate.metadata.server.access.authorization import RequestAuthorizer
 from quorate.metadata.server.access.authorizer import Authorizer
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster
 from tests.metadata.protocol.messages import values
 
@@ -86,7 +86,7 @@ def image(rights: Iterable[Right], permission: Permission = Permission.ALLOW) ->
     return delta.apply(Provenance(offset=0, epoch=1, append_time_ms=0))
 
 
-def gate(
+def request_authorizer(
     *rights: Right, at_controller: bool, authorizer: Authorizer | None = AUTHORIZER, loaded: bool = True
 ) -> RequestAuthorizer:
     published = image(rights) if loaded else None
@@ -106,7 +106,7 @@ def test_only_the_right_that_an_api_demands_lets_it_in(api: Any, at_controller: 
 
     for operation in ON_CLUSTER:
         one = asked(api)
-        admitted = gate(on_cluster(operation), at_controller=at_controller).admits(one.call)
+        admitted = request_authorizer(on_cluster(operation), at_controller=at_controller).authorize(one.call)
         assert admitted == (operation in lets_in), operation.name
         assert len(one.frames) == (0 if admitted else 1)
 
@@ -117,7 +117,7 @@ def test_an_unauthorized_request_is_denied_and_one_line_is_logged(api: Any, at_c
     needed = demanded(api, at_controller)
     one = asked(api, "User:ANONYMOUS")
     with capture_logs() as lines:
-        admitted = gate(at_controller=at_controller).admits(one.call)
+        admitted = request_authorizer(at_controller=at_controller).authorize(one.call)
 
     assert admitted == (needed is None)
     if needed is None:
@@ -145,7 +145,7 @@ def _has_no_code_of_its_own(answer: Any) -> bool:
 def test_super_users_get_in_before_anything_is_loaded(api: Any, at_controller: bool, loaded: bool) -> None:
     one = asked(api, NODE)
 
-    assert gate(at_controller=at_controller, loaded=loaded).admits(one.call)
+    assert request_authorizer(at_controller=at_controller, loaded=loaded).authorize(one.call)
     assert one.frames == []
 
 
@@ -153,23 +153,23 @@ def test_super_users_get_in_before_anything_is_loaded(api: Any, at_controller: b
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
 def test_nobody_else_does_whatever_the_settings(api: Any, at_controller: bool) -> None:
     lenient = Authorizer(super_users=frozenset({NODE}), allow_if_no_acl=True)
-    here = gate(at_controller=at_controller, authorizer=lenient, loaded=False)
+    here = request_authorizer(at_controller=at_controller, authorizer=lenient, loaded=False)
     one = asked(api)
 
-    assert here.admits(one.call) == (demanded(api, at_controller) is None)
+    assert here.authorize(one.call) == (demanded(api, at_controller) is None)
     assert not here.permits(one.call)(Operation.DESCRIBE, Resource.TOPIC, "t")
 
 
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
 def test_without_an_authorizer_everything_is_open_and_acls_mean_nothing(api: Any) -> None:
     one = asked(api)
-    here = gate(at_controller=True, authorizer=None)
+    here = request_authorizer(at_controller=True, authorizer=None)
 
     if "Acls" in api.name:
-        assert not here.admits(one.call)
+        assert not here.authorize(one.call)
         assert holds_error(one.answer, ErrorCode.security_disabled) or _has_no_code_of_its_own(one.answer)
     else:
-        assert here.admits(one.call)
+        assert here.authorize(one.call)
         assert here.permits(one.call) is permit_everything
 
 
@@ -178,7 +178,7 @@ def test_a_denial_outweighs_and_is_named_in_the_log() -> None:
     lenient = Authorizer(allow_if_no_acl=True)
     one = asked(APIS[EnvelopeRequest.api_key])
     with capture_logs() as lines:
-        assert not RequestAuthorizer(lenient, lambda: denying, at_controller=True).admits(one.call)
+        assert not RequestAuthorizer(lenient, lambda: denying, at_controller=True).authorize(one.call)
 
     assert one.answer.error_code is ErrorCode.cluster_authorization_failed
     assert "permission_type=2" in lines[0]["because"]
@@ -186,7 +186,7 @@ def test_a_denial_outweighs_and_is_named_in_the_log() -> None:
 
 def test_what_is_only_left_out_is_not_logged() -> None:
     one = asked(APIS[ApiVersionsRequest.api_key])
-    permits = gate(at_controller=True).permits(one.call)
+    permits = request_authorizer(at_controller=True).permits(one.call)
     with capture_logs() as lines:
         assert not permits(Operation.DESCRIBE, Resource.TOPIC, "t", log_if_denied=False)
         assert lines == []

@@ -20,31 +20,31 @@ from quorate.metadata.protocol.configs import ListConfigResourcesRequest
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
-from quorate.metadata.server.access.authorization import RequestAuthorizer
-from quorate.metadata.server.queries.acls import answer_describe_acls
-from quorate.metadata.server.queries.cluster import answer_describe_cluster
-from quorate.metadata.server.queries.config_resources import answer_list_config_resources
-from quorate.metadata.server.queries.configs import DescribingNode, answer_describe_configs
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.queries.acls import describe_acls_response
+from quorate.metadata.server.queries.cluster import describe_cluster_response
+from quorate.metadata.server.queries.config_resources import list_config_resources_response
+from quorate.metadata.server.queries.configs import DescribingNode, describe_configs_response
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
-from quorate.metadata.server.queries.credentials import answer_user_scram_credentials
-from quorate.metadata.server.queries.large_queries import SlowReads, sources_of
-from quorate.metadata.server.queries.metadata import answer_metadata, may_make, unknown_names
-from quorate.metadata.server.queries.quotas import answer_client_quotas
-from quorate.metadata.server.queries.reassignments import answer_partition_reassignments
-from quorate.metadata.server.queries.tokens import answer_describe_tokens
-from quorate.metadata.server.queries.topic_partitions import answer_topic_partitions
+from quorate.metadata.server.queries.credentials import user_scram_credentials_response
+from quorate.metadata.server.queries.metadata import may_create, metadata_response, unknown_names
+from quorate.metadata.server.queries.quotas import client_quotas_response
+from quorate.metadata.server.queries.read_scheduler import ReadScheduler, sources_of
+from quorate.metadata.server.queries.reassignments import partition_reassignments_response
+from quorate.metadata.server.queries.tokens import describe_tokens_response
+from quorate.metadata.server.queries.topic_partitions import topic_partitions_response
 from quorate.metadata.server.queries.viewpoint import Viewpoint
 
 SAME_EVERYWHERE: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
-    DescribeAclsRequest: answer_describe_acls,
-    DescribeClientQuotasRequest: answer_client_quotas,
-    DescribeUserScramCredentialsRequest: answer_user_scram_credentials,
-    ListPartitionReassignmentsRequest: answer_partition_reassignments,
-    ListConfigResourcesRequest: answer_list_config_resources,
+    DescribeAclsRequest: describe_acls_response,
+    DescribeClientQuotasRequest: client_quotas_response,
+    DescribeUserScramCredentialsRequest: user_scram_credentials_response,
+    ListPartitionReassignmentsRequest: partition_reassignments_response,
+    ListConfigResourcesRequest: list_config_resources_response,
 }
 """Responses that depend on the image only, not on the node or the client."""
 
-MAX_TOPICS_MADE: Final = 100
+MAX_AUTO_CREATED_TOPICS: Final = 100
 """For one Metadata request; its client asks again for the others."""
 
 Read = Callable[[Call, MetadataImage], Any]
@@ -52,25 +52,27 @@ Read = Callable[[Call, MetadataImage], Any]
 
 
 @attrs.frozen(kw_only=True)
-class Reader:
+class ReadContext:
     """Who answers."""
 
-    gate: RequestAuthorizer
+    authorizer: RequestAuthorizer
     viewpoint: Callable[[Call], Viewpoint]
     """Where a client stands."""
     describing: DescribingNode
     token_secret: str | None = attrs.field(repr=False)
-    makes_topics: bool = False
+    creates_topics: bool = False
     """Whether topics that are asked for and do not exist are made."""
 
 
 class ImageReads:
     """See the module's docstring."""
 
-    def __init__(self, reader: Reader, slow: SlowReads, more: Mapping[type, Read] | None = None) -> None:
+    def __init__(
+        self, reader: ReadContext, scheduler: ReadScheduler, more: Mapping[type, Read] | None = None
+    ) -> None:
         """`more`: what only this server answers."""
         self._reader = reader
-        self._slow = slow
+        self._scheduler = scheduler
         self._reads: Final[Mapping[type, Read]] = {
             cluster.MetadataRequest: self._metadata,
             cluster.DescribeClusterRequest: self._describe_cluster,
@@ -84,83 +86,87 @@ class ImageReads:
         """The requests that are answered here."""
 
     def answer(
-        self, call: Call, image: MetadataImage, make_topic: Callable[[str], None] | None = None
+        self, call: Call, image: MetadataImage, create_topic: Callable[[str], None] | None = None
     ) -> None:
-        """From one image; in a thread what would hold up elections and sessions.
+        """Responds from one image. A read that would delay elections and heartbeats runs in a thread.
 
-        `make_topic` is called for names that the call asks for, that are no topics yet, and that its client may create.
+        `create_topic` is called for each requested topic that does not exist and that the client may create.
         """
         request, reader = call.request, self._reader
         read = self._reads[type(request)]
         if (
-            make_topic is not None
+            create_topic is not None
             and isinstance(request, cluster.MetadataRequest)
-            and self._makes_topics(request)
+            and self._creates_topics(request)
         ):
-            self._make_topics(call, image, make_topic)
-        cost = cost_of(request, image, authorizes=reader.gate.authorizes)
+            self._create_topics(call, image, create_topic)
+        cost = cost_of(request, image, authorizes=reader.authorizer.authorizes)
         if cost > SLOW_PARTITIONS:
-            asked_from = (reader.viewpoint(call), reader.gate.sees(call), described_by(call))
-            self._slow.answer(call, lambda: read(call, image), sources_of(request, image, asked_from))
+            asked_from = (reader.viewpoint(call), reader.authorizer.cache_key(call), described_by(call))
+            self._scheduler.answer(call, lambda: read(call, image), sources_of(request, image, asked_from))
         else:
-            self._slow.answer_quick(call, lambda call: read(call, image), cost + call.elements)
+            self._scheduler.answer_quick(call, lambda call: read(call, image), cost + call.elements)
 
-    def _make_topics(self, call: Call, image: MetadataImage, make_topic: Callable[[str], None]) -> None:
+    def _create_topics(self, call: Call, image: MetadataImage, create_topic: Callable[[str], None]) -> None:
         def make_all(names: list[str]) -> None:
             for name in names:
-                make_topic(name)
+                create_topic(name)
 
-        find = partial(self._topics_to_make, call, image)
+        find = partial(self._topics_to_create, call, image)
         if call.uses_workers and call.elements > SLOW_PARTITIONS:
             Worker.DECODER.submit(find, make_all)  # the next large request waits for it, which bounds these
         else:
             make_all(find())
 
-    def _topics_to_make(self, call: Call, image: MetadataImage) -> list[str]:
-        permits = self._reader.gate.permits(call)
+    def _topics_to_create(self, call: Call, image: MetadataImage) -> list[str]:
+        permits = self._reader.authorizer.permits(call)
         names = unknown_names(image, call.request, permits)
-        allowed = (name for name in names if may_make(permits, name, log_if_denied=False))
-        return [*itertools.islice(allowed, MAX_TOPICS_MADE)]
+        allowed = (name for name in names if may_create(permits, name, log_if_denied=False))
+        return [*itertools.islice(allowed, MAX_AUTO_CREATED_TOPICS)]
 
-    def _makes_topics(self, request: cluster.MetadataRequest) -> bool:
-        return self._reader.makes_topics and request.allow_auto_topic_creation
+    def _creates_topics(self, request: cluster.MetadataRequest) -> bool:
+        return self._reader.creates_topics and request.allow_auto_topic_creation
 
     def _metadata(self, call: Call, image: MetadataImage) -> Any:
-        permits = self._reader.gate.permits(call)
+        permits = self._reader.authorizer.permits(call)
         not_made: frozenset[str] = frozenset()
-        if permits is not permit_everything and self._makes_topics(call.request):
+        if permits is not permit_everything and self._creates_topics(call.request):
             names = unknown_names(image, call.request, permits)
-            not_made = frozenset(name for name in names if not may_make(permits, name))
-        return answer_metadata(
+            not_made = frozenset(name for name in names if not may_create(permits, name))
+        return metadata_response(
             image,
             call.request,
             self._reader.viewpoint(call),
             call.api_version,
             permits,
-            may_not_make=not_made,
+            may_not_create=not_made,
         )
 
     def _describe_cluster(self, call: Call, image: MetadataImage) -> Any:
         reader = self._reader
-        return answer_describe_cluster(image, call.request, reader.viewpoint(call), reader.gate.permits(call))
+        return describe_cluster_response(
+            image, call.request, reader.viewpoint(call), reader.authorizer.permits(call)
+        )
 
     def _describe_topic_partitions(self, call: Call, image: MetadataImage) -> Any:
         reader = self._reader
-        return answer_topic_partitions(image, call.request, reader.viewpoint(call), reader.gate.permits(call))
+        return topic_partitions_response(
+            image, call.request, reader.viewpoint(call), reader.authorizer.permits(call)
+        )
 
     def _describe_configs(self, call: Call, image: MetadataImage) -> Any:
         node = self._reader.describing
         if call.forwarded_by is not None:
             node = node.standing_for(call.forwarded_by.broker_id, call.forwarded_by.configs)
-        return answer_describe_configs(image, call.request, node, self._reader.gate.permits(call))
+        return describe_configs_response(image, call.request, node, self._reader.authorizer.permits(call))
 
     def _describe_tokens(self, call: Call, image: MetadataImage) -> Any:
-        return answer_describe_tokens(
+        return describe_tokens_response(
             image,
             call.request,
             principal=call.principal,
             by_token=call.by_token,
-            permits=self._reader.gate.permits(call),
+            permits=self._reader.authorizer.permits(call),
             secret=self._reader.token_secret,
         )
 
