@@ -1,6 +1,6 @@
-"""The `quorate` command: one file per group of commands, and the only code that starts nodes.
+"""The `quorate` command: one file per group of commands, and the launchers of local clusters.
 
-Nothing imports this package; it imports all the others. A command parses, calls and prints; what it knows lives
-elsewhere. Start-up is part of the interface: `entry` imports next to nothing, and `lazy` loads a command
-only when it is called.
+No node's code imports this package; `quorate.testing` uses its launchers. A command parses its options, calls the
+other packages and prints the result. To keep the start fast, `entry` imports almost nothing, and `cli.lazy` imports a
+command only when it is called.
 """

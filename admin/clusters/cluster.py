@@ -1,6 +1,7 @@
 """A cluster of real processes on loopback: started, watched, killed, restarted, shut down.
 
-The one launcher: `quorate dev`, `quorate demo`, the end-to-end tests and the benchmarks all use it.
+`quorate dev`, `quorate demo`, the end-to-end tests and the benchmarks use `running`. `quorate.testing` has its own
+launcher, which uses `NodeProcess`.
 
     with HeldPorts() as ports:
         files = lay_out(directory, ports, random.Random())
