@@ -81,7 +81,9 @@ def _protocol(error: Any) -> CommandError:
 
 
 def _rejected(error: Any) -> CommandError:
-    too_old = error.code.name == "unsupported_version"
+    from quorate.metadata.errors import ErrorCode
+
+    too_old = error.code is ErrorCode.unsupported_version
     return Refused(
         f"{error.code.name.upper()}: {error.message}",
         remedy="if no node supports this, upgrade the cluster; `quorate features describe` shows its levels"

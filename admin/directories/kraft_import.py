@@ -144,7 +144,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
     """Raises: Refused: Quorate's controllers cannot run at the feature levels of this image."""
     level, offered = image.features.metadata_version, SUPPORTED[METADATA_VERSION]
     if level < offered.lowest:
-        name = describe_level(offered.lowest).partition("(")[2].rstrip(")")
+        name = features.METADATA_VERSIONS[offered.lowest].name
         raise Refused(
             f"The cluster is at metadata.version {describe_level(level)}.",
             where=str(source),
