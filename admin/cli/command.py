@@ -32,7 +32,7 @@ P = ParamSpec("P")
 CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("bootstrap", options.BootstrapOption, None),
     OUTPUT,
-    ("timeout", options.TimeoutOption, options.DEFAULT_TIMEOUT_S),
+    ("timeout", options.TimeoutOption, None),
     ("command_config", options.CommandConfigOption, None),
 )
 
@@ -102,7 +102,7 @@ async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterato
     async with open_client(servers, client_id=settings.client_id, security=security) as client:
         yield Session(
             servers=servers,
-            timeout_ms=_timeout_ms(common["timeout"], settings.timeout_ms),
+            timeout_ms=options.timeout_ms(common["timeout"], settings.timeout_ms),
             client_id=settings.client_id,
             security=security,
             client=client,
@@ -122,9 +122,3 @@ def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[
         return configured
     with option_value("--bootstrap", remedy="write HOST:PORT, comma-separated"):
         return parse_servers(text) or (parse_server(text),)
-
-
-def _timeout_ms(seconds: float, configured_ms: int | None) -> int:
-    if configured_ms is not None and seconds == options.DEFAULT_TIMEOUT_S:
-        return configured_ms
-    return int(seconds * 1000)

@@ -9,7 +9,7 @@ from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.output import Form
 
 BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
-DEFAULT_TIMEOUT_S: Final = 10.0
+_DEFAULT_TIMEOUT_S: Final = 10
 
 
 def command_group(help: str) -> typer.Typer:
@@ -19,8 +19,15 @@ def command_group(help: str) -> typer.Typer:
     )
 
 
-def _sensible_timeout(seconds: float) -> float:
-    if not 0.1 <= seconds <= 3600:
+def timeout_ms(given_s: float | None, configured_ms: int | None) -> int:
+    """The timeout of a command: that of --timeout, else that of its settings file, else the default."""
+    if given_s is not None:
+        return int(given_s * 1000)
+    return _DEFAULT_TIMEOUT_S * 1000 if configured_ms is None else configured_ms
+
+
+def _check_timeout(seconds: float | None) -> float | None:
+    if seconds is not None and not 0.1 <= seconds <= 3600:
         raise typer.BadParameter("it must be from 0.1 to 3600 seconds")
     return seconds
 
@@ -47,12 +54,12 @@ OutputOption = Annotated[
     ),
 ]
 TimeoutOption = Annotated[
-    float,
+    float | None,
     typer.Option(
         "--timeout",
         metavar="SECONDS",
-        callback=_sensible_timeout,
-        help="Give up after this time, with exit code 3.",
+        callback=_check_timeout,
+        help=f"Give up after this time, with exit code 3. Default: as in the settings file, or {_DEFAULT_TIMEOUT_S}.",
     ),
 ]
 CommandConfigOption = Annotated[

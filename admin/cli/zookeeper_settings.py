@@ -6,6 +6,9 @@ The file may be a broker's own: all other keys are ignored. A misspelt `zookeepe
 import os
 import pathlib
 
+import attrs
+
+from quorate.admin.cli.options import timeout_ms
 from quorate.admin.cli.output import warn
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
@@ -13,17 +16,21 @@ from quorate.metadata.server.config.settings import InvalidSettings, Problem
 from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
+_CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
 _ELSEWHERE = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
 
 
-def load_zookeeper_settings(hosts: str, path: pathlib.Path | None) -> ConnectSettings:
-    """
+def load_zookeeper_settings(
+    hosts: str, path: pathlib.Path | None, timeout_s: float | None = None
+) -> ConnectSettings:
+    """The settings of the file, if there is one. `timeout_s` is the value of --timeout, which takes precedence.
+
     Raises:
         InvalidSettings: lists all errors in the file.
     """
     if path is None:
-        return connect_settings(hosts, {}, lambda key, why: None)
+        return ConnectSettings(hosts=hosts, connect_timeout_ms=timeout_ms(timeout_s, None))
     raw = config_providers.resolved(read(path), os.environ).cleaned(lambda key: key in KEYS - SECRET)
     warn(one for one in config_providers.unresolved(raw) if one.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
@@ -42,4 +49,5 @@ def load_zookeeper_settings(hosts: str, path: pathlib.Path | None) -> ConnectSet
     found = connect_settings(hosts, texts, refuse)
     if problems:
         raise InvalidSettings(problems)
-    return found
+    configured_ms = found.connect_timeout_ms if _CONNECTION_TIMEOUT in texts else None
+    return attrs.evolve(found, connect_timeout_ms=timeout_ms(timeout_s, configured_ms))

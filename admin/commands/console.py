@@ -46,7 +46,7 @@ def console(
     history_mb: HistoryMb = 256,
     port: PortOption = 0,
     no_browser: NoBrowserOption = False,
-    timeout: options.TimeoutOption = options.DEFAULT_TIMEOUT_S,
+    timeout: options.TimeoutOption = None,
     command_config: options.CommandConfigOption = None,
 ) -> None:
     """Show a cluster and its history in the browser.
@@ -70,9 +70,7 @@ def console(
 
     async def serve_cluster() -> None:
         common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
-        given = {
-            name: value for name, value in common.items() if value not in (None, options.DEFAULT_TIMEOUT_S)
-        }
+        given = {name: value for name, value in common.items() if value is not None}
         actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
         async with open_session(Printer(Form.TABLE), common) as session:
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)

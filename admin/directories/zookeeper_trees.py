@@ -55,7 +55,7 @@ TREE_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
 _ALONE: Final[tuple[tuple[str, Any, Any], ...]] = (
     *TREE_OPTIONS,
     ("output", OutputOption, Form.TABLE),
-    ("timeout", TimeoutOption, 10.0),
+    ("timeout", TimeoutOption, None),
 )
 _SECRETS: Final = ("password.encoder.secret", "password.encoder.old.secret")
 
@@ -106,8 +106,7 @@ async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) ->
             remedy="add --zookeeper HOST:PORT, or --dump FILE of an earlier `quorate zookeeper dump`",
         )
     check_hosts(zookeeper)
-    settings = load_zookeeper_settings(zookeeper, zookeeper_config)
-    settings = attrs.evolve(settings, connect_timeout_ms=int(common["timeout"] * 1000))
+    settings = load_zookeeper_settings(zookeeper, zookeeper_config, common["timeout"])
     async with connected(settings) as session:
         with printer.progress("Reading ZooKeeper") as report:
             so_far: dict[Category, int] = {}

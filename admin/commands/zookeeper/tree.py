@@ -24,16 +24,15 @@ from quorate.metadata.zookeeper.tree_loading import Ephemerals, TreeChanging, lo
 from quorate.metadata.zookeeper.znodes import Stat, Znode
 
 P = ParamSpec("P")
-_TIMEOUT_S: Final = 10.0
 
 ConnectTimeoutOption = Annotated[
-    float,
+    float | None,
     typer.Option(
         "--timeout",
         metavar="SECONDS",
         min=0.1,
         max=3600,
-        help="Give up connecting after this time, with exit code 3.",
+        help="Give up connecting after this time, with exit code 3. Default: as in the settings file, or 10.",
     ),
 ]
 PathArgument = Annotated[str, typer.Argument(metavar="PATH", help="The znode.")]
@@ -46,7 +45,7 @@ FileArgument = Annotated[
 _OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("zookeeper", ZooKeeperOption, None),
     ("output", OutputOption, Form.TABLE),
-    ("timeout", ConnectTimeoutOption, _TIMEOUT_S),
+    ("timeout", ConnectTimeoutOption, None),
     ("command_config", CommandConfigOption, None),
 )
 
@@ -72,8 +71,7 @@ def asks_zookeeper(
                 remedy="add --zookeeper HOST:PORT or set QUORATE_ZOOKEEPER",
             )
         check_hosts(hosts)
-        settings = load_zookeeper_settings(hosts, common["command_config"])
-        settings = attrs.evolve(settings, connect_timeout_ms=int(common["timeout"] * 1000))
+        settings = load_zookeeper_settings(hosts, common["command_config"], common["timeout"])
 
         async def main() -> None:
             async with connected(settings) as zookeeper:
