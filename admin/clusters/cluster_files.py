@@ -22,6 +22,7 @@ from typing import Final, Literal
 import attrs
 
 from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.cli.config_text import properties_text, toml_text
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
@@ -345,8 +346,7 @@ def _begin(
     for node in files.nodes:
         _format(node, files.cluster_id, voters, rng, wanted.metadata_version, users)
     if wanted.client_settings:
-        lines = (f"{key}={value}\n" for key, value in wanted.client_settings.items())
-        write_private(directory / _CLIENT, "".join(lines))
+        write_private(directory / _CLIENT, properties_text(wanted.client_settings))
     summary = json.dumps({"cluster_id": files.cluster_id}) + "\n"
     (directory / _UNFINISHED).write_text(summary)
     (directory / _UNFINISHED).rename(directory / _SUMMARY)
@@ -389,12 +389,11 @@ def _write_config(node: NodeFiles, files: ClusterFiles, extra: Mapping[str, str]
         values |= security.node_settings()
         node.config.touch(mode=0o600)
     values |= extra
-    lines = [
-        f"# {node.name} of the cluster in this directory, written by `quorate dev`.",
-        "# To change settings, edit this file and restart the node. Keep id, port and directory.",
-        *(f"{json.dumps(key)} = {json.dumps(value)}" for key, value in values.items()),
+    comments = [
+        f"{node.name} of the cluster in this directory, written by `quorate dev`.",
+        "To change settings, edit this file and restart the node. Keep id, port and directory.",
     ]
-    node.config.write_text("\n".join(lines) + "\n")
+    node.config.write_text(toml_text(values, comments))
 
 
 def _format(

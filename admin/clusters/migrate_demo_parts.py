@@ -10,6 +10,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from quorate.admin.cli.config_text import toml_text
 from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
@@ -193,13 +194,9 @@ def kraft_mode(node: NodeFiles, controllers: str) -> dict[str, str]:
 async def restart(scene: Scene, node: NodeProcess, values: Mapping[str, str]) -> None:
     """Restarts a broker with another configuration."""
     await node.stop()
-    write_settings(node.files.config, values)
+    node.files.config.write_text(toml_text(values))
     await node.start()
     await scene.brokers.ready(within_s=_READY_S)
-
-
-def write_settings(path: pathlib.Path, values: Mapping[str, str]) -> None:
-    path.write_text("".join(f"{json.dumps(key)} = {json.dumps(value)}\n" for key, value in values.items()))
 
 
 async def start_quorum(scene: Scene, name: str = "controllers") -> None:

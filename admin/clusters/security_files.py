@@ -10,7 +10,6 @@ Users log in with SCRAM. Nodes use PLAIN, because SCRAM credentials are in the l
 librdkafka uses PLAIN too: the SCRAM login of old releases, such as the 2.0 in Debian 12's kcat, is rejected.
 """
 
-import json
 import pathlib
 import secrets
 from collections.abc import Mapping
@@ -18,6 +17,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.cli.config_text import properties_text
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.server.config.files import read_properties
 
@@ -69,7 +69,7 @@ class SecurityFiles:
         self.authority.write_text(authority)
         write_private(self.directory / "node.pem", node)
         passwords = {user: secrets.token_hex(16) for user in (_NODE, ADMIN, APP)}
-        write_private(self.passwords, _lines(passwords))
+        write_private(self.passwords, properties_text(passwords))
         records = []
         for user in (ADMIN, APP):
             text = scram_text("--secure", f"{MECHANISM}=[password={passwords[user]}]")
@@ -85,8 +85,10 @@ class SecurityFiles:
         """At each start, because the brokers may have changed."""
         servers = {"bootstrap.servers": bootstrap}
         for user in (ADMIN, APP):
-            write_private(self.command_config(user), _properties(servers | self._java_settings(user)))
-            write_private(self.librdkafka_config(user), _lines(servers | self.librdkafka_settings(user)))
+            write_private(self.command_config(user), properties_text(servers | self._java_settings(user)))
+            write_private(
+                self.librdkafka_config(user), _librdkafka_text(servers | self.librdkafka_settings(user))
+            )
 
     def librdkafka_settings(self, user: str) -> dict[str, str]:
         return {
@@ -142,10 +144,6 @@ def write_private(path: pathlib.Path, text: str) -> None:
     path.write_text(text, encoding="utf-8")
 
 
-def _properties(settings: Mapping[str, str]) -> str:
-    """Java reads these files as Latin-1, with the escapes of JSON."""
-    return _lines({key: json.dumps(value)[1:-1].replace('\\"', '"') for key, value in settings.items()})
-
-
-def _lines(settings: Mapping[str, str]) -> str:
+def _librdkafka_text(settings: Mapping[str, str]) -> str:
+    """This format has no escapes."""
     return "".join(f"{key}={value}\n" for key, value in settings.items())

@@ -19,6 +19,7 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.cli.config_text import toml_text
 from quorate.admin.cli.errors import Refused, TimedOut
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import STOP_AT_EOF, Cluster, NodeProcess
@@ -154,9 +155,8 @@ def _write(node: NodeFiles, server: NodeFiles, settings: Mapping[str, str]) -> N
         "zookeeper.session.timeout.ms": str(SESSION_MS),
         **settings,
     }
-    lines = [
-        f"# {node.name} of the cluster in this directory, written by `quorate dev --zookeeper`.",
-        "# To change settings, edit this file and restart the broker. Keep id, port and zookeeper.connect.",
-        *(f"{json.dumps(key)} = {json.dumps(value)}" for key, value in values.items()),
+    comments = [
+        f"{node.name} of the cluster in this directory, written by `quorate dev --zookeeper`.",
+        "To change settings, edit this file and restart the broker. Keep id, port and zookeeper.connect.",
     ]
-    node.config.write_text("\n".join(lines) + "\n")
+    node.config.write_text(toml_text(values, comments))

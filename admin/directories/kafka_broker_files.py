@@ -17,6 +17,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.cli.config_text import properties_text
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.metadata.ids import random_uuid, uuid_to_text
@@ -125,12 +126,11 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
         RealFiles().make_directory(each)
         write_meta(each, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
     values = _values(plan, data) | dict(plan.settings)
-    lines = [
-        f"# {files.name}: one of Apache Kafka's own brokers on a quorum of Quorate's controllers.",
-        "# To change settings, edit this file and restart the broker. Keep id, ports and directories.",
-        *(f"{key}={_escaped(value)}" for key, value in values.items()),
+    comments = [
+        f"{files.name}: one of Apache Kafka's own brokers on a quorum of Quorate's controllers.",
+        "To change settings, edit this file and restart the broker. Keep id, ports and directories.",
     ]
-    files.config.write_text("\n".join(lines) + "\n")
+    files.config.write_text(properties_text(values, comments))
     return files
 
 
@@ -187,13 +187,6 @@ def read_properties(path: pathlib.Path) -> dict[str, str]:
     if not path.exists():
         return {}
     return {key: text.cleaned.strip() for key, text in config_files.read_properties(path).items()}
-
-
-def _escaped(value: str) -> str:
-    """Escaped for java.util.Properties, which reads files as Latin-1."""
-    units = value.replace("\\", "\\\\").encode("utf-16-be")
-    codes = (int.from_bytes(units[at : at + 2]) for at in range(0, len(units), 2))
-    return "".join(chr(code) if code < 0x80 else f"\\u{code:04x}" for code in codes)
 
 
 def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:

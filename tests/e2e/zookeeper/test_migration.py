@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
+from quorate.admin.cli.config_text import toml_text
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
@@ -90,7 +91,7 @@ async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
         async with connected(settings) as session:
             await session.create(CHROOT)
         for node in nodes:
-            parts.write_settings(node.config, parts.zookeeper_mode(scene, node, controllers=None))
+            node.config.write_text(toml_text(parts.zookeeper_mode(scene, node, controllers=None)))
         try:
             await scene.brokers.start()
             await scene.brokers.ready(within_s=WITHIN_S)
