@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 import structlog
 
 from quorate.broker.loader import Cause, Publication
-from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.errors import FatalError
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -48,7 +48,7 @@ def log_changes(publication: Publication) -> None:
     for text in sentences(publication):
         _log.info(text, offset=publication.image.offset)
     if publication.cause is Cause.FIRST:
-        for text in unheeded(publication.image.acls.ids):
+        for text in unmatched_host_warnings(publication.image.acls.ids):
             _log.warning(text)
 
 

@@ -22,7 +22,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
-from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
@@ -94,7 +94,7 @@ class ControllerMachine:
         if not self._caught_up:
             self._caught_up = self.image.offset >= 0 and self.active.committed_end >= high_watermark
             if self._caught_up:
-                for text in unheeded(self.image.acls.ids):
+                for text in unmatched_host_warnings(self.image.acls.ids):
                     _log.warning(text)
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:

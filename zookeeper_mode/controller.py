@@ -27,7 +27,7 @@ from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import active_controller_samples
-from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.configs.keys import ConfigKey
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -575,5 +575,5 @@ def _log_issues(loaded: Loaded) -> None:
                 code=issue.code,
                 what_to_do=issue.remedy,
             )
-    for text in unheeded(loaded.image.acls.ids):
+    for text in unmatched_host_warnings(loaded.image.acls.ids):
         _log.warning(text)

@@ -11,7 +11,7 @@ import structlog
 import trio
 
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.records import DelegationTokenRecord, UserScramCredentialRecord, features
 from quorate.metadata.records.mechanism_names import SCRAM
@@ -102,4 +102,4 @@ def users_in(tree: Tree) -> MetadataImage:
         for record in read(tree, options).records()
         if isinstance(record, UserScramCredentialRecord | DelegationTokenRecord)
     )
-    return delta.apply(NOWHERE)
+    return delta.apply(EMPTY_PROVENANCE)

@@ -8,7 +8,7 @@ import typer
 from quorate.admin.cli.errors import option_value
 from quorate.admin.cli.output import warn
 from quorate.metadata.ids import Endpoint, uuid_from_text
-from quorate.metadata.raft.log.initial_voters import InitialVoter, doubts
+from quorate.metadata.raft.log.initial_voters import InitialVoter, initial_voter_warnings
 from quorate.metadata.server.config.node import NodeConfig
 
 InitialControllersOption = Annotated[
@@ -42,7 +42,7 @@ def initial_voters(text: str | None) -> Sequence[InitialVoter]:
 
 def warn_of_doubts(initial: Sequence[InitialVoter], node: NodeConfig) -> None:
     """Warns on stderr about an accepted list."""
-    warn(doubts(initial, node.node_id, controller_endpoint(node)))
+    warn(initial_voter_warnings(initial, node.node_id, controller_endpoint(node)))
 
 
 def controller_endpoint(node: NodeConfig) -> Endpoint | None:

@@ -8,8 +8,15 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.metadata.acls.hosts import is_heeded
-from quorate.metadata.acls.permissions import ANYBODY, MEANINGFUL, WILDCARD, Operation, Pattern, Resource
+from quorate.metadata.acls.hosts import can_match_a_client
+from quorate.metadata.acls.permissions import (
+    SUPPORTED_OPERATIONS,
+    WILDCARD,
+    WILDCARD_PRINCIPAL,
+    Operation,
+    Pattern,
+    Resource,
+)
 from quorate.metadata.configs.keys import base_name
 from quorate.metadata.configs.placeholders import has_placeholder
 
@@ -31,15 +38,15 @@ def for_principal(option: str, text: str) -> Iterable[str]:
         yield f"{text} matches no client: principals have the type User. Write {option} '{_USER}{name.strip()}'"
     elif name != name.strip():
         yield f"'{text}' has a blank in its name. Write {option} '{_USER}{name.strip()}'"
-    elif name.endswith("*") and text != ANYBODY:
-        yield f"{text} is the literal name of one user: users have no patterns, only {ANYBODY} for all users"
+    elif name.endswith("*") and text != WILDCARD_PRINCIPAL:
+        yield f"{text} is the literal name of one user: users have no patterns, only {WILDCARD_PRINCIPAL} for all users"
     elif _SPACED.search(name):
         yield f"{text} has blanks where a certificate's name has none. Write {option} '{_SPACED.sub(',', text)}'"
 
 
 def for_host(option: str, text: str) -> Iterable[str]:
     """A host that is neither an address nor a network; connections have only addresses."""
-    if is_heeded(text):
+    if can_match_a_client(text):
         return
     several = text.replace(",", " ").split()
     if len(several) > 1:
@@ -75,7 +82,7 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
     """An operation that does not apply to the resource, such as Read on the cluster."""
-    known = MEANINGFUL.get(resource, ())
+    known = SUPPORTED_OPERATIONS.get(resource, ())
     if known and operation not in (*known, Operation.ALL):
         words = ", ".join("".join(part.capitalize() for part in one.name.split("_")) for one in known)
         yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {words}, All"

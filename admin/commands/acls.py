@@ -14,7 +14,7 @@ from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
 from quorate.metadata.acls.conversion import convert_acl
-from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import (
     ANY,
     CLUSTER_NAME,
@@ -159,7 +159,7 @@ async def list_acls(
     targets = _targets(resources)
     pattern = _pattern(resources.resource_pattern_type)
     acls = await _found(session, _questions(targets, pattern, _principals("--principal", principal)))
-    session.printer.warn(unheeded(acls, at_most=len(acls)))
+    session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
         _table(acls),

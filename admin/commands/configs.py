@@ -22,7 +22,7 @@ from quorate.metadata.configs.keys import (
     TOPIC_KEYS,
     is_sensitive,
     key_for,
-    key_meant,
+    suggest_key,
 )
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -406,7 +406,7 @@ async def _check_deletions(session: Session, entities: Sequence[_Entity], names:
     present = {config.name for result in results for config in result.configs}
     for name in unknown:
         if name not in present:
-            meant = key_meant(_KEYS[type], name)
+            meant = suggest_key(_KEYS[type], name)
             raise WrongUsage(
                 "Invalid --delete-config.",
                 why=f"{name} is not a {_WORDS[type]} config, and it is not set",

@@ -44,7 +44,7 @@ from quorate.metadata.records import (
     features,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import sealed, whole_or_cut
+from quorate.metadata.records.batching import cut_if_too_large, sealed
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.records.kafka_format import KafkaBatch
 
@@ -277,7 +277,7 @@ def opening_batches(
 def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
     """The batches at the same offsets. One that has too many records, or is too large in our form, is cut."""
     for batch in batches:
-        parts = whole_or_cut(batch.records)
+        parts = cut_if_too_large(batch.records)
         yield from sealed(
             parts, batch.base_offset, batch.epoch, batch.append_time_ms, is_control=batch.is_control
         )

@@ -22,7 +22,13 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import LOG_BATCH, ROOM, cut_into_batches, fits_one_batch, kafka_size
+from quorate.metadata.records.batching import (
+    LOG_BATCH,
+    MAX_PAYLOAD,
+    cut_into_batches,
+    fits_one_batch,
+    kafka_size,
+)
 from quorate.metadata.records.codec import encode_records, join_payload
 from quorate.metadata.values import value_class
 
@@ -190,6 +196,6 @@ def _fitting(records: Sequence[AnyDataRecord], encoded: bytes) -> _Part:
         reject(
             ErrorCode.policy_violation,
             f"Unable to perform excessively large batch operation: its {len(records)} metadata records have "
-            f"{max(size, len(encoded))} bytes, one batch holds {ROOM}. Nothing was changed. Split the request.",
+            f"{max(size, len(encoded))} bytes, one batch holds {MAX_PAYLOAD}. Nothing was changed. Split the request.",
         )
     return records, encoded, size

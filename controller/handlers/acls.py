@@ -15,7 +15,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.filters import AclFilter, check_filter, check_new_acl, check_new_host
-from quorate.metadata.acls.hosts import unheeded
+from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import random_uuid
@@ -60,7 +60,7 @@ def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResul
         results.append(AclCreationResult())
     records = [acl_record(acl_id, acl) for acl, acl_id in made.items()]
     context.require_room(records, 0, "this creation of ACLs")
-    warning = next(unheeded(made), None)
+    warning = next(unmatched_host_warnings(made), None)
     return ControllerResult(records, CreateAclsResponse(results=tuple(results)), warning=warning)
 
 

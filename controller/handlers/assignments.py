@@ -66,7 +66,7 @@ def place_partitions(context: Context, count: int, replication_factor: int) -> l
         Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced)
         for broker in context.image.cluster.brokers.values()
         if not broker.in_controlled_shutdown
-        and not broker.takes_nothing_new
+        and not broker.is_fully_cordoned
         and not (only_with_data and broker.is_lightweight)
     )
     return place(candidates, partition_count=count, replication_factor=replication_factor, rng=context.rng)

@@ -12,7 +12,7 @@ import attrs
 
 _Target = TypeVar("_Target")
 
-_SPELLINGS: Final = (
+_SPELLINGS: Final[tuple[tuple[str, ...], ...]] = (
     ("resource_type", "resource_type_filter"),
     ("resource_name", "resource_name_filter"),
     ("pattern_type", "pattern_type_filter", "resource_pattern_type"),
@@ -29,7 +29,8 @@ def convert_acl(source: object, target: type[_Target], **other_fields: object) -
     Raises:
         TypeError: one of the two classes lacks a field.
     """
-    names, read = _mapping(source.__class__, target)
+    classes: tuple[Any, Any] = type(source), target
+    names, read = _mapping(*classes)
     return target(**dict(zip(names, read(source), strict=True)), **other_fields)
 
 

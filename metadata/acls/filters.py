@@ -5,7 +5,7 @@ import enum
 import attrs
 
 from quorate.metadata.acls.conversion import convert_acl
-from quorate.metadata.acls.hosts import is_heeded
+from quorate.metadata.acls.hosts import can_match_a_client
 from quorate.metadata.acls.permissions import (
     ANY,
     CLUSTER_NAME,
@@ -79,18 +79,18 @@ def check_filter(wanted: AclFilter) -> None:
 def check_new_acl(acl: Acl) -> None:
     """Raises: RequestRejected: INVALID_REQUEST for an invalid ACL. The checks run in Kafka's order."""
     if acl.resource_type == Resource.CLUSTER and acl.resource_name != CLUSTER_NAME:
-        _refuse(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}, not {acl.resource_name!r}.")
+        _reject(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}, not {acl.resource_name!r}.")
     if not acl.resource_name:
-        _refuse(f"Invalid empty resource name. The name {WILDCARD!r} stands for every resource of its type.")
+        _reject(f"Invalid empty resource name. The name {WILDCARD!r} stands for every resource of its type.")
     _check_number("resourceType", acl.resource_type, Resource)
     if acl.pattern_type not in (Pattern.LITERAL, Pattern.PREFIXED):
-        _refuse(
+        _reject(
             f"Invalid patternType {acl.pattern_type}: an ACL is for a literal name (3) or for a prefix (4)."
         )
     _check_number("operation", acl.operation, Operation)
     _check_number("permissionType", acl.permission_type, Permission)
     if ":" not in acl.principal:
-        _refuse(
+        _reject(
             f"Could not parse principal from `{acl.principal}` (no colon is present separating the principal type "
             "from the principal name)."
         )
@@ -105,19 +105,19 @@ def check_new_host(acl: Acl, *, networks: bool) -> None:
     """
     host = acl.host
     if not host:
-        _refuse(f"Host pattern cannot be null or empty. {WILDCARD!r} stands for every host.")
+        _reject(f"Host pattern cannot be null or empty. {WILDCARD!r} stands for every host.")
     if "/" in host and not networks:
         raise RequestRejected(
             ErrorCode.unsupported_version,
             "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher: raise it first "
             "(`quorate features upgrade`), or name each address.",
         )
-    if is_heeded(host):
+    if can_match_a_client(host):
         return
     if "/" in host:
-        _refuse(f"Invalid CIDR notation {host!r}: networks are written as 10.0.0.0/8 or 2001:db8::/32.")
+        _reject(f"Invalid CIDR notation {host!r}: networks are written as 10.0.0.0/8 or 2001:db8::/32.")
     if acl.permission_type == Permission.DENY:
-        _refuse(
+        _reject(
             f"A DENY for the host {host!r} would deny nothing: names are not looked up. Write an address, a network or "
             f"{WILDCARD!r}."
         )
@@ -127,8 +127,8 @@ def _check_number(what: str, number: int, kind: type[enum.IntEnum], *, or_any: b
     if number in {one.value for one in kind} or (or_any and number == ANY):
         return
     known = ", ".join(f"{one.value} {one.name}" for one in kind)
-    _refuse(f"Invalid {what} {number}: Kafka knows {known}{f', {ANY} ANY' if or_any else ''}.")
+    _reject(f"Invalid {what} {number}: Kafka knows {known}{f', {ANY} ANY' if or_any else ''}.")
 
 
-def _refuse(text: str) -> None:
+def _reject(text: str) -> None:
     raise RequestRejected(ErrorCode.invalid_request, text)

@@ -14,14 +14,14 @@ from immutables import Map
 
 from quorate.metadata.acls.permissions import WILDCARD, Acl, Permission
 
-Place: TypeAlias = IPv4Address | IPv6Address | tuple[int, int, int]
+ParsedHost: TypeAlias = IPv4Address | IPv6Address | tuple[int, int, int]
 """An address, or a network: (4 or 6, length of the prefix, the prefix)."""
 
 _LENGTH: Final = re.compile(r"[0-9]{1,3}")
 _LEADING_ZEROS: Final = re.compile(r"\b0+(?=[0-9])")
 
 
-def place_of(host: str) -> Place | None:
+def parse_host(host: str) -> ParsedHost | None:
     """Parses the host of an ACL; None if it is neither an address nor a network.
 
     A network may be named by any address in it. Hosts from Kafka's logs keep their meaning.
@@ -37,18 +37,18 @@ def place_of(host: str) -> Place | None:
     return address.version, int(length), int(address) >> address.max_prefixlen - int(length)
 
 
-def is_heeded(host: str) -> bool:
+def can_match_a_client(host: str) -> bool:
     """Whether an ACL with this host can match any client."""
-    return host == WILDCARD or place_of(host) is not None
+    return host == WILDCARD or parse_host(host) is not None
 
 
-def unheeded(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
+def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
     """Warnings about ACLs that match no client. `at_most` limits the hosts in one warning."""
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}
     for acl in acls:
         hosts.get(acl.permission_type, set()).add(acl.host)
     for permission, what in ((Permission.DENY, "deny"), (Permission.ALLOW, "allow")):
-        bad = sorted(host for host in hosts[permission] if not is_heeded(host))
+        bad = sorted(host for host in hosts[permission] if not can_match_a_client(host))
         if bad:
             more = f" and {len(bad) - at_most} more" if len(bad) > at_most else ""
             yield (
@@ -58,39 +58,39 @@ def unheeded(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
 
 
 @attrs.frozen(eq=False)
-class Places:
+class HostIndex:
     """The ACL hosts that a text comparison with a client's address would miss."""
 
-    EMPTY: ClassVar["Places"]
+    EMPTY: ClassVar["HostIndex"]
 
-    _hosts: Map[Place, Map[str, int]] = attrs.field(repr=False)
+    _hosts: Map[ParsedHost, Map[str, int]] = attrs.field(repr=False)
     """The number of ACLs for each host text."""
 
-    def changed(self, gone: Iterable[Acl], come: Iterable[Acl]) -> "Places":
+    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "HostIndex":
         """The hosts after a change; the same object if nothing has changed."""
         hosts = self._hosts
-        for acls, more in ((gone, -1), (come, 1)):
+        for acls, more in ((removed, -1), (added, 1)):
             for acl in acls:
-                place = place_of(acl.host) if "/" in acl.host or ":" in acl.host else None
-                if place is not None:
-                    hosts = _counted(hosts, place, acl.host, more)
-        return self if hosts is self._hosts else Places(hosts)
+                parsed = parse_host(acl.host) if "/" in acl.host or ":" in acl.host else None
+                if parsed is not None:
+                    hosts = _counted(hosts, parsed, acl.host, more)
+        return self if hosts is self._hosts else HostIndex(hosts)
 
-    def around(self, client: str) -> tuple[str, ...]:
+    def matching(self, client: str) -> tuple[str, ...]:
         """The hosts in ACLs that match a client address, except `*`."""
         address = _address(client)
         if address is None:
             return (client,)
         found = [client, str(address)]
-        for place in _places_around(address) if self._hosts else ():
-            found += sorted(self._hosts.get(place, ()))
+        for parsed in _enclosing_networks(address) if self._hosts else ():
+            found += sorted(self._hosts.get(parsed, ()))
         return tuple(dict.fromkeys(found))
 
 
-Places.EMPTY = Places(Map())
+HostIndex.EMPTY = HostIndex(Map())
 
 
-def _places_around(address: IPv4Address | IPv6Address) -> Iterator[Place]:
+def _enclosing_networks(address: IPv4Address | IPv6Address) -> Iterator[ParsedHost]:
     yield address
     version, bits, number = address.version, address.max_prefixlen, int(address)
     for length in range(bits, -1, -1):
@@ -98,12 +98,12 @@ def _places_around(address: IPv4Address | IPv6Address) -> Iterator[Place]:
 
 
 def _counted(
-    hosts: Map[Place, Map[str, int]], place: Place, host: str, more: int
-) -> Map[Place, Map[str, int]]:
-    here = hosts.get(place, Map())
+    hosts: Map[ParsedHost, Map[str, int]], parsed: ParsedHost, host: str, more: int
+) -> Map[ParsedHost, Map[str, int]]:
+    here = hosts.get(parsed, Map())
     count = here.get(host, 0) + more
     here = here.set(host, count) if count else here.delete(host)
-    return hosts.set(place, here) if here else hosts.delete(place)
+    return hosts.set(parsed, here) if here else hosts.delete(parsed)
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:

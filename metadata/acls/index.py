@@ -20,16 +20,24 @@ from typing import ClassVar, Final, TypeAlias
 import attrs
 from immutables import Map
 
-from quorate.metadata.acls.hosts import Places
-from quorate.metadata.acls.permissions import ANYBODY, WILDCARD, Acl, Operation, Pattern, Permission, Resource
+from quorate.metadata.acls.hosts import HostIndex
+from quorate.metadata.acls.permissions import (
+    WILDCARD,
+    WILDCARD_PRINCIPAL,
+    Acl,
+    Operation,
+    Pattern,
+    Permission,
+    Resource,
+)
 
-_Who: TypeAlias = tuple[str, str]
+_Client: TypeAlias = tuple[str, str]
 """(principal, host), as an ACL has them"""
-_Sets: TypeAlias = tuple[int, int]
+_OperationBits: TypeAlias = tuple[int, int]
 """(what is denied, what is allowed): a bit for each operation"""
-_Rules: TypeAlias = Map[_Who, _Sets]
+_Rules: TypeAlias = Map[_Client, _OperationBits]
 
-_NOTHING: Final[_Sets] = (0, 0)
+_NO_OPERATIONS: Final[_OperationBits] = (0, 0)
 _NO_RULES: Final[_Rules] = Map()
 
 
@@ -75,19 +83,21 @@ class Caller:
     principal: str
     """`User:alice`."""
     host: str
-    known_as: tuple[_Who, ...]
+    rule_keys: tuple[_Client, ...]
 
 
 @functools.lru_cache(4096)
-def _caller(principal: str, host: str, places: Places) -> Caller:
-    hosts = (WILDCARD, *places.around(host))
+def _caller(principal: str, host: str, hosts: HostIndex) -> Caller:
+    matching = (WILDCARD, *hosts.matching(host))
     return Caller(
-        principal, host, tuple((who, where) for who in dict.fromkeys((principal, ANYBODY)) for where in hosts)
+        principal,
+        host,
+        tuple((who, where) for who in dict.fromkeys((principal, WILDCARD_PRINCIPAL)) for where in matching),
     )
 
 
 @attrs.frozen(eq=False)
-class _OfType:
+class _TypeRules:
     """The rules about resources of one type."""
 
     literals: Map[str, _Rules]
@@ -98,7 +108,7 @@ class _OfType:
     """The lengths."""
 
 
-_NONE_OF_TYPE: Final = _OfType(Map(), Map(), Map(), ())
+_NO_TYPE_RULES: Final = _TypeRules(Map(), Map(), Map(), ())
 
 
 @attrs.frozen(eq=False)
@@ -107,12 +117,12 @@ class AclIndex:
 
     EMPTY: ClassVar["AclIndex"]
 
-    types: Map[int, _OfType] = attrs.field(repr=False)
-    places: Places = attrs.field(repr=False)
+    types: Map[int, _TypeRules] = attrs.field(repr=False)
+    hosts: HostIndex = attrs.field(repr=False)
 
     def caller(self, principal: str, host: str) -> Caller:
         """The caller for `decide`. `host`: the address as text."""
-        return _caller(principal, host, self.places)
+        return _caller(principal, host, self.hosts)
 
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
         """The names or prefixes that have ACLs, in no order."""
@@ -135,24 +145,24 @@ class AclIndex:
                         )
 
     def _patterns(self, resource_type: int, pattern: Pattern) -> Map[str, _Rules]:
-        of_type = self.types.get(resource_type, _NONE_OF_TYPE)
+        of_type = self.types.get(resource_type, _NO_TYPE_RULES)
         return of_type.prefixes if pattern is Pattern.PREFIXED else of_type.literals
 
-    def changed(self, gone: Iterable[Acl], come: Iterable[Acl]) -> "AclIndex":
-        """The index after a change. `gone` must be in this index, and `come` must not."""
-        gone, come = tuple(gone), tuple(come)
+    def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "AclIndex":
+        """The index after a change. `removed` must be in this index, and `added` must not."""
+        removed, added = tuple(removed), tuple(added)
         changes: dict[int, _Changes] = {}
-        for acls, is_there in ((gone, False), (come, True)):
+        for acls, present in ((removed, False), (added, True)):
             for acl in acls:
                 of_type = changes.get(acl.resource_type)
                 if of_type is None:
-                    before = self.types.get(acl.resource_type, _NONE_OF_TYPE)
+                    before = self.types.get(acl.resource_type, _NO_TYPE_RULES)
                     of_type = changes[acl.resource_type] = _Changes(before)
-                of_type.put(acl, is_there)
+                of_type.put(acl, present)
         types = self.types
         for resource_type, change in changes.items():
             types = types.set(resource_type, change.done())
-        return AclIndex(types, self.places.changed(gone, come))
+        return AclIndex(types, self.hosts.changed(removed, added))
 
     def decide(
         self, caller: Caller, operation: Operation, resource: Resource, name: str, *, if_no_acl: bool
@@ -160,9 +170,9 @@ class AclIndex:
         """`if_no_acl`: the result for a resource without ACLs."""
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
         is_allowed = is_known = False
-        for rules in _about(self.types.get(resource, _NONE_OF_TYPE), name):
+        for rules in _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name):
             is_known = True
-            for who in caller.known_as:
+            for who in caller.rule_keys:
                 found = rules.get(who)
                 if found is None:
                     continue
@@ -173,23 +183,23 @@ class AclIndex:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
 
-    def _denial(self, who: _Who, operation: Operation, resource: Resource, name: str) -> Decision:
+    def _denial(self, who: _Client, operation: Operation, resource: Resource, name: str) -> Decision:
         """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""
-        of_type = self.types.get(resource, _NONE_OF_TYPE)
+        of_type = self.types.get(resource, _NO_TYPE_RULES)
         patterns = [(Pattern.LITERAL, name), (Pattern.LITERAL, WILDCARD)]
         patterns += [(Pattern.PREFIXED, name[:length]) for length in of_type.ascending]
         for kind, text in patterns:
             rules = (of_type.literals if kind is Pattern.LITERAL else of_type.prefixes).get(text, _NO_RULES)
-            denied, _ = rules.get(who, _NOTHING)
+            denied, _ = rules.get(who, _NO_OPERATIONS)
             if denied & _DENIED_BY[operation]:
                 return Decision(False, _denying(kind, text, resource, who, operation, denied))
         return NOT_ALLOWED
 
 
-AclIndex.EMPTY = AclIndex(Map(), Places.EMPTY)
+AclIndex.EMPTY = AclIndex(Map(), HostIndex.EMPTY)
 
 
-def _about(of_type: _OfType, name: str) -> Iterator[_Rules]:
+def _matching_rules(of_type: _TypeRules, name: str) -> Iterator[_Rules]:
     """The rules of each pattern that matches a name."""
     literals = of_type.literals
     found = literals.get(name)
@@ -211,21 +221,21 @@ def _about(of_type: _OfType, name: str) -> Iterator[_Rules]:
 class _Changes:
     """A mutable copy of one resource type's rules, used during a change."""
 
-    def __init__(self, before: _OfType) -> None:
+    def __init__(self, before: _TypeRules) -> None:
         self._literals = before.literals.mutate()
         self._prefixes = before.prefixes.mutate()
         self._lengths = before.lengths.mutate()
 
-    def put(self, acl: Acl, is_there: bool) -> None:
+    def put(self, acl: Acl, present: bool) -> None:
         is_prefix = acl.pattern_type == Pattern.PREFIXED
         patterns = self._prefixes if is_prefix else self._literals
         name, who, bit = acl.resource_name, (acl.principal, acl.host), 1 << acl.operation
         rules = patterns.get(name, _NO_RULES)
-        denied, allowed = rules.get(who, _NOTHING)
+        denied, allowed = rules.get(who, _NO_OPERATIONS)
         if acl.permission_type == Permission.DENY:
-            denied = denied | bit if is_there else denied & ~bit
+            denied = denied | bit if present else denied & ~bit
         else:
-            allowed = allowed | bit if is_there else allowed & ~bit
+            allowed = allowed | bit if present else allowed & ~bit
         after = rules.set(who, (denied, allowed)) if denied or allowed else rules.delete(who)
         if after:
             patterns[name] = after
@@ -241,13 +251,13 @@ class _Changes:
         else:
             del self._lengths[length]
 
-    def done(self) -> _OfType:
+    def done(self) -> _TypeRules:
         lengths = self._lengths.finish()
-        return _OfType(self._literals.finish(), self._prefixes.finish(), lengths, tuple(sorted(lengths)))
+        return _TypeRules(self._literals.finish(), self._prefixes.finish(), lengths, tuple(sorted(lengths)))
 
 
 def _denying(
-    kind: Pattern, name: str, resource: Resource, who: _Who, operation: Operation, denied: int
+    kind: Pattern, name: str, resource: Resource, who: _Client, operation: Operation, denied: int
 ) -> Acl:
     principal, host = who
     return Acl(

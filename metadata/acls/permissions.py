@@ -14,7 +14,7 @@ import attrs
 
 CLUSTER_NAME: Final = "kafka-cluster"
 """The only name of a resource of type CLUSTER."""
-ANYBODY: Final = "User:*"
+WILDCARD_PRINCIPAL: Final = "User:*"
 """The wildcard principal."""
 WILDCARD: Final = "*"
 """The wildcard for a literal resource name or a host."""
@@ -80,7 +80,7 @@ class Acl:
     permission_type: int
 
 
-MEANINGFUL: Final[Mapping[Resource, tuple[Operation, ...]]] = MappingProxyType(
+SUPPORTED_OPERATIONS: Final[Mapping[Resource, tuple[Operation, ...]]] = MappingProxyType(
     {
         Resource.TOPIC: (
             Operation.READ,
@@ -128,6 +128,6 @@ def authorized_operations(permits: Permits, resource: Resource, name: str) -> in
     """The caller's permissions on a resource, as the bits of `authorized_operations` (KIP-430)."""
     return sum(
         1 << operation
-        for operation in MEANINGFUL[resource]
+        for operation in SUPPORTED_OPERATIONS[resource]
         if permits(operation, resource, name, log_if_denied=False)
     )

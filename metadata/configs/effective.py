@@ -25,7 +25,7 @@ from quorate.metadata.configs.keys import (
     key_for,
 )
 
-_NOTHING: Mapping[str, str] = {}
+_EMPTY: Mapping[str, str] = {}
 
 
 @attrs.frozen(kw_only=True)
@@ -59,9 +59,9 @@ class EffectiveConfig:
 class NodeConfigs:
     """One node's configs by level of precedence, as unparsed text."""
 
-    broker_dynamic: Mapping[str, str] = _NOTHING
-    cluster_dynamic: Mapping[str, str] = _NOTHING
-    static: Mapping[str, str] = _NOTHING
+    broker_dynamic: Mapping[str, str] = _EMPTY
+    cluster_dynamic: Mapping[str, str] = _EMPTY
+    static: Mapping[str, str] = _EMPTY
 
     def levels(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
         """Highest first."""
@@ -164,19 +164,19 @@ def _inheriting(
     overrides: Mapping[str, str],
     node: NodeConfigs,
 ) -> EffectiveConfig:
-    places: list[tuple[ConfigSource, Synonym, str]] = []
+    sources: list[tuple[ConfigSource, Synonym, str]] = []
     if name in overrides:
         text = overrides[name]
-        places.append((own_source, Synonym(name), text if key is None else key.canonical(text)))
+        sources.append((own_source, Synonym(name), text if key is None else key.canonical(text)))
     if key is not None:
-        places += _places(key.synonyms, node)
+        sources += _sources(key.synonyms, node)
         if own_source is ConfigSource.GROUP and not key.synonyms and key.default is not None:
-            places.append((ConfigSource.DEFAULT, Synonym(name), key.default))
+            sources.append((ConfigSource.DEFAULT, Synonym(name), key.default))
     value = None if key is None else key.default
-    if places:
-        _, synonym, text = places[0]
+    if sources:
+        _, synonym, text = sources[0]
         value = _scaled(text, synonym.factor)
-    return _shown(name, key, value, ((source, synonym.name, text) for source, synonym, text in places))
+    return _shown(name, key, value, ((source, synonym.name, text) for source, synonym, text in sources))
 
 
 def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> EffectiveConfig:
@@ -185,23 +185,23 @@ def _broker_config(name: str, key: ConfigKey | None, node: NodeConfigs) -> Effec
         synonyms = key.synonyms
     elif key is not None and key.name != name:
         synonyms = (Synonym(name), Synonym(key.name))
-    places = list(_places(synonyms, node))
+    sources = list(_sources(synonyms, node))
     # log.retention.ms and log.retention.hours are two keys: each shows its own value, not its synonym's.
-    while places and places[0][1].name != name:
-        places.pop(0)
+    while sources and sources[0][1].name != name:
+        sources.pop(0)
     value = key.default if key is not None and key.name == name else None
-    if places:
-        value = places[0][2]
+    if sources:
+        value = sources[0][2]
     return _shown(
         name,
         key,
         value,
-        ((source, synonym.name, text) for source, synonym, text in places),
+        ((source, synonym.name, text) for source, synonym, text in sources),
         read_only=key is None or key.scope is Scope.READ_ONLY,
     )
 
 
-def _places(synonyms: Collection[Synonym], node: NodeConfigs) -> Iterator[tuple[ConfigSource, Synonym, str]]:
+def _sources(synonyms: Collection[Synonym], node: NodeConfigs) -> Iterator[tuple[ConfigSource, Synonym, str]]:
     """The node's sources that have a value, by precedence; Kafka's defaults come last."""
     for source, level in node.levels():
         for synonym in synonyms:
@@ -236,13 +236,13 @@ def _shown(
     name: str,
     key: ConfigKey | None,
     value: str | None,
-    places: Iterable[tuple[ConfigSource, str, str]],
+    sources: Iterable[tuple[ConfigSource, str, str]],
     read_only: bool = False,
 ) -> EffectiveConfig:
     sensitive = key is None or key.sensitive
     hide: Callable[[str], str | None] = (lambda _: None) if sensitive else (lambda text: text)
     synonyms = tuple(
-        ConfigSynonym(name=synonym, value=hide(text), source=source) for source, synonym, text in places
+        ConfigSynonym(name=synonym, value=hide(text), source=source) for source, synonym, text in sources
     )
     return EffectiveConfig(
         name=name,

@@ -90,7 +90,7 @@ class ConfigKey:
         except ValueError as error:
             reason = str(error)
         else:
-            reason = None if self.validator is None else self.validator.wrong(value)
+            reason = None if self.validator is None else self.validator.error_for(value)
             if reason is None:
                 if isinstance(value, tuple) and isinstance(self.validator, ListOf):
                     return tuple(dict.fromkeys(value))
@@ -171,7 +171,7 @@ def key_for(resource_type: int, name: str) -> ConfigKey | None:
     return key
 
 
-def key_meant(table: KeyTable, name: str) -> Synonym | None:
+def suggest_key(table: KeyTable, name: str) -> Synonym | None:
     """The probable intended key for an unknown one. `factor` converts a value to that key's unit.
 
     Topics and brokers have names of their own for the same thing: `log.retention.minutes` is a topic's `retention.ms`.

@@ -6,7 +6,7 @@ ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker be
 
 Each function raises RequestRejected with Kafka's code; accepted configs can be stored.
 
-A stored value that breaks a newer rule does not block changes of other keys (`_Judge`).
+A stored value that breaks a newer rule does not block changes of other keys (`_ChangeFilter`).
 """
 
 import re
@@ -24,7 +24,7 @@ from quorate.metadata.configs.keys import (
     InvalidConfigValue,
     KeyTable,
     base_name,
-    key_meant,
+    suggest_key,
 )
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -33,10 +33,10 @@ from quorate.metadata.ids import NodeId
 MAX_VALUE_LENGTH = 32767
 """The maximum length of a value in characters, as in Kafka."""
 
-_NOTHING: Mapping[str, str] = {}
+_EMPTY: Mapping[str, str] = {}
 _AS_RETENTION = -2
 """local.retention.*: the same as retention.*"""
-_FOR_EVER = -1
+_UNLIMITED = -1
 _DEAD_LETTERS = "errors.deadletterqueue.topic.name"
 _TAGS = "streams.rack.aware.assignment.tags"
 _REMOTE = "remote.storage.enable"
@@ -45,8 +45,8 @@ _REMOTE = "remote.storage.enable"
 def validate_topic_configs(
     configs: Mapping[str, str | None],
     *,
-    existing: Mapping[str, str] = _NOTHING,
-    defaults: Mapping[str, str] = _NOTHING,
+    existing: Mapping[str, str] = _EMPTY,
+    defaults: Mapping[str, str] = _EMPTY,
     remote_storage_system: bool = False,
     changed: Container[str] | None = None,
 ) -> None:
@@ -59,12 +59,12 @@ def validate_topic_configs(
     Raises:
         RequestRejected: INVALID_CONFIG.
     """
-    judge = _Judge(changed)
-    values = _parsed(configs, TOPIC_KEYS, "topic", judge)
+    changes = _ChangeFilter(changed)
+    values = _parsed(configs, TOPIC_KEYS, "topic", changes)
     if "min.compaction.lag.ms" in values or "max.compaction.lag.ms" in values:
-        _check_compaction_lag(_TopicValues(values, defaults), judge)
+        _check_compaction_lag(_TopicValues(values, defaults), changes)
     if values.get(_REMOTE):
-        _check_remote_topic(_TopicValues(values, defaults), remote_storage_system, judge)
+        _check_remote_topic(_TopicValues(values, defaults), remote_storage_system, changes)
     elif existing and not values.get("remote.log.delete.on.disable"):
         _check_still_local(existing)
 
@@ -79,14 +79,14 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
             value that is too long.
     """
     names = sorted(configs)
-    refused: dict[_Bar, list[str]] = {}
+    restricted: dict[_Restriction, list[str]] = {}
     for name in names:
-        bar = _bar(name)
-        if bar is not None:
-            refused.setdefault(bar, []).append(name)
-    if refused:
-        _refuse_brokers(refused, _Bar.READ_ONLY)
-        _refuse_brokers(refused, _Bar.PER_LISTENER)
+        restriction = _restriction(name)
+        if restriction is not None:
+            restricted.setdefault(restriction, []).append(name)
+    if restricted:
+        _reject_restricted(restricted, _Restriction.READ_ONLY)
+        _reject_restricted(restricted, _Restriction.PER_LISTENER)
     values = {}
     for name in names:
         text = configs[name]
@@ -94,8 +94,8 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
         key = BROKER_KEYS.by_name.get(base_name(name))
         if key is not None and not _has_placeholder(text):
             values[name] = _value(key, text, ErrorCode.invalid_request)
-    if refused and not per_broker:
-        _refuse_brokers(refused, _Bar.PER_BROKER)
+    if restricted and not per_broker:
+        _reject_restricted(restricted, _Restriction.PER_BROKER)
     lag, longest = (
         values.get("log.cleaner.min.compaction.lag.ms"),
         values.get("log.cleaner.max.compaction.lag.ms"),
@@ -111,7 +111,7 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
 def validate_group_configs(
     configs: Mapping[str, str | None],
     *,
-    static: Mapping[str, str] = _NOTHING,
+    static: Mapping[str, str] = _EMPTY,
     changed: Container[str] | None = None,
 ) -> None:
     """Checks all configs a group would have, against the bounds that the node's own configs set.
@@ -121,13 +121,13 @@ def validate_group_configs(
     Raises:
         RequestRejected: INVALID_CONFIG.
     """
-    judge = _Judge(changed)
-    values = _parsed(configs, GROUP_KEYS, "group", judge)
+    changes = _ChangeFilter(changed)
+    values = _parsed(configs, GROUP_KEYS, "group", changes)
     for name, value in values.items():
         for word, bound_key in _group_bounds(name):
             bound = _number(BROKER_KEYS.by_name[bound_key], static)
             if isinstance(value, int) and (value < bound if word == "greater" else value > bound):
-                judge.refuse(
+                changes.reject_if_changed(
                     f"{name} must be {word} than or equal to {bound_key} ({bound}), but it is {value}", name
                 )
     for kind in ("consumer", "share", "streams"):
@@ -135,23 +135,25 @@ def validate_group_configs(
         if session in values or beat in values:
             session_ms, beat_ms = (_group_number(name, values, static) for name in (session, beat))
             if session_ms <= beat_ms:
-                judge.refuse(
+                changes.reject_if_changed(
                     f"{session} ({session_ms}) must be greater than {beat} ({beat_ms})", session, beat
                 )
-    _check_assignor(values.get("streams.assignor.name"), static, judge)
+    _check_assignor(values.get("streams.assignor.name"), static, changes)
     tags = values.get(_TAGS)
     if isinstance(tags, tuple) and tags and (configs[_TAGS] or "").count(",") >= len(tags):
-        judge.refuse(f"{_TAGS} must not contain duplicate tag keys.", _TAGS)  # parsing has counted them once
+        changes.reject_if_changed(
+            f"{_TAGS} must not contain duplicate tag keys.", _TAGS
+        )  # parsing has counted them once
     dead_letters = values.get(_DEAD_LETTERS)
     if isinstance(dead_letters, str) and dead_letters.startswith("__"):
-        judge.refuse(f"{_DEAD_LETTERS}: DLQ topic name must not start with '__'", _DEAD_LETTERS)
+        changes.reject_if_changed(f"{_DEAD_LETTERS}: DLQ topic name must not start with '__'", _DEAD_LETTERS)
 
 
-def _check_assignor(name: ConfigValue, static: Mapping[str, str], judge: "_Judge") -> None:
+def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_ChangeFilter") -> None:
     key = BROKER_KEYS.by_name["group.streams.assignors"]
     known = key.parse(static.get(key.name, key.default))
     if name is not None and isinstance(known, tuple) and name not in known:
-        judge.refuse(
+        changes.reject_if_changed(
             f"streams.assignor.name '{name}' is not a registered task assignor. "
             f"Registered assignors are: [{', '.join(known)}].",
             "streams.assignor.name",
@@ -168,16 +170,16 @@ def validate_client_metrics_configs(
     Raises:
         RequestRejected: INVALID_REQUEST for unknown keys and for the interval, else INVALID_CONFIG; as Kafka.
     """
-    judge = _Judge(changed)
+    changes = _ChangeFilter(changed)
     for name in configs:
         if name not in CLIENT_METRICS_KEYS.by_name:
-            judge.refuse(
+            changes.reject_if_changed(
                 f"Unknown client metrics configuration: {name}", name, code=ErrorCode.invalid_request
             )
-    values = _parsed(configs, CLIENT_METRICS_KEYS, "client metrics", judge)
+    values = _parsed(configs, CLIENT_METRICS_KEYS, "client metrics", changes)
     interval_ms = values.get("interval.ms")
     if isinstance(interval_ms, int) and not 100 <= interval_ms <= 3_600_000:
-        judge.refuse(
+        changes.reject_if_changed(
             f"Invalid value {interval_ms} for interval.ms, interval must be between 100 and 3600000 (1 hour)",
             "interval.ms",
             code=ErrorCode.invalid_request,
@@ -185,7 +187,7 @@ def validate_client_metrics_configs(
     patterns = values.get("match")
     for pattern in patterns if isinstance(patterns, tuple) else ():
         if not _is_match_pattern(pattern):
-            judge.refuse(
+            changes.reject_if_changed(
                 f"Illegal client matching pattern: {pattern}; it must be one of "
                 f"{', '.join(_MATCH_PARAMETERS)}, then = and a regular expression",
                 "match",
@@ -214,7 +216,7 @@ def broker_id_of(resource_name: str) -> NodeId | None:
 # --- what counts
 
 
-class _Judge:
+class _ChangeFilter:
     """Rejects only violations that involve a changed key.
 
     A key that Kafka has removed since it was set (KAFKA-19851), a bound that was moved and a rule that is new would
@@ -224,12 +226,12 @@ class _Judge:
     def __init__(self, changed: Container[str] | None) -> None:
         self._changed = changed
 
-    def is_about(self, *keys: str) -> bool:
+    def any_changed(self, *keys: str) -> bool:
         return self._changed is None or any(key in self._changed for key in keys)
 
-    def refuse(self, message: str, *keys: str, code: ErrorCode = ErrorCode.invalid_config) -> None:
+    def reject_if_changed(self, message: str, *keys: str, code: ErrorCode = ErrorCode.invalid_config) -> None:
         """`keys`: the keys that the violation involves."""
-        if self.is_about(*keys):
+        if self.any_changed(*keys):
             raise RequestRejected(code, message)
 
 
@@ -237,7 +239,7 @@ class _Judge:
 
 
 def _parsed(
-    configs: Mapping[str, str | None], table: KeyTable, kind: str, judge: _Judge
+    configs: Mapping[str, str | None], table: KeyTable, kind: str, changes: _ChangeFilter
 ) -> dict[str, ConfigValue]:
     """Invalid values of unchanged keys are omitted."""
     values = {}
@@ -245,7 +247,7 @@ def _parsed(
         try:
             values[name] = _parsed_value(name, text, table, kind, configs)
         except RequestRejected:
-            if judge.is_about(name):
+            if changes.any_changed(name):
                 raise
     return values
 
@@ -285,11 +287,11 @@ def _check_length(name: str, text: str) -> None:
 
 def _suggestion(name: str, table: KeyTable) -> str:
     """Ends a sentence."""
-    meant = key_meant(table, name)
-    if meant is None:
+    suggested = suggest_key(table, name)
+    if suggested is None:
         return ""
-    unit = f" Its unit is {meant.factor} times smaller." if meant.factor != 1 else ""
-    return f". Did you mean {meant.name}?{unit}"
+    unit = f" Its unit is {suggested.factor} times smaller." if suggested.factor != 1 else ""
+    return f". Did you mean {suggested.name}?{unit}"
 
 
 def _invalid(message: str) -> NoReturn:
@@ -317,10 +319,10 @@ class _TopicValues:
         return value if isinstance(value, int) else 0
 
 
-def _check_compaction_lag(values: _TopicValues, judge: _Judge) -> None:
+def _check_compaction_lag(values: _TopicValues, changes: _ChangeFilter) -> None:
     shortest, longest = values.number("min.compaction.lag.ms"), values.number("max.compaction.lag.ms")
     if shortest > longest:
-        judge.refuse(
+        changes.reject_if_changed(
             f"conflict topic config setting min.compaction.lag.ms ({shortest}) > "
             f"max.compaction.lag.ms ({longest})",
             "min.compaction.lag.ms",
@@ -339,15 +341,15 @@ def _check_still_local(existing: Mapping[str, str]) -> None:
         )
 
 
-def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, judge: _Judge) -> None:
+def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, changes: _ChangeFilter) -> None:
     if not remote_storage_system:
-        judge.refuse(
+        changes.reject_if_changed(
             "Tiered Storage functionality is disabled in the broker. "
             "Topic cannot be configured with remote log storage.",
             _REMOTE,
         )
     if values["cleanup.policy"] not in ((), ("delete",)):
-        judge.refuse(
+        changes.reject_if_changed(
             "Remote log storage only supports topics with cleanup.policy=delete "
             "or cleanup.policy being an empty list.",
             _REMOTE,
@@ -358,18 +360,18 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, judge
         total, local = values.number(f"retention.{what}"), values.number(f"local.retention.{what}")
         if local == _AS_RETENTION:
             continue
-        if total > _FOR_EVER:
-            wrong = None
-            if local == _FOR_EVER:
-                wrong = f"Value must not be -1 as retention.{what} value is set as {total}."
+        if total > _UNLIMITED:
+            problem = None
+            if local == _UNLIMITED:
+                problem = f"Value must not be -1 as retention.{what} value is set as {total}."
             elif local > total:
-                wrong = f"Value must not be more than retention.{what} property value: {total}"
-            if wrong is not None:
-                judge.refuse(
-                    f"Invalid value {local} for configuration local.retention.{what}: {wrong}", *keys
+                problem = f"Value must not be more than retention.{what} property value: {total}"
+            if problem is not None:
+                changes.reject_if_changed(
+                    f"Invalid value {local} for configuration local.retention.{what}: {problem}", *keys
                 )
         if values["remote.log.copy.disable"] and local != total:
-            judge.refuse(
+            changes.reject_if_changed(
                 f"When `remote.log.copy.disable` is set to true, the `local.retention.{what}` and "
                 f"`retention.{what}` must be set to the identical value because there will be no more logs "
                 "copied to the remote storage.",
@@ -377,15 +379,15 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, judge
                 "remote.log.copy.disable",
             )
     for what in ("bytes", "ms"):
-        _check_copy_lag(values, what, judge)
+        _check_copy_lag(values, what, changes)
 
 
-def _check_copy_lag(values: _TopicValues, what: str, judge: _Judge) -> None:
+def _check_copy_lag(values: _TopicValues, what: str, changes: _ChangeFilter) -> None:
     """A segment must be copied to remote storage before local retention deletes it (KIP-1241)."""
     local, lag = values.number(f"local.retention.{what}"), values.number(f"remote.copy.lag.{what}")
     kept = values.number(f"retention.{what}") if local == _AS_RETENTION else local
-    if kept > _FOR_EVER and lag > kept:
-        judge.refuse(
+    if kept > _UNLIMITED and lag > kept:
+        changes.reject_if_changed(
             f"Invalid value {lag} for configuration remote.copy.lag.{what}: Value must not exceed "
             f"local.retention.{what} (effective value: {kept})",
             _REMOTE,
@@ -420,7 +422,7 @@ _SECURITY_KEYS = frozenset({
 })  # fmt: skip
 
 
-class _Bar(Enum):
+class _Restriction(Enum):
     """Why a broker config cannot be set, or not for all brokers at once; in Kafka's words."""
 
     READ_ONLY = "Cannot update these configs dynamically"
@@ -430,23 +432,23 @@ class _Bar(Enum):
     PER_BROKER = "Cannot update these configs at default cluster level, broker id must be specified"
 
 
-def _bar(name: str) -> _Bar | None:
+def _restriction(name: str) -> _Restriction | None:
     key, base = BROKER_KEYS.by_name.get(name), base_name(name)
     if key is not None and key.scope is Scope.READ_ONLY:
-        return _Bar.READ_ONLY
+        return _Restriction.READ_ONLY
     if name in _SECURITY_KEYS:
-        return _Bar.PER_LISTENER
+        return _Restriction.PER_LISTENER
     if base != name:
         # A listener belongs to a broker; only its limits make sense for all brokers at once.
         limit = BROKER_KEYS.by_name.get(base)
-        return None if limit is not None and limit.scope is Scope.CLUSTER_WIDE else _Bar.PER_BROKER
-    return _Bar.PER_BROKER if key is not None and key.scope is Scope.PER_BROKER else None
+        return None if limit is not None and limit.scope is Scope.CLUSTER_WIDE else _Restriction.PER_BROKER
+    return _Restriction.PER_BROKER if key is not None and key.scope is Scope.PER_BROKER else None
 
 
-def _refuse_brokers(refused: Mapping[_Bar, list[str]], bar: _Bar) -> None:
-    names = refused.get(bar)
+def _reject_restricted(restricted: Mapping[_Restriction, list[str]], restriction: _Restriction) -> None:
+    names = restricted.get(restriction)
     if names:
-        raise RequestRejected(ErrorCode.invalid_request, f"{bar.value}: {', '.join(names)}")
+        raise RequestRejected(ErrorCode.invalid_request, f"{restriction.value}: {', '.join(names)}")
 
 
 # --- groups and client metrics

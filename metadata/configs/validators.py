@@ -1,7 +1,7 @@
 """Validators of config values: ranges, choices and lists.
 
-`wrong(value)` gives the error message, or None for a valid value. `allowed` describes the valid values. The sentences
-are Kafka's (ConfigDef), since operators search for them.
+`error_for(value)` returns the error message, or None for a valid value. `allowed` describes the valid values. The
+messages are Kafka's (ConfigDef), since operators search for them.
 """
 
 import re
@@ -24,7 +24,7 @@ class Validator(Protocol):
         """Describes the valid values: "at least 1". Empty if every value of the type is valid."""
         ...
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         """Why a parsed value is refused, or None."""
         ...
 
@@ -47,7 +47,7 @@ class InRange:
         text = " and ".join(bounds)
         return text if self.extra is None else f"{text}, or {self.extra}"
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         if value is None:
             return "Value must be non-null"
         if not isinstance(value, int | float) or value == self.extra:
@@ -72,7 +72,7 @@ class OneOf:
     def allowed(self) -> str:
         return "one of " + ", ".join(self.choices)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         word = value.upper() if self.ignoring_case and isinstance(value, str) else value
         if word in self.choices:
             return None
@@ -93,7 +93,7 @@ class ListOf:
         members = [f"any of {', '.join(self.choices)}"] if self.choices else []
         return ", ".join([*members, "not empty"] if self.non_empty else members)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         if value is None:
             return "Values must not be null" if self.non_null else None
         if not isinstance(value, tuple):
@@ -113,7 +113,7 @@ class NonEmpty:
 
     allowed: str = attrs.field(default="a non-empty text", init=False)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         return "String must be non-empty" if value == "" else None
 
 
@@ -123,7 +123,7 @@ class NonNull:
 
     allowed: str = attrs.field(default="", init=False)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         return "entry must be non null" if value is None else None
 
 
@@ -133,7 +133,7 @@ class ThrottledReplicas:
 
     allowed: str = attrs.field(default="* or partition:broker,partition:broker,...", init=False)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         replicas = value if isinstance(value, tuple) else ()
         if replicas == ("*",) or all(_REPLICA.fullmatch(replica) for replica in replicas):
             return None
@@ -149,7 +149,7 @@ class ShareOffsetReset:
 
     allowed: str = attrs.field(default="earliest, latest or by_duration:<PnDTnHnMn.nS>", init=False)
 
-    def wrong(self, value: ConfigValue) -> str | None:
+    def error_for(self, value: ConfigValue) -> str | None:
         text = value if isinstance(value, str) else ""
         name, colon, duration = text.partition(":")
         if not colon and name.lower() in ("earliest", "latest"):

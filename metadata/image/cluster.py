@@ -56,7 +56,7 @@ class BrokerRegistration:
         return LIGHTWEIGHT in self.features
 
     @property
-    def takes_nothing_new(self) -> bool:
+    def is_fully_cordoned(self) -> bool:
         """Whether every directory is cordoned: the replicas that are there stay, and none is added (KIP-1066)."""
         return bool(self.log_dirs) and set(self.log_dirs) <= set(self.cordoned_log_dirs or ())
 

@@ -202,20 +202,20 @@ class MetadataDelta:
 
     # What each record means. One method per record that does more than hand it on.
 
-    def _remove_topic(self, record: RemoveTopicRecord) -> None:
+    def _replay_remove_topic(self, record: RemoveTopicRecord) -> None:
         name = self._topics_delta().replay_remove(record)
         self._configs_delta().forget((TOPIC, name))
 
-    def _producer_ids_moved(self, record: ProducerIdsRecord) -> None:
+    def _replay_producer_ids(self, record: ProducerIdsRecord) -> None:
         self._producer_ids = self._producer_ids.after(record)
 
-    def _migration_moved(self, record: ZkMigrationStateRecord) -> None:
+    def _replay_migration_state(self, record: ZkMigrationStateRecord) -> None:
         try:
             self._migration = MigrationState(record.zk_migration_state)
         except ValueError:
             raise ReplayError(f"{record} has an unknown migration state") from None
 
-    def _migration_ordered(self, record: MigrationOrderRecord) -> None:
+    def _replay_migration_order(self, record: MigrationOrderRecord) -> None:
         try:
             MigrationOrder(record.order)
         except ValueError:
@@ -227,7 +227,7 @@ class MetadataDelta:
             self._migration_claims |= {record.attempt}
         self._migration_order = record
 
-    def _recovered(self, record: QuorumRecoveryRecord) -> None:
+    def _replay_recovery(self, record: QuorumRecoveryRecord) -> None:
         if any(one.recovery_id == record.recovery_id for one in self._recoveries):
             raise ReplayError(f"{record} names a recovery id that was used before")
         self._recoveries = (*self._recoveries, record)
@@ -288,22 +288,22 @@ _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
     PartitionChangeRecord: lambda d, r: d._topics_delta().replay_change(r),
     FenceBrokerRecord: lambda d, r: d._cluster_delta().replay_fence(r),
     UnfenceBrokerRecord: lambda d, r: d._cluster_delta().replay_fence(r),
-    RemoveTopicRecord: _D._remove_topic,
+    RemoveTopicRecord: _D._replay_remove_topic,
     DelegationTokenRecord: lambda d, r: d._tokens_delta().replay(r),
     UserScramCredentialRecord: lambda d, r: d._credentials_delta().replay(r),
     FeatureLevelRecord: lambda d, r: d._features_delta().replay(r),
     ClientQuotaRecord: lambda d, r: d._quotas_delta().replay(r),
-    ProducerIdsRecord: _D._producer_ids_moved,
+    ProducerIdsRecord: _D._replay_producer_ids,
     BrokerRegistrationChangeRecord: lambda d, r: d._cluster_delta().replay_change(r),
     AccessControlEntryRecord: lambda d, r: d._acls_delta().replay(r),
     RemoveAccessControlEntryRecord: lambda d, r: d._acls_delta().replay_remove(r),
     NoOpRecord: lambda d, r: None,
-    ZkMigrationStateRecord: _D._migration_moved,
+    ZkMigrationStateRecord: _D._replay_migration_state,
     RemoveUserScramCredentialRecord: lambda d, r: d._credentials_delta().replay_remove(r),
     RemoveDelegationTokenRecord: lambda d, r: d._tokens_delta().replay_remove(r),
     RegisterControllerRecord: lambda d, r: d._cluster_delta().replay_register_controller(r),
     UnregisterControllerRecord: lambda d, r: d._cluster_delta().replay_unregister_controller(r),
     ClearElrRecord: lambda d, r: d._topics_delta().replay_clear_elr(r),
-    QuorumRecoveryRecord: _D._recovered,
-    MigrationOrderRecord: _D._migration_ordered,
+    QuorumRecoveryRecord: _D._replay_recovery,
+    MigrationOrderRecord: _D._replay_migration_order,
 }

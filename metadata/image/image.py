@@ -30,7 +30,7 @@ class Provenance:
     """When the leader appended that record's batch, wall clock ms; 0 in the empty image."""
 
 
-NOWHERE = Provenance(offset=-1, epoch=0, append_time_ms=0)
+EMPTY_PROVENANCE = Provenance(offset=-1, epoch=0, append_time_ms=0)
 
 
 @value_class(kw_only=True)
@@ -69,7 +69,7 @@ class MetadataImage:
 
 
 MetadataImage.EMPTY = MetadataImage(
-    provenance=NOWHERE,
+    provenance=EMPTY_PROVENANCE,
     features=FeaturesImage.EMPTY,
     cluster=ClusterImage.EMPTY,
     topics=TopicsImage.EMPTY,

@@ -22,10 +22,10 @@ import attrs
 from cbor2 import CBORDecodeError, dumps, loads
 
 from quorate.metadata.ids import uuid_from_bytes
-from quorate.metadata.image.memo import Memo
 from quorate.metadata.image.rows import CHUNK_SLOTS, LISTS, row_layout, split_chunk
 from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, IsrChange, PartitionRows
+from quorate.metadata.memo import Memo
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload

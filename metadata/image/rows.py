@@ -22,7 +22,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
-from quorate.metadata.image.memo import Memo
+from quorate.metadata.memo import Memo
 from quorate.metadata.records import PartitionRecord
 from quorate.metadata.values import value_class
 

@@ -76,11 +76,11 @@ class AclsDelta:
     def apply(self) -> AclsImage:
         before = self._base.ids
         gone = [acl for acl, acl_id in self._ids.items() if acl_id is None and acl in before]
-        come = [acl for acl, acl_id in self._ids.items() if acl_id is not None and acl not in before]
+        added = [acl for acl, acl_id in self._ids.items() if acl_id is not None and acl not in before]
         return AclsImage(
             patched(self._base.by_id, self.changed),
             patched(before, self._ids),
-            self._base.index.changed(gone, come),
+            self._base.index.changed(gone, added),
         )
 
 
@@ -143,8 +143,8 @@ class CredentialsDelta:
 
     def replay_remove(self, record: RemoveUserScramCredentialRecord) -> None:
         key = (record.name, record.mechanism)
-        there = self.changed[key] if key in self.changed else self._base.by_user.get(key)
-        if there is None:
+        existing = self.changed[key] if key in self.changed else self._base.by_user.get(key)
+        if existing is None:
             raise ReplayError(f"{record} removes a credential that does not exist")
         self.changed[key] = None
 

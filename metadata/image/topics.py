@@ -492,8 +492,8 @@ def _named_directories(before: PartitionRegistration, change: PartitionChangeRec
     return before.directories if any(d != MIGRATING_DIRECTORY for d in before.directories) else ()
 
 
-def _new(said: Any, before: Any) -> Any:
-    return before if said is UNCHANGED else said
+def _new(given: Any, before: Any) -> Any:
+    return before if given is UNCHANGED else given
 
 
 def _check_recovery_state(state: int, record: PartitionRecord | PartitionChangeRecord) -> None:

@@ -110,12 +110,12 @@ def find(root: Directory, path: str) -> Node:
     for name in _split(path):
         below = node.get(name) if isinstance(node, Directory) else None
         if below is None:
-            raise NoSuchPath(_dead_end(path, walked or "/", name, node))
+            raise NoSuchPath(_not_found_message(path, walked or "/", name, node))
         node, walked = below, f"{walked}/{name}"
     return node
 
 
-def _dead_end(path: str, walked: str, name: str, node: Node) -> str:
+def _not_found_message(path: str, walked: str, name: str, node: Node) -> str:
     if isinstance(node, Leaf):
         return f"{path}: {walked} is a value, there is nothing below it"
     names = node.names()

@@ -15,7 +15,7 @@ from quorate.metadata.records import Record
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 
-ROOM: Final = MAX_BATCH_BYTES - 64
+MAX_PAYLOAD: Final = MAX_BATCH_BYTES - 64
 """For the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
 
 _SMALL_BATCH: Final = 512 * 1024
@@ -78,7 +78,7 @@ def _pieces(records: Iterable[Record | EncodedRecords], limit: BatchLimit) -> It
             yield from _pieces(decode_payload(record.payload), limit)
 
 
-def whole_or_cut(records: Sequence[Record]) -> Iterable[EncodedRecords]:
+def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
     """One batch if the records fit one, else several."""
     data = encode_records(records)
     if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
@@ -124,7 +124,7 @@ def are_one_batch(records: Sequence[Record]) -> bool:
 
 def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
     """Whether both forms allow such a batch. `kafka_bytes`: see `kafka_size`."""
-    return count <= MAX_BATCH_RECORDS and cbor_bytes <= ROOM and kafka_bytes <= ROOM
+    return count <= MAX_BATCH_RECORDS and cbor_bytes <= MAX_PAYLOAD and kafka_bytes <= MAX_PAYLOAD
 
 
 def kafka_size(records: Sequence[Record], cbor_bytes: int) -> int:

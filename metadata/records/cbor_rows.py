@@ -34,13 +34,13 @@ from quorate.metadata.records.declare import (
 _Convert: TypeAlias = Callable[[Any], Any]
 
 
-class Unfit(ValueError):
+class InvalidValue(ValueError):
     """A value that does not fit the declaration of its field."""
 
 
 @attrs.frozen
 class _Converter:
-    """Encodes and decodes the values of one field. Both directions raise Unfit."""
+    """Encodes and decodes the values of one field. Both directions raise InvalidValue."""
 
     pack: _Convert
     unpack: _Convert
@@ -52,36 +52,36 @@ class _Converter:
 class RowForm:
     """One class at one version."""
 
-    made: type[Any]
+    record_class: type[Any]
     fields: tuple[tuple[str, _Converter], ...]
     """The fields of this version, by name."""
     pack: Callable[[Any], list[Any]]
-    """An object as a row. Raises Unfit."""
+    """An object as a row. Raises InvalidValue."""
     unpack: Callable[[tuple[Any, ...]], Any]
-    """A row as an object. Raises Unfit."""
+    """A row as an object. Raises InvalidValue."""
 
-    def why_not_packed(self, source: Any, refusal: Unfit) -> str:
+    def why_not_packed(self, source: Any, error: InvalidValue) -> str:
         """The text for an object that was refused."""
-        found = self._first_unfit((conv.pack, getattr(source, name)) for name, conv in self.fields)
-        return found or str(refusal)
+        found = self._first_invalid((conv.pack, getattr(source, name)) for name, conv in self.fields)
+        return found or str(error)
 
-    def why_not_unpacked(self, row: tuple[Any, ...], refusal: Unfit) -> str:
+    def why_not_unpacked(self, row: tuple[Any, ...], error: InvalidValue) -> str:
         """The text for a row that was refused."""
         values = row[len(row) - len(self.fields) :] if len(row) >= len(self.fields) else row
         converters = [conv for _, conv in self.fields[: len(values)]]
-        found = self._first_unfit((conv.unpack, v) for conv, v in zip(converters, values, strict=True))
-        return str(refusal) if isinstance(refusal, _WrongCount) else found or str(refusal)
+        found = self._first_invalid((conv.unpack, v) for conv, v in zip(converters, values, strict=True))
+        return str(error) if isinstance(error, _WrongCount) else found or str(error)
 
-    def _first_unfit(self, attempts: Iterator[tuple[_Convert, Any]]) -> str:
+    def _first_invalid(self, attempts: Iterator[tuple[_Convert, Any]]) -> str:
         for (name, _), (convert, value) in zip(self.fields, attempts, strict=False):
             try:
                 convert(value)
-            except Unfit as e:
+            except InvalidValue as e:
                 return f"{name}: {e}"
         return ""
 
 
-class _WrongCount(Unfit):
+class _WrongCount(InvalidValue):
     """A row with too many fields or too few."""
 
 
@@ -91,7 +91,7 @@ def _integer(kind: Scalar) -> _Converter:
     def convert(value: Any) -> Any:
         if type(value) is int and low <= value <= high:
             return value
-        raise Unfit(f"{kind.value} needed, not {value!r:.50}")
+        raise InvalidValue(f"{kind.value} needed, not {value!r:.50}")
 
     return _Converter(convert, convert, f"type({{v}}) is int and {low} <= {{v}} <= {high}")
 
@@ -100,33 +100,33 @@ def _exactly(wanted: type[Any]) -> _Converter:
     def convert(value: Any) -> Any:
         if type(value) is wanted:
             return value
-        raise Unfit(f"{wanted.__name__} needed, not {value!r:.50}")
+        raise InvalidValue(f"{wanted.__name__} needed, not {value!r:.50}")
 
     return _Converter(convert, convert, f"type({{v}}) is {wanted.__name__}")
 
 
 def _text(value: Any) -> Any:
     if type(value) is not str:
-        raise Unfit(f"str needed, not {value!r:.50}")
+        raise InvalidValue(f"str needed, not {value!r:.50}")
     try:
         size = len(value.encode())
     except UnicodeEncodeError:
-        raise Unfit(f"{value!r:.50} is not Unicode text") from None
+        raise InvalidValue(f"{value!r:.50} is not Unicode text") from None
     if size > MAX_STRING_BYTES:
-        raise Unfit(f"a text has at most {MAX_STRING_BYTES} bytes, not {size}")
+        raise InvalidValue(f"a text has at most {MAX_STRING_BYTES} bytes, not {size}")
     return value
 
 
 def _pack_uuid(value: Any) -> Any:
     if type(value) is UUID:
         return value.bytes
-    raise Unfit(f"UUID needed, not {value!r:.50}")
+    raise InvalidValue(f"UUID needed, not {value!r:.50}")
 
 
 def _unpack_uuid(value: Any) -> Any:
     if type(value) is bytes and len(value) == _UUID_BYTES:
         return uuid_from_bytes(value)
-    raise Unfit(f"16 bytes needed, not {value!r:.50}")
+    raise InvalidValue(f"16 bytes needed, not {value!r:.50}")
 
 
 _UUID_BYTES: Final = 16
@@ -146,7 +146,7 @@ def _array(item: _Converter) -> _Converter:
     def each(convert: _Convert) -> _Convert:
         def convert_all(value: Any) -> Any:
             if type(value) is not tuple:
-                raise Unfit(f"an array needed, not {value!r:.50}")
+                raise InvalidValue(f"an array needed, not {value!r:.50}")
             return tuple([convert(v) for v in value])
 
         return convert_all
@@ -160,10 +160,10 @@ def _integers(kind: Scalar) -> _Converter:
 
     def convert(value: Any) -> Any:
         if type(value) is not tuple:
-            raise Unfit(f"an array needed, not {value!r:.50}")
+            raise InvalidValue(f"an array needed, not {value!r:.50}")
         for v in value:
             if type(v) is not int or not low <= v <= high:
-                raise Unfit(f"{kind.value} needed, not {v!r:.50}")
+                raise InvalidValue(f"{kind.value} needed, not {v!r:.50}")
         return value
 
     return _Converter(convert, convert, "{v} == ()")
@@ -171,13 +171,13 @@ def _integers(kind: Scalar) -> _Converter:
 
 def _struct(form: RowForm) -> _Converter:
     def pack(value: Any) -> Any:
-        if type(value) is not form.made:
-            raise Unfit(f"{form.made.__name__} needed, not {value!r:.50}")
+        if type(value) is not form.record_class:
+            raise InvalidValue(f"{form.record_class.__name__} needed, not {value!r:.50}")
         return form.pack(value)
 
     def unpack(value: Any) -> Any:
         if type(value) is not tuple:
-            raise Unfit(f"an array needed, not {value!r:.50}")
+            raise InvalidValue(f"an array needed, not {value!r:.50}")
         return form.unpack(value)
 
     return _Converter(pack, unpack)
@@ -202,32 +202,32 @@ def _of_field(field: Field, version: int) -> _Converter:
     declared = field.declared
     converter = _of_kind(declared.kind, version)
     if field.may_be_unchanged:
-        return _unchanged_or(_only_sayable(declared, converter))
+        return _unchanged_or(_only_representable(declared, converter))
     if declared.nullable and not declared.empty_is_null:
         return _none_or(converter)
     return converter
 
 
-def _only_sayable(declared: Declared, converter: _Converter) -> _Converter:
+def _only_representable(declared: Declared, converter: _Converter) -> _Converter:
     """Kafka's format reserves one value for "unchanged", so a record cannot have that value."""
-    sayable: Callable[[Any], bool]
+    representable: Callable[[Any], bool]
     if declared.codes is not None:
-        sayable = declared.codes.__contains__
+        representable = declared.codes.__contains__
     elif declared.unchanged is not None:
-        sayable = partial(ne, declared.unchanged)
+        representable = partial(ne, declared.unchanged)
     elif not declared.nullable:
-        sayable = bool
+        representable = bool
     else:
         return converter
 
     def only(convert: _Convert) -> _Convert:
-        def convert_sayable(value: Any) -> Any:
+        def convert_representable(value: Any) -> Any:
             converted = convert(value)
-            if not sayable(value):
-                raise Unfit(f"{value!r:.50} cannot be said in this field")
+            if not representable(value):
+                raise InvalidValue(f"{value!r:.50} cannot be said in this field")
             return converted
 
-        return convert_sayable
+        return convert_representable
 
     return _Converter(only(converter.pack), only(converter.unpack))
 
@@ -253,22 +253,28 @@ def _none_or(converter: _Converter) -> _Converter:
     return _Converter(pack, unpack, passes)
 
 
-def _form(made: type[Any], type_number: int | None, fields: tuple[Field, ...], version: int) -> RowForm:
+def _form(
+    record_class: type[Any], type_number: int | None, fields: tuple[Field, ...], version: int
+) -> RowForm:
     """The form of a record, or of a struct, which has no type number and shows no version."""
     present = tuple((f.name, _of_field(f, version)) for f in fields if f.declared.since <= version)
     absent = tuple(f for f in fields if f.declared.since > version)
     head = () if type_number is None else (type_number, version)
-    return RowForm(made, present, _packer(head, present, absent), _unpacker(made, head, present, absent))
+    return RowForm(
+        record_class, present, _packer(head, present, absent), _unpacker(record_class, head, present, absent)
+    )
 
 
 def _packer(
     head: tuple[int, ...], present: tuple[tuple[str, _Converter], ...], absent: tuple[Field, ...]
 ) -> Callable[[Any], list[Any]]:
-    names: dict[str, Any] = {"Unfit": Unfit}
+    names: dict[str, Any] = {"InvalidValue": InvalidValue}
     lines: list[str] = []
     for i, field in enumerate(absent):
         names[f"default{i}"] = field.default
-        lines.append(f"if o.{field.name} != default{i}: raise Unfit('this version has no {field.name}')")
+        lines.append(
+            f"if o.{field.name} != default{i}: raise InvalidValue('this version has no {field.name}')"
+        )
     elements = [str(number) for number in head]
     for i, (name, converter) in enumerate(present):
         names[f"pack{i}"] = converter.pack
@@ -279,7 +285,7 @@ def _packer(
 
 
 def _unpacker(
-    made: type[Any],
+    record_class: type[Any],
     head: tuple[int, ...],
     present: tuple[tuple[str, _Converter], ...],
     absent: tuple[Field, ...],
@@ -287,20 +293,20 @@ def _unpacker(
     """A frozen object is filled through its slots: a constructor call with keywords costs twice as much."""
     names: dict[str, Any] = {
         "new": object.__new__,
-        "made": made,
-        "miscounted": partial(_miscounted, len(head), len(present)),
+        "record_class": record_class,
+        "wrong_count": partial(_wrong_count, len(head), len(present)),
     }
-    lines = [f"if len(row) != {len(head) + len(present)}: raise miscounted(row)"]
+    lines = [f"if len(row) != {len(head) + len(present)}: raise wrong_count(row)"]
     targets = [*("_" for _ in head), *(f"v{i}" for i in range(len(present)))]
     if present:
         lines.append(f"{', '.join(targets)}, = row")
-    lines.append("o = new(made)")
+    lines.append("o = new(record_class)")
     fixed = [(f.name, f.default) for f in absent] + ([("version", head[1])] if head else [])
     for i, (name, value) in enumerate(fixed):
-        names |= {f"fix{i}": _slot(made, name), f"fixed{i}": value}
+        names |= {f"fix{i}": _slot(record_class, name), f"fixed{i}": value}
         lines.append(f"fix{i}(o, fixed{i})")
     for i, (name, converter) in enumerate(present):
-        names |= {f"put{i}": _slot(made, name), f"unpack{i}": converter.unpack}
+        names |= {f"put{i}": _slot(record_class, name), f"unpack{i}": converter.unpack}
         lines.append(f"put{i}(o, {_element(i, converter.passes, f'unpack{i}')})")
     lines.append("return o")
     return _compiled("unpack", "row", lines, names)
@@ -316,17 +322,19 @@ def _compiled(name: str, argument: str, lines: list[str], names: dict[str, Any])
     return cast(_Convert, names[name])
 
 
-def _miscounted(head: int, wanted: int, row: tuple[Any, ...]) -> _WrongCount:
+def _wrong_count(head: int, wanted: int, row: tuple[Any, ...]) -> _WrongCount:
     return _WrongCount(f"{len(row) - head} fields where {wanted} belong")
 
 
-def _slot(made: type[Any], name: str) -> Callable[[Any, Any], None]:
-    return cast(Callable[[Any, Any], None], getattr(made, name).__set__)
+def _slot(record_class: type[Any], name: str) -> Callable[[Any, Any], None]:
+    return cast(Callable[[Any, Any], None], getattr(record_class, name).__set__)
 
 
 FORMS: Final[Mapping[tuple[int, ...], RowForm]] = {
-    (made.type_number, version): _form(made, made.type_number, made.fields(), version)
-    for made in ALL_RECORDS
-    for version in range(made.versions[0], made.versions[1] + 1)
+    (record_class.type_number, version): _form(
+        record_class, record_class.type_number, record_class.fields(), version
+    )
+    for record_class in ALL_RECORDS
+    for version in range(record_class.versions[0], record_class.versions[1] + 1)
 }
 """(type number, version) -> form."""

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, NoReturn, cast
 from cbor2 import CBORDecodeError, dumps, loads
 
 from quorate.metadata.records import AnyRecord, Record
-from quorate.metadata.records.cbor_rows import FORMS, Unfit
+from quorate.metadata.records.cbor_rows import FORMS, InvalidValue
 
 _MAX_DEPTH: Final = 8
 """Payload, record, voters, voter, endpoints, endpoint: the deepest record needs six."""
@@ -85,7 +85,7 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
     try:
         rows = loads(
             data,
-            tag_hook=_refuse_tag,
+            tag_hook=_reject_tag,
             semantic_decoders=_NO_TAGS,
             max_depth=_MAX_DEPTH,
             allow_indefinite=False,
@@ -107,12 +107,12 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
     return records
 
 
-def _refuse_tag(*_: object) -> NoReturn:
+def _reject_tag(*_: object) -> NoReturn:
     # Left alone, cbor2 turns tag 35 into a compiled regular expression and tag 36 into a MIME message.
     raise CBORDecodeError("tags are not allowed")
 
 
-_NO_TAGS: Final = dict.fromkeys(_BUILT_IN_TAGS, _refuse_tag)
+_NO_TAGS: Final = dict.fromkeys(_BUILT_IN_TAGS, _reject_tag)
 
 
 def _pack(record: Record) -> list[Any]:
@@ -121,7 +121,7 @@ def _pack(record: Record) -> list[Any]:
         raise MalformedRecord(f"{type(record).__name__} has no version {record.version}")
     try:
         return form.pack(record)
-    except Unfit as e:
+    except InvalidValue as e:
         why = form.why_not_packed(record, e)
         raise MalformedRecord(f"{type(record).__name__} version {record.version}: {why}") from None
 
@@ -135,7 +135,7 @@ def _unpack(row: Any) -> AnyRecord:
         raise MalformedRecord(f"unknown record: type {row[0]} version {row[1]}")
     try:
         return cast(AnyRecord, form.unpack(row))
-    except Unfit as e:
+    except InvalidValue as e:
         raise MalformedRecord(
-            f"{form.made.__name__} version {row[1]}: {form.why_not_unpacked(row, e)}"
+            f"{form.record_class.__name__} version {row[1]}: {form.why_not_unpacked(row, e)}"
         ) from None

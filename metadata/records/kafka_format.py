@@ -119,26 +119,26 @@ _Read: TypeAlias = Callable[[_Reader], Any]
 
 
 @attrs.frozen
-class _Pair:
+class _Codec:
     """How values of one kind, or of one field, are written and read."""
 
     write: _Write
     read: _Read
 
 
-def _scalar(kind: Scalar) -> _Pair:
+def _scalar(kind: Scalar) -> _Codec:
     match kind:
         case Scalar.STRING:
             return _sized(lambda text: cast(bytes, text.encode()), _text)
         case Scalar.BYTES:
             return _sized(bytes, bytes)
         case Scalar.UUID:
-            return _Pair(
+            return _Codec(
                 lambda out, value: out.extend(value.bytes), lambda r: uuid_from_bytes(r.take(_UUID_BYTES))
             )
         case _:
             form = _FIXED[kind]
-            return _Pair(lambda out, value: out.extend(form.pack(value)), lambda r: r.fixed(form))
+            return _Codec(lambda out, value: out.extend(form.pack(value)), lambda r: r.fixed(form))
 
 
 def _text(raw: bytes) -> str:
@@ -147,7 +147,7 @@ def _text(raw: bytes) -> str:
     return raw.decode()
 
 
-def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any]) -> _Pair:
+def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any]) -> _Codec:
     def write(out: bytearray, value: Any) -> None:
         if value is None:
             out.append(0)
@@ -160,10 +160,10 @@ def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any])
         size = r.varint()
         return from_bytes(r.take(size - 1)) if size else None
 
-    return _Pair(write, read)
+    return _Codec(write, read)
 
 
-def _array(item: _Pair) -> _Pair:
+def _array(item: _Codec) -> _Codec:
     def write(out: bytearray, value: Any) -> None:
         if value is None:
             out.append(0)
@@ -179,44 +179,44 @@ def _array(item: _Pair) -> _Pair:
             raise MalformedRecord("an item of an array is null")
         return items if count else None
 
-    return _Pair(write, read)
+    return _Codec(write, read)
 
 
-def _pair(kind: Kind, version: int) -> _Pair:
+def _codec(kind: Kind, version: int) -> _Codec:
     match kind:
         case Scalar():
             return _scalar(kind)
         case ArrayOf(item=item):
-            return _array(_pair(item, version))
+            return _array(_codec(item, version))
         case StructOf():
             body = _Body.of(kind.fields, version)
-            return _Pair(body.write, lambda r: kind.struct(**body.read(r)))
+            return _Codec(body.write, lambda r: kind.struct(**body.read(r)))
         case _:
             assert_never(kind)
 
 
-def _field_pair(field: Field, version: int) -> _Pair:
+def _field_codec(field: Field, version: int) -> _Codec:
     """The codec of the field's type, with special values translated to Kafka's."""
     codes = field.declared.codes
-    pair = _scalar(Scalar.INT8) if codes is not None else _pair(field.declared.kind, version)
-    said_otherwise = _said_otherwise(field)
-    if not said_otherwise:
-        return pair
-    ours = {theirs: value for value, theirs in said_otherwise.items()}
+    codec = _scalar(Scalar.INT8) if codes is not None else _codec(field.declared.kind, version)
+    kafka_values = _kafka_values(field)
+    if not kafka_values:
+        return codec
+    ours = {theirs: value for value, theirs in kafka_values.items()}
 
     def write(out: bytearray, value: Any) -> None:
-        pair.write(out, said_otherwise.get(value, value))
+        codec.write(out, kafka_values.get(value, value))
 
     def read(r: _Reader) -> Any:
-        value = pair.read(r)
+        value = codec.read(r)
         if codes is not None and value not in ours:
             raise MalformedRecord(f"{field.name} is {value}")
         return ours.get(value, value)
 
-    return _Pair(write, read)
+    return _Codec(write, read)
 
 
-def _said_otherwise(field: Field) -> dict[Any, Any]:
+def _kafka_values(field: Field) -> dict[Any, Any]:
     """Our value -> Kafka's."""
     declared = field.declared
     if declared.empty_is_null:
@@ -232,9 +232,9 @@ def _said_otherwise(field: Field) -> dict[Any, Any]:
 class _Body:
     """The fields of a record or struct at one version."""
 
-    untagged: tuple[tuple[str, _Pair], ...]
+    untagged: tuple[tuple[str, _Codec], ...]
     """(name, form)."""
-    tagged: tuple[tuple[int, str, Any, _Pair], ...]
+    tagged: tuple[tuple[int, str, Any, _Codec], ...]
     """(tag, name, default, form), by tag."""
     never_null: frozenset[str]
 
@@ -242,41 +242,41 @@ class _Body:
     def of(cls, fields: Sequence[Field], version: int) -> "_Body":
         there = [f for f in fields if f.declared.since <= version and not f.declared.ours]
         tagged = [
-            (f.declared.tag, f.name, f.default, _field_pair(f, version))
+            (f.declared.tag, f.name, f.default, _field_codec(f, version))
             for f in there
             if f.declared.tag is not None
         ]
         return cls(
-            tuple((f.name, _field_pair(f, version)) for f in there if f.declared.tag is None),
+            tuple((f.name, _field_codec(f, version)) for f in there if f.declared.tag is None),
             tuple(sorted(tagged, key=lambda t: t[0])),
             frozenset(f.name for f in there if not f.declared.nullable),
         )
 
     def write(self, out: bytearray, source: Any) -> None:
-        for name, pair in self.untagged:
-            pair.write(out, getattr(source, name))
-        values = [(tag, getattr(source, name), default, pair) for tag, name, default, pair in self.tagged]
-        said = [(tag, value, pair) for tag, value, default, pair in values if value != default]
+        for name, codec in self.untagged:
+            codec.write(out, getattr(source, name))
+        values = [(tag, getattr(source, name), default, codec) for tag, name, default, codec in self.tagged]
+        said = [(tag, value, codec) for tag, value, default, codec in values if value != default]
         _write_varint(out, len(said))
-        for tag, value, pair in said:
+        for tag, value, codec in said:
             raw = bytearray()
-            pair.write(raw, value)
+            codec.write(raw, value)
             _write_varint(out, tag)
             _write_varint(out, len(raw))
             out += raw
 
     def read(self, r: _Reader) -> dict[str, Any]:
-        found = {name: pair.read(r) for name, pair in self.untagged}
-        known = {tag: (name, pair) for tag, name, _, pair in self.tagged}
+        found = {name: codec.read(r) for name, codec in self.untagged}
+        known = {tag: (name, codec) for tag, name, _, codec in self.tagged}
         last = -1
         for _ in range(r.varint()):
             tag, size = r.varint(), r.varint()
             if tag not in known or tag <= last:
                 raise MalformedRecord(f"unexpected tag {tag}")
             last = tag
-            name, pair = known[tag]
+            name, codec = known[tag]
             inner = _Reader(r.take(size))
-            found[name] = pair.read(inner)
+            found[name] = codec.read(inner)
             inner.finish()
         for name, value in found.items():
             if value is None and name in self.never_null:
@@ -285,9 +285,9 @@ class _Body:
 
 
 _BODIES: Final[Mapping[tuple[int, int], _Body]] = {
-    (made.type_number, version): _Body.of(made.fields(), version)
-    for made in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())
-    for version in range(made.versions[0], made.versions[1] + 1)
+    (record_class.type_number, version): _Body.of(record_class.fields(), version)
+    for record_class in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())
+    for version in range(record_class.versions[0], record_class.versions[1] + 1)
 }
 
 
@@ -312,10 +312,10 @@ def decode_record(value: bytes) -> AnyDataRecord:
     """
     r = _Reader(value)
     frame, api_key, version = r.varint(), r.varint(), r.varint()
-    made = DATA_RECORDS.get(api_key)
-    if frame != FRAME_VERSION or made is None or not made.in_kafka:
+    record_class = DATA_RECORDS.get(api_key)
+    if frame != FRAME_VERSION or record_class is None or not record_class.in_kafka:
         raise MalformedRecord(f"unknown record: frame {frame} api key {api_key} version {version}")
-    return cast(AnyDataRecord, _decode(made, version, r))
+    return cast(AnyDataRecord, _decode(record_class, version, r))
 
 
 def encode_control(record: ControlRecord) -> tuple[bytes, bytes]:
@@ -332,23 +332,23 @@ def decode_control(key: bytes, value: bytes) -> ControlRecord:
         MalformedRecord: an unknown type or version, or bytes that are not such a record.
     """
     _, control_type = _CONTROL_KEY.unpack(_Reader(key).take(_CONTROL_KEY.size))
-    made = CONTROL_RECORDS.get(control_type)
-    if made is None:
+    record_class = CONTROL_RECORDS.get(control_type)
+    if record_class is None:
         raise MalformedRecord(f"unknown control record: type {control_type}")
     r = _Reader(value)
-    return cast(ControlRecord, _decode(made, r.fixed(_VERSION), r))
+    return cast(ControlRecord, _decode(record_class, r.fixed(_VERSION), r))
 
 
-def _decode(made: type[Record], version: int, r: _Reader) -> Record:
-    body = _BODIES.get((made.type_number, version))
+def _decode(record_class: type[Record], version: int, r: _Reader) -> Record:
+    body = _BODIES.get((record_class.type_number, version))
     if body is None:
-        raise MalformedRecord(f"{made.__name__} has no version {version}")
+        raise MalformedRecord(f"{record_class.__name__} has no version {version}")
     try:
         found = body.read(r)
     except UnicodeDecodeError as e:
-        raise MalformedRecord(f"{made.__name__} version {version}: {e}") from e
+        raise MalformedRecord(f"{record_class.__name__} version {version}: {e}") from e
     r.finish()
-    return made(version=version, **found)
+    return record_class(version=version, **found)
 
 
 _BATCH: Final = Struct(">qiibIhiqqqhii")

@@ -7,7 +7,7 @@ import sys
 import attrs
 import pytest
 
-from quorate.metadata.image.image import NOWHERE
+from quorate.metadata.image.image import EMPTY_PROVENANCE
 from quorate.metadata.values import FROZEN_VALUES, value_class
 
 _PLAIN = """
@@ -38,7 +38,7 @@ class _Point:
 
 
 def test_a_test_that_assigns_to_a_value_fails() -> None:
-    for value in (_Point(1), NOWHERE):
+    for value in (_Point(1), EMPTY_PROVENANCE):
         with pytest.raises(attrs.exceptions.FrozenInstanceError):
             value.offset = 2  # type: ignore[misc, union-attr]
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 import pytest
 
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.records import (
     AnyDataRecord,
     ConfigRecord,
@@ -40,7 +40,7 @@ def known(*more: str) -> KnownZnodes:
 def step(before: MetadataImage, records: Iterable[AnyDataRecord]) -> Step:
     delta = MetadataDelta(before)
     delta.replay_all(records)
-    return Step(before=before, after=delta.apply(NOWHERE), changes=delta.changes())
+    return Step(before=before, after=delta.apply(EMPTY_PROVENANCE), changes=delta.changes())
 
 
 def topic(partitions: int, replicas: tuple[int, ...] = (1, 2)) -> list[AnyDataRecord]:

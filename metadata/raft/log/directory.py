@@ -37,10 +37,10 @@ from quorate.metadata.raft.log.identity import (
 )
 from quorate.metadata.raft.log.initial_voters import InitialVoter, own_entry
 from quorate.metadata.raft.log.layout import (
-    ASIDE_SUFFIX,
     BOOTSTRAP,
     META_PROPERTIES,
     QUORUM_STATE,
+    TEMPORARY_SUFFIX,
     segment_base,
     snapshot_id_of,
     snapshot_name,
@@ -102,18 +102,18 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         StorageFailed: an I/O error.
     """
     files = files or RealFiles()
-    known = _known(files, plan.directory)
+    known = _existing_meta(files, plan.directory)
     if known is not None:
-        return _already(plan, known)
+        return _already_formatted(plan, known)
     directory_id, voters = first_voters(plan, rng)
     meta = MetaProperties(cluster_id=plan.cluster_id, node_id=plan.node_id, directory_id=directory_id)
     with failing_storage("Formatting the directory", plan.directory):
         files.make_directory(plan.directory)
         lock = DirectoryLock.take(files, plan.directory)
         try:
-            known = _known(files, plan.directory)
+            known = _existing_meta(files, plan.directory)
             if known is not None:  # a concurrent `storage format` was faster
-                return _already(plan, known)
+                return _already_formatted(plan, known)
             _remove_leftovers(files, plan.directory)
             if plan.is_controller:
                 bootstrap = first_snapshot(None, plan.first_records)
@@ -131,7 +131,7 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
     return Formatted(meta=meta, already=False)
 
 
-def _known(files: Files, directory: Path) -> MetaProperties | None:
+def _existing_meta(files: Files, directory: Path) -> MetaProperties | None:
     try:
         return read_meta(files, directory)
     except (NotFormatted, HalfFormatted):
@@ -142,12 +142,12 @@ def _remove_leftovers(files: Files, directory: Path) -> None:
     """Removes the files of an interrupted format: its voters may differ."""
     ours = (BOOTSTRAP, QUORUM_STATE, snapshot_name(LOG_START))
     for name in files.names(directory):
-        if name in ours or name.endswith(ASIDE_SUFFIX):
+        if name in ours or name.endswith(TEMPORARY_SUFFIX):
             files.remove(directory / name)
     files.sync_directory(directory)
 
 
-def _already(plan: FormatPlan, known: MetaProperties) -> Formatted:
+def _already_formatted(plan: FormatPlan, known: MetaProperties) -> Formatted:
     where = plan.directory / META_PROPERTIES
     same = (known.cluster_id, known.node_id) == (plan.cluster_id, plan.node_id)
     if same:

@@ -302,14 +302,14 @@ def read_whole(files: Files, path: Path) -> bytes:
 
 def replace_file(files: Files, path: Path, content: bytes) -> None:
     """Writes a temporary file, fsyncs, renames, fsyncs the directory: after a crash the old or the new file exists."""
-    aside = path.with_name(path.name + ".tmp")
-    file = files.open(aside, "replace")
+    temporary = path.with_name(path.name + ".tmp")
+    file = files.open(temporary, "replace")
     try:
         write_fully(file, [content], 0)
         file.fsync()
     finally:
         file.close()
-    files.rename(aside, path)
+    files.rename(temporary, path)
     files.sync_directory(path.parent)
 
 

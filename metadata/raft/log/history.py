@@ -59,14 +59,14 @@ class LogHistory:
         self._summary: tuple[tuple[HeldSnapshot, ...], LogSummary] | None = None
 
     def copy(self) -> Self:
-        twin = type(self)()
-        twin.start = self.start
-        twin.end_offset = self.end_offset
-        twin._epochs = self._epochs
-        twin._control = list(self._control)
-        twin._snapshots = self._snapshots
-        twin._summary = self._summary
-        return twin
+        clone = type(self)()
+        clone.start = self.start
+        clone.end_offset = self.end_offset
+        clone._epochs = self._epochs
+        clone._control = list(self._control)
+        clone._snapshots = self._snapshots
+        clone._summary = self._summary
+        return clone
 
     @property
     def newest_snapshot(self) -> OffsetAndEpoch | None:

@@ -76,9 +76,9 @@ def read_meta(files: Files, directory: Path) -> MetaProperties:
         try:
             names = files.names(directory)
         except FileNotFoundError:
-            raise _not_there(directory, "the directory does not exist") from None
+            raise _no_directory(directory, "the directory does not exist") from None
         except NotADirectoryError:
-            raise _not_there(directory, "that is the name of a file, or goes through one") from None
+            raise _no_directory(directory, "that is the name of a file, or goes through one") from None
         if META_PROPERTIES not in names:
             raise _without_meta(directory, names)
         return _parse(read_whole(files, path), path)
@@ -100,7 +100,7 @@ def check_meta_file(files: Files, directory: Path, meta: MetaProperties) -> None
             raise FileLost(path, "replaced")
 
 
-def _not_there(directory: Path, why: str) -> NotFormatted:
+def _no_directory(directory: Path, why: str) -> NotFormatted:
     return NotFormatted(
         "There is no metadata directory yet",
         where=directory,

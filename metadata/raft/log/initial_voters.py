@@ -22,7 +22,7 @@ _SAME_LIST: Final = (
     "give every initial controller the same list ID@HOST:PORT:DIRECTORY_ID,… with its own id in it;\n"
     "brokers and controllers that are added later take --no-initial-controllers"
 )
-_OWN_VALUES: Final = (
+_UNIQUE_VALUES: Final = (
     "give each controller an id, an address and a directory id of its own; draw the directory ids with\n"
     "`quorate storage random-uuid`"
 )
@@ -69,20 +69,22 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
     """
     for one, other in itertools.combinations(voters, 2):
         if one.id == other.id:
-            raise _refused(voters, f"it names controller {one.id} twice", _OWN_VALUES)
+            raise _refused(voters, f"it names controller {one.id} twice", _UNIQUE_VALUES)
         same = None
-        if _place(one.address) == _place(other.address):
+        if _normalized(one.address) == _normalized(other.address):
             same = f"address, {other.address}"
         elif one.directory_id == other.directory_id:
             same = f"directory id, {uuid_to_text(one.directory_id)}"
         if same is not None:
-            raise _refused(voters, f"controllers {one.id} and {other.id} have the same {same}", _OWN_VALUES)
+            raise _refused(
+                voters, f"controllers {one.id} and {other.id} have the same {same}", _UNIQUE_VALUES
+            )
     for one in voters:
         if one.directory_id.int < FIRST_FREE_UUID:
             why = (
                 f"the directory id {uuid_to_text(one.directory_id)} of controller {one.id} is a reserved one"
             )
-            raise _refused(voters, why, _OWN_VALUES)
+            raise _refused(voters, why, _UNIQUE_VALUES)
     mine = next((one for one in voters if one.id == node_id), None)
     if mine is None:
         ids = ", ".join(str(one.id) for one in voters) or "no controller"
@@ -93,32 +95,38 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
 
 
 def _check_own_address(voters: Sequence[InitialVoter], mine: InitialVoter, own: Address) -> None:
-    if _place(mine.address) == _place(own):
+    if _normalized(mine.address) == _normalized(own):
         return
     difference = f"it names this node, {mine.id}, at {mine.address}, and the configuration advertises {own}"
-    other = next((one for one in voters if _place(one.address) == _place(own)), None)
+    other = next((one for one in voters if _normalized(one.address) == _normalized(own)), None)
     if other is not None:
         raise _refused(voters, f"{difference}, which is controller {other.id} in the list", _SAME_ADDRESS)
-    if mine.port != own.port or (_is_number(mine.host) and _is_number(own.host)):
+    if mine.port != own.port or (_is_ip_address(mine.host) and _is_ip_address(own.host)):
         raise _refused(voters, difference, _SAME_ADDRESS)
 
 
-def doubts(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | None) -> tuple[str, ...]:
+def initial_voter_warnings(
+    voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | None
+) -> tuple[str, ...]:
     """Warnings about an accepted list that may be wrong."""
-    said = []
+    lines = []
     mine = next((one for one in voters if one.id == node_id), None)
-    if mine is not None and own is not None and _place(mine.address) != _place(Address(own.host, own.port)):
-        said.append(
+    if (
+        mine is not None
+        and own is not None
+        and _normalized(mine.address) != _normalized(Address(own.host, own.port))
+    ):
+        lines.append(
             f"the initial controllers name this node, {node_id}, at {mine.address}, and the configuration "
             f"advertises {Address(own.host, own.port)}: both must lead to this node"
         )
     local = [one for one in voters if _is_loopback(one.host)]
     if local and len(local) < len(voters):
-        said.append(
+        lines.append(
             f"of the initial controllers {', '.join(str(one.id) for one in local)} can be reached on its own machine "
             f"only, at {local[0].address}, unlike the others"
         )
-    return tuple(said)
+    return tuple(lines)
 
 
 def _refused(voters: Sequence[InitialVoter], why: str, remedy: str) -> FormatRefused:
@@ -130,15 +138,15 @@ def _refused(voters: Sequence[InitialVoter], why: str, remedy: str) -> FormatRef
     )
 
 
-def _place(address: Address) -> tuple[str, int]:
+def _normalized(address: Address) -> tuple[str, int]:
     """Equal for two notations of one address. Names are not resolved."""
     host = address.host.lower().removesuffix(".")
     if host == "localhost":
         host = "127.0.0.1"
-    return (str(ipaddress.ip_address(host)) if _is_number(host) else host), address.port
+    return (str(ipaddress.ip_address(host)) if _is_ip_address(host) else host), address.port
 
 
-def _is_number(host: str) -> bool:
+def _is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -147,5 +155,5 @@ def _is_number(host: str) -> bool:
 
 
 def _is_loopback(host: str) -> bool:
-    place, _ = _place(Address(host, 0))
-    return _is_number(place) and ipaddress.ip_address(place).is_loopback
+    place, _ = _normalized(Address(host, 0))
+    return _is_ip_address(place) and ipaddress.ip_address(place).is_loopback

@@ -20,8 +20,8 @@ from quorate.metadata.raft.core.log_interface import (
     SnapshotWriter,
     nothing_more,
 )
+from quorate.metadata.raft.log.batch_run import BatchRun
 from quorate.metadata.raft.log.history import HeldSnapshot, LogHistory
-from quorate.metadata.raft.log.run import BatchRun
 from quorate.metadata.raft.log.snapshot_format import (
     BadSnapshot,
     CheckedSnapshot,
@@ -31,7 +31,7 @@ from quorate.metadata.raft.log.snapshot_format import (
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 
-_PLENTY: Final = 1 << 40
+_DEFAULT_FREE_BYTES: Final = 1 << 40
 
 
 class MemoryLog:
@@ -43,20 +43,20 @@ class MemoryLog:
         self._snapshots: dict[OffsetAndEpoch, bytes] = {}
         self._fetched: tuple[OffsetAndEpoch, bytearray] | None = None
         self._flushed_end = Offset(0)
-        self.room = _PLENTY
+        self.room = _DEFAULT_FREE_BYTES
         """The result of `free_bytes`."""
 
     def copy(self) -> Self:
         """An independent log with the same content. Unfinished snapshots are not copied."""
-        twin = type(self)()
-        twin._history = self._history.copy()
-        twin._batches = self._batches.copy()
-        twin._snapshots = dict(self._snapshots)
+        clone = type(self)()
+        clone._history = self._history.copy()
+        clone._batches = self._batches.copy()
+        clone._snapshots = dict(self._snapshots)
         if self._fetched is not None:
-            twin._fetched = (self._fetched[0], bytearray(self._fetched[1]))
-        twin._flushed_end = self._flushed_end
-        twin.room = self.room
-        return twin
+            clone._fetched = (self._fetched[0], bytearray(self._fetched[1]))
+        clone._flushed_end = self._flushed_end
+        clone.room = self.room
+        return clone
 
     # The contract
 

@@ -17,7 +17,7 @@ from quorate.metadata.raft.log.errors import REPLACE, QuorumStateRefused
 from quorate.metadata.raft.log.file_checks import FileLost, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, read_whole, replace_file
 from quorate.metadata.raft.log.layout import QUORUM_STATE
-from quorate.metadata.raft.log.space import Reserve
+from quorate.metadata.raft.log.reserve import Reserve
 
 DATA_VERSION: Final = 2
 """Kafka writes 0 and 1; this format has a CRC and stores leader and vote together."""
@@ -43,7 +43,7 @@ class QuorumStateFile:
             if self._reserve is None:
                 replace_file(self._files, self._path, content)
             else:
-                self._reserve.lean_on(lambda: replace_file(self._files, self._path, content))
+                self._reserve.retry_if_full(lambda: replace_file(self._files, self._path, content))
         self._written = election
 
     def check_file(self, at_start: ElectionState) -> None:

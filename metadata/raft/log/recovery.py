@@ -24,9 +24,9 @@ from quorate.metadata.raft.log.errors import REPLACE, CorruptLog, LogStartsTooLa
 from quorate.metadata.raft.log.files import Files, Mode, failing_storage, read_whole, write_fully
 from quorate.metadata.raft.log.history import LogHistory
 from quorate.metadata.raft.log.layout import (
-    ASIDE_SUFFIX,
     FLUSHED,
     PART_SUFFIX,
+    TEMPORARY_SUFFIX,
     pack_mark,
     segment_base,
     segment_name,
@@ -85,7 +85,7 @@ class RecoveryReport:
     removed_parts: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        said = [
+        lines = [
             (
                 f"the log holds offsets {self.start} to {self.end.offset}, last epoch {self.end.epoch}: "
                 f"{self.batches} batches in {self.segments} segments, {len(self.snapshots)} snapshots"
@@ -93,20 +93,20 @@ class RecoveryReport:
         ]
         if self.torn is not None:
             torn = self.torn
-            said.append(
+            lines.append(
                 f"torn tail cut at offset {torn.offset} (byte {torn.position} of {torn.name}: {torn.reason}); "
                 f"known to be flushed: offset {torn.flushed_to}"
             )
             if torn.removed:
-                said.append("segments behind the torn tail removed: " + ", ".join(torn.removed))
+                lines.append("segments behind the torn tail removed: " + ", ".join(torn.removed))
         if self.dropped is not None:
             gone = self.dropped
-            said.append(
+            lines.append(
                 f"log from offset {gone.start} to {gone.end} dropped in favour of snapshot {gone.snapshot}"
             )
         if self.removed_parts:
-            said.append("unfinished files removed: " + ", ".join(self.removed_parts))
-        return tuple(said)
+            lines.append("unfinished files removed: " + ", ".join(self.removed_parts))
+        return tuple(lines)
 
 
 @attrs.define(kw_only=True)
@@ -114,7 +114,7 @@ class Survey:
     """The accepted content of the directory: files are open, nothing is changed yet."""
 
     segments: list[Segment]
-    doomed: list[Segment]
+    after_tear: list[Segment]
     """Segments after a torn tail."""
     history: LogHistory
     batches: int
@@ -124,7 +124,7 @@ class Survey:
     parts: tuple[str, ...]
 
     def close(self) -> None:
-        for segment in (*self.segments, *self.doomed):
+        for segment in (*self.segments, *self.after_tear):
             segment.close()
 
     @property
@@ -175,7 +175,7 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
         except BaseException:
             surveyor.close()
             raise
-        found.parts = tuple(name for name in names if name.endswith((PART_SUFFIX, ASIDE_SUFFIX)))
+        found.parts = tuple(name for name in names if name.endswith((PART_SUFFIX, TEMPORARY_SUFFIX)))
         return found
 
 
@@ -190,8 +190,8 @@ def recover(files: Files, directory: Path, found: Survey) -> Survey:
     with failing_storage("Recovering the log", directory):
         for name in found.parts:
             files.remove(directory / name)
-        remove_segments(files, directory, found.doomed)
-        found.doomed = []
+        remove_segments(files, directory, found.after_tear)
+        found.after_tear = []
         if found.torn is not None:
             found.segments[-1].cut(found.torn.position, found.torn.offset)
         if found.dropped is not None:
@@ -257,16 +257,16 @@ class _Surveyor:
         self._mode: Mode = mode
         self._replayed_from = replayed_from
         self._segments: list[Segment] = []
-        self._doomed: list[Segment] = []
+        self._after_tear: list[Segment] = []
         self._history = LogHistory()
         self._last_epoch = Epoch(0)
         self._batches = 0
         self._flushed_to = Offset(0)
-        self._said_by = ""
+        self._bound_source = ""
         self._stop: tuple[Segment, int, str] | None = None
 
     def close(self) -> None:
-        for segment in (*self._segments, *self._doomed):
+        for segment in (*self._segments, *self._after_tear):
             segment.close()
 
     def take(self, base: Offset) -> None:
@@ -285,7 +285,7 @@ class _Surveyor:
                 f"offsets {end} to {base - 1} are missing, {segment.path.name} follows",
             )
         if self._stop is not None:
-            self._doomed.append(segment)
+            self._after_tear.append(segment)
             self._look_for_bounds(segment, 0)
             return
         self._segments.append(segment)
@@ -308,11 +308,11 @@ class _Surveyor:
                 offset=end,
                 reason=reason,
                 flushed_to=self._flushed_to,
-                removed=tuple(gone.path.name for gone in self._doomed),
+                removed=tuple(gone.path.name for gone in self._after_tear),
             )
         return Survey(
             segments=self._segments,
-            doomed=self._doomed,
+            after_tear=self._after_tear,
             history=self._history,
             batches=self._batches,
             flushed_to=self._flushed_to,
@@ -376,10 +376,10 @@ class _Surveyor:
         for at, flushed_to in prefixes_behind(segment.file, segment.base, position, size):
             self._bound(flushed_to, f"the batch at byte {at} of {segment.path.name}")
 
-    def _bound(self, flushed_to: Offset, said_by: str) -> None:
+    def _bound(self, flushed_to: Offset, source: str) -> None:
         if flushed_to > self._flushed_to:
             self._flushed_to = flushed_to
-            self._said_by = said_by
+            self._bound_source = source
 
     def _refuse_overlap(self, segment: Segment, end: Offset) -> None:
         raise CorruptLog(
@@ -391,7 +391,7 @@ class _Surveyor:
         )
 
     def _refuse_lost(self, end: Offset) -> None:
-        why = f"{self._said_by} says that everything below offset {self._flushed_to} had been flushed"
+        why = f"{self._bound_source} says that everything below offset {self._flushed_to} had been flushed"
         if self._stop is not None:
             segment, position, reason = self._stop
             why = f"{reason}; and {why}"

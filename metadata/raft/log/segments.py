@@ -29,6 +29,7 @@ from quorate.metadata.raft.core.log_interface import (
     StorageFailed,
     nothing_more,
 )
+from quorate.metadata.raft.log.batch_run import BatchRun
 from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.raft.log.history import HeldSnapshot
@@ -42,11 +43,10 @@ from quorate.metadata.raft.log.recovery import (
     survey,
     write_mark,
 )
-from quorate.metadata.raft.log.run import BatchRun
+from quorate.metadata.raft.log.reserve import Reserve
 from quorate.metadata.raft.log.scan import Found, Stop
 from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.raft.log.snapshot_files import FetchedPart, FileSnapshotWriter, SnapshotReader
-from quorate.metadata.raft.log.space import Reserve
 from quorate.metadata.records.batch import RecordBatch
 
 _SEGMENTS_PER_CHECK: Final = 64
@@ -167,8 +167,8 @@ class SegmentedLog:
     def _write(self, segment: Segment, group: list[RecordBatch], flushed_to: Offset) -> None:
         end = segment.size + sum(PREFIX_BYTES + len(batch.data) for batch in group)
         if end > segment.allocated:
-            self._take_room(segment, end)
-        self.reserve.lean_on(lambda: segment.write(group, flushed_to))
+            self._allocate(segment, end)
+        self.reserve.retry_if_full(lambda: segment.write(group, flushed_to))
         for batch in group:
             segment.note(batch)
         with self._lock:
@@ -176,7 +176,7 @@ class SegmentedLog:
             self._unflushed[segment] = None
             self._written_end = segment.end_offset
 
-    def _take_room(self, segment: Segment, end: int) -> None:
+    def _allocate(self, segment: Segment, end: int) -> None:
         """Allocates a whole step; on a full disk only what is needed, finally from the reserve."""
         step = max(self._config.preallocate_bytes, 1)
         upto = max(min(-(-end // step) * step, self._config.segment_bytes), end)
@@ -185,11 +185,13 @@ class SegmentedLog:
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
-            self.reserve.lean_on(lambda: segment.allocate(end))
+            self.reserve.retry_if_full(lambda: segment.allocate(end))
 
     def _roll(self, base: Offset) -> Segment:
         with self._failing("Beginning a new segment", self._directory):
-            fresh = self.reserve.lean_on(lambda: Segment.open(self._files, self._directory, base, "new"))
+            fresh = self.reserve.retry_if_full(
+                lambda: Segment.open(self._files, self._directory, base, "new")
+            )
             self._segments[-1].trim()  # a broker never flushes
         with self._lock:
             self._unflushed[self._segments[-1]] = None  # a running flush may allocate ahead again
@@ -228,7 +230,7 @@ class SegmentedLog:
         for segment in todo:
             try:
                 if segment is active:
-                    self._take_room_ahead(segment)
+                    self._allocate_ahead(segment)
                 else:
                     segment.trim()
                 segment.file.fdatasync()
@@ -238,7 +240,7 @@ class SegmentedLog:
             with self._failing("Flushing the directory", self._directory):
                 self._files.sync_directory(self._directory)
 
-    def _take_room_ahead(self, segment: Segment) -> None:
+    def _allocate_ahead(self, segment: Segment) -> None:
         step = self._config.preallocate_bytes
         upto = min(segment.allocated + step, self._config.segment_bytes)
         if segment.allocated - segment.size < step // 2 and upto > segment.allocated:
@@ -248,7 +250,7 @@ class SegmentedLog:
 
     def truncate_to(self, end: Offset) -> None:
         self._raise_if_failed()
-        self._check_quiet("cut")
+        self._check_no_flush("cut")
         if end == self._history.end_offset:
             return
         self._history.on_truncate(end)
@@ -337,7 +339,7 @@ class SegmentedLog:
 
     def install_snapshot(self, snapshot_id: OffsetAndEpoch) -> None:
         self._raise_if_failed()
-        self._check_quiet("replaced by a snapshot")
+        self._check_no_flush("replaced by a snapshot")
         held = self._fetched.install(snapshot_id)
         with self._failing("Restarting the log behind a snapshot", self._directory):
             fresh = reset_segments(self._files, self._directory, self._segments, snapshot_id.offset)
@@ -426,7 +428,7 @@ class SegmentedLog:
         self._mark.close()
         self._fetched.close()
 
-    def _check_quiet(self, doing: str) -> None:
+    def _check_no_flush(self, doing: str) -> None:
         with self._lock:
             check(self._flushing is None, f"the log is {doing} while a flush runs")
 

@@ -10,7 +10,7 @@ from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.plan import PlanOptions, Sample, planned
 from quorate.controller.migration.verify import VerifyOptions, verify
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -119,7 +119,7 @@ def test_any_content_is_reported_and_blocks_nothing(different: dict[str, bytes |
     except ReplayError:
         assert not plan.can_run
         return
-    image = delta.apply(NOWHERE)
+    image = delta.apply(EMPTY_PROVENANCE)
     list(reconcile(tree, image, OPTIONS))
     options = VerifyOptions(secrets=(SECRET,), facts=Facts(brokers_registered=False))
     verification = verify(tree, image, options)

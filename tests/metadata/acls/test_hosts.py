@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.metadata.acls.hosts import Places, is_heeded, unheeded
+from quorate.metadata.acls.hosts import HostIndex, can_match_a_client, unmatched_host_warnings
 from quorate.metadata.acls.permissions import Permission
 from tests.metadata.acls.test_index import acl, decide, index_of
 
@@ -76,18 +76,18 @@ def test_a_network_counts_until_its_last_acl_is_gone() -> None:
     assert decide(index, name="payments").allowed
     index = index.changed((same,), ())
     assert not decide(index, name="payments").allowed
-    assert not index.places._hosts
+    assert not index.hosts._hosts
 
 
 def test_plain_hosts_leave_what_is_known_of_clients_as_it_is() -> None:
-    assert index_of(acl("orders"), acl("orders", host="10.0.0.1")).places is Places.EMPTY
+    assert index_of(acl("orders"), acl("orders", host="10.0.0.1")).hosts is HostIndex.EMPTY
 
 
 @pytest.mark.parametrize(
     "host", ["192.168.0.0/24", "172.16.0.0/16", "2001:db8:abcd::/48", "::1/128", "::1", "127.0.0.1", "*"]
 )
 def test_what_a_host_may_be(host: str) -> None:
-    assert is_heeded(host)
+    assert can_match_a_client(host)
 
 
 @pytest.mark.parametrize(
@@ -114,9 +114,9 @@ def test_what_a_host_may_be(host: str) -> None:
 def test_what_matches_nobody(host: str) -> None:
     index = index_of(acl("orders", host=host))
 
-    assert not is_heeded(host)
+    assert not can_match_a_client(host)
     assert not any(decide(index, host=client).allowed for client in ("10.0.0.1", "192.168.0.1", "::1"))
-    assert not index.changed((acl("orders", host=host),), ()).places._hosts
+    assert not index.changed((acl("orders", host=host),), ()).hosts._hosts
 
 
 def test_the_hosts_that_match_nobody_are_named() -> None:
@@ -130,8 +130,8 @@ def test_the_hosts_that_match_nobody_are_named() -> None:
     ]
     way_out = "no client has such an address. Remove them, and add them for an address, a network or *"
 
-    assert list(unheeded(acls, at_most=2)) == [
+    assert list(unmatched_host_warnings(acls, at_most=2)) == [
         f"ACLs deny nothing for the host '10.0.0.0/99', 'h0' and 2 more: {way_out}",
         f"ACLs allow nothing for the host 'web': {way_out}",
     ]
-    assert list(unheeded(acls[:2])) == []
+    assert list(unmatched_host_warnings(acls[:2])) == []

@@ -160,7 +160,7 @@ def by_the_book(
 
 @given(
     acls=st.lists(_ACLS, max_size=8, unique=True),
-    gone=st.lists(_ACLS, max_size=8, unique=True),
+    removed=st.lists(_ACLS, max_size=8, unique=True),
     principal=st.sampled_from(["User:alice", "User:bob"]),
     host=st.sampled_from(["h", "i"]),
     operation=st.sampled_from([Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS]),
@@ -169,7 +169,7 @@ def by_the_book(
 )
 def test_the_index_decides_as_the_rules_do(
     acls: list[Acl],
-    gone: list[Acl],
+    removed: list[Acl],
     principal: str,
     host: str,
     operation: Operation,
@@ -177,7 +177,7 @@ def test_the_index_decides_as_the_rules_do(
     otherwise: bool,
 ) -> None:
     """Also after others came and went."""
-    come_and_gone = [one for one in gone if one not in acls]
+    come_and_gone = [one for one in removed if one not in acls]
     full = index_of(*acls, *come_and_gone)
     index = full.changed(come_and_gone, ())
 

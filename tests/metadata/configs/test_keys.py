@@ -215,7 +215,7 @@ def test_broker_values(name: str, text: str, ok: bool) -> None:
 def test_where_a_share_group_starts(text: str, ok: bool) -> None:
     key = GROUP_KEYS["share.auto.offset.reset"]
 
-    assert (key.validator is not None and key.validator.wrong(text) is None) is ok
+    assert (key.validator is not None and key.validator.error_for(text) is None) is ok
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_group_configs
-from quorate.metadata.configs.keys import BROKER_KEYS, Synonym, key_meant
+from quorate.metadata.configs.keys import BROKER_KEYS, Synonym, suggest_key
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (
     MAX_VALUE_LENGTH,
@@ -55,7 +55,7 @@ def test_a_key_of_brokers_is_answered_with_the_one_of_topics(name: str, suggesti
 
 
 def test_a_key_of_topics_is_known_by_another_name_to_brokers() -> None:
-    meant = key_meant(BROKER_KEYS, "retention.ms")
+    meant = suggest_key(BROKER_KEYS, "retention.ms")
 
     assert meant == Synonym("log.retention.ms")
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 from immutables import Map
 
-from quorate.metadata.image.image import NOWHERE, MetadataImage
+from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.raft import old_objects
 
@@ -35,7 +35,7 @@ async def test_objects_are_frozen_only_after_many_records_that_change_topics(
         shown, offset, _ = steps[len(calls)]
         calls.append([])
         return attrs.evolve(
-            MetadataImage.EMPTY, provenance=attrs.evolve(NOWHERE, offset=offset), topics=shown
+            MetadataImage.EMPTY, provenance=attrs.evolve(EMPTY_PROVENANCE, offset=offset), topics=shown
         )
 
     monkeypatch.setattr(old_objects, "_FREEZES", 3)

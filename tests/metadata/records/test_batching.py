@@ -12,10 +12,10 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, R
 from quorate.metadata.records.batching import (
     SNAPSHOT_BATCH,
     BatchLimit,
+    cut_if_too_large,
     cut_into_batches,
     cut_snapshot_batch,
     kafka_size,
-    whole_or_cut,
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_format import encode_record
@@ -109,8 +109,8 @@ def test_cutting_reads_only_one_record_ahead():
     ("size", "fitting"), [(1, MAX_BATCH_RECORDS), (32_767, 255)], ids=["by count", "by bytes"]
 )
 def test_a_batch_stays_whole_until_it_does_not_fit(size, fitting):
-    assert len(list(whole_or_cut([config(size)] * fitting))) == 1
-    counts = [part.record_count for part in whole_or_cut([config(size)] * (fitting + 1))]
+    assert len(list(cut_if_too_large([config(size)] * fitting))) == 1
+    counts = [part.record_count for part in cut_if_too_large([config(size)] * (fitting + 1))]
     assert len(counts) > 1
     assert sum(counts) == fitting + 1
 

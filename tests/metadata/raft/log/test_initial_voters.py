@@ -7,7 +7,7 @@ import pytest
 
 from quorate.metadata.ids import Endpoint, NodeId, uuid_to_text
 from quorate.metadata.raft.log.errors import FormatRefused
-from quorate.metadata.raft.log.initial_voters import InitialVoter, doubts, own_entry
+from quorate.metadata.raft.log.initial_voters import InitialVoter, initial_voter_warnings, own_entry
 
 A, B, C = (uuid_to_text(uuid.UUID(int=12345678901234567890 + number)) for number in range(3))
 TWO = f"1@one.example.org:9093:{A},2@two.example.org:9093:{B}"
@@ -93,7 +93,7 @@ def test_a_list_that_can_never_elect_this_node_is_refused(text: str, own: str, w
 )
 def test_what_can_be_right_is_at_most_doubted(text: str, own: str, doubted: tuple[str, ...]) -> None:
     found = own_entry(voters(text), NodeId(1), advertised(own))
-    said = doubts(voters(text), NodeId(1), advertised(own))
+    said = initial_voter_warnings(voters(text), NodeId(1), advertised(own))
 
     assert found == voters(text)[0]
     assert len(said) == len(doubted)

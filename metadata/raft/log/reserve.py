@@ -53,7 +53,7 @@ class Reserve:
         self._files.sync_directory(self._directory)  # only then the file system reuses the blocks
         return True
 
-    def lean_on(self, write: Callable[[], _T]) -> _T:
+    def retry_if_full(self, write: Callable[[], _T]) -> _T:
         """Calls `write`, and again without the reserve if the disk is full. `write` must be repeatable."""
         try:
             return write()

@@ -36,11 +36,11 @@ class BatchRun:
         return self._batches[0].base_offset if self._batches else None
 
     def copy(self) -> Self:
-        twin = type(self)()
-        twin._batches = list(self._batches)
-        twin._bases = list(self._bases)
-        twin.byte_count = self.byte_count
-        return twin
+        clone = type(self)()
+        clone._batches = list(self._batches)
+        clone._bases = list(self._bases)
+        clone.byte_count = self.byte_count
+        return clone
 
     def append(self, batch: RecordBatch) -> None:
         self._batches.append(batch)
