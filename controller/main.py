@@ -181,8 +181,9 @@ def _migration(
     if not config.migration_enabled:
         return None
     from quorate.controller.migration.controller_access import MachineAccess
-    from quorate.controller.migration.driver import DriverSettings, MigrationDriver
+    from quorate.controller.migration.driver import MigrationDriver
     from quorate.controller.migration.requests import MigrationRequests
+    from quorate.controller.migration.settings import DriverSettings
     from quorate.metadata.zookeeper.client import connected
 
     connect = zookeeper or partial(connected, config.zookeeper, certificates.zookeeper)
@@ -194,6 +195,7 @@ def _migration(
         secrets=tuple(secret for secret in secrets if secret is not None),
         batch_records=config.migration_min_batch_size,
         max_deleted_percent=config.migration_max_deleted_percent,
+        jute_maxbuffer=config.jute_maxbuffer,
     )
     driver = MigrationDriver(controller, connect, settings, now_ms=now_ms, wall_ms=wall_ms)
     return MigrationRequests(driver, controller, partial(random_uuid, rng))

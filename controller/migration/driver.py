@@ -10,14 +10,12 @@ Pure code makes the decisions: `states` (transitions), `operations` (records), `
 
 import itertools
 import json
-import os
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Final, NoReturn
 
-import attrs
 import structlog
 import trio
 
@@ -31,6 +29,7 @@ from quorate.controller.migration.live_brokers import LiveBrokers
 from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, Ownership, ownership_of
 from quorate.controller.migration.reconciler import Reconciler, StepBlocked
+from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus
 from quorate.metadata.errors import RequestRejected
@@ -42,7 +41,6 @@ from quorate.metadata.zookeeper.client import CannotConnect
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, Reading
-from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS, Write
 from quorate.metadata.zookeeper.znodes import Op, Tree, ZooKeeperError
@@ -64,21 +62,6 @@ _LEVEL: Final = "the log and ZooKeeper are in sync"
 _FINISHED: Final = "the quorum has the cluster"
 
 _log = structlog.get_logger("migration")
-
-
-@attrs.frozen(kw_only=True)
-class DriverSettings:
-    """The driver's part of its node's configuration."""
-
-    cluster_id: str
-    secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
-    """`password.encoder.secret` and `password.encoder.old.secret`."""
-    batch_records: int = 200
-    max_deleted_percent: int = 50
-    entropy: Entropy = os.urandom
-    """For the salts of passwords that are encrypted for ZooKeeper."""
-    apart: Callable[[Callable[[], Any]], Awaitable[Any]] = trio.to_thread.run_sync
-    """Runs slow functions on immutable data in a thread, so that they do not delay elections."""
 
 
 ConnectZooKeeper = Callable[[], AbstractAsyncContextManager[ZooKeeper]]
@@ -108,14 +91,7 @@ class MigrationDriver:
         self._moved = trio.Event()
         self._brokers: Final = LiveBrokers(self.status, now_ms)
         self._reconciler: Final = Reconciler(
-            status=self.status,
-            cluster_id=settings.cluster_id,
-            secrets=settings.secrets,
-            entropy=settings.entropy,
-            max_deleted_percent=settings.max_deleted_percent,
-            apart=settings.apart,
-            now_ms=now_ms,
-            wall_ms=wall_ms,
+            status=self.status, settings=settings, now_ms=now_ms, wall_ms=wall_ms
         )
         self.dry_run: Final = DryRun(controller, self._reconciler, connect, settings.batch_records)
 
@@ -128,6 +104,16 @@ class MigrationDriver:
 
     def has_kafka_brokers(self) -> bool:
         return bool(self.status.kafka_brokers(self._controller.image))
+
+    async def require_rollback_fits(self) -> None:
+        """Checks that the metadata which ZooKeeper does not have yet fits into znodes.
+
+        Raises:
+            RequestRejected: INVALID_REQUEST, with the path of the first znode that is too large.
+        """
+        image = self._controller.image
+        if self.status.state is not _S.CLAIM_LOST:  # without the claim a rollback writes nothing
+            await self._reconciler.require_fitting(self._written, image)
 
     async def order_applied(self) -> None:
         """Returns when the driver's state matches the current order."""
@@ -276,7 +262,7 @@ class MigrationDriver:
         """Whether the copy is blocked. If so the order is withdrawn: a retry would find the same blockers."""
         _, ownership = await self._read_ownership(zk)
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
-        _, unfit = await self._settings.apart(trial)
+        _, unfit = await self._settings.run_in_thread(trial)
         found = readiness.blockers(reading, self._settings.cluster_id, (*unfit, *ownership.issues))
         await self._brokers.read(zk, self._controller.image)
         self.status.blockers = found

@@ -1,25 +1,28 @@
 """Reads ZooKeeper and compares it with the log, for the driver (shell)."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.ownership import CLAIM_PATHS
+from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.status import MigrationStatus
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions, verify
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
+from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
-from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.kafka_znodes.writes import Write
 from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Tree
@@ -39,11 +42,7 @@ class Reconciler:
     """Reads and compares both sides; the results go to the status."""
 
     status: MigrationStatus
-    cluster_id: str
-    secrets: tuple[str, ...] = attrs.field(repr=False)
-    entropy: Entropy
-    max_deleted_percent: int
-    apart: Callable[[Callable[[], Any]], Awaitable[Any]]
+    settings: DriverSettings
     now_ms: Callable[[], int]
     wall_ms: Callable[[], int]
     _kept: Kept = NOTHING_KEPT
@@ -69,8 +68,8 @@ class Reconciler:
 
     async def meant(self, tree: Tree, level: int) -> tuple[Tree, Reading]:
         """Decodes a tree at a metadata.version."""
-        options = ReadOptions(metadata_version=level, secrets=self.secrets)
-        reading: Reading = await self.apart(partial(read, tree, options))
+        options = ReadOptions(metadata_version=level, secrets=self.settings.secrets)
+        reading: Reading = await self.settings.run_in_thread(partial(read, tree, options))
         self._kept = reading.kept
         self.status.kept = tuple({"path": one.path, "words": one.words} for one in reading.kept_issues())
         return tree, reading
@@ -98,23 +97,41 @@ class Reconciler:
         }
         doomed = {name for name in there if image.topics.by_name(name) is None}
         doomed -= {paths.name(path) for path in tree if path.startswith(f"{paths.DELETE_TOPICS}/")}
-        if len(doomed) > _FEW_TOPICS and len(doomed) * 100 > len(there) * self.max_deleted_percent:
+        if len(doomed) > _FEW_TOPICS and len(doomed) * 100 > len(there) * self.settings.max_deleted_percent:
             raise StepBlocked(
                 f"Making ZooKeeper equal to the log would delete {len(doomed)} of its {len(there)} topics. Nothing was "
                 "written. If that is right, raise quorate.migration.max.deleted.percent on the controllers."
             )
 
+    async def require_fitting(self, written: MetadataImage, image: MetadataImage) -> None:
+        """Checks the size of every znode that has grown since `written`, the last image that ZooKeeper has stored.
+
+        Dual write rejects such changes, but an earlier release, or one with a larger limit, may have acknowledged them.
+
+        Raises:
+            RequestRejected: INVALID_REQUEST.
+        """
+        limit = ZnodeLimits(None, self.settings.jute_maxbuffer).znode_bytes
+        problem = await self.settings.run_in_thread(
+            lambda: next(oversized_znodes(written, image, difference(written, image), limit), None)
+        )
+        if problem is not None:
+            raise RequestRejected(
+                ErrorCode.invalid_request,
+                f"ZooKeeper cannot store the cluster's metadata: {problem}. Nothing was changed.",
+            )
+
     async def differing(self, tree: Tree, image: MetadataImage, controller_epoch: int) -> list[Write]:
         """The writes that make ZooKeeper equal to the log."""
         options = self.write_options(controller_epoch)
-        found: list[Write] = await self.apart(lambda: list(reconcile(tree, image, options)))
+        found: list[Write] = await self.settings.run_in_thread(lambda: list(reconcile(tree, image, options)))
         return found
 
     def write_options(self, controller_epoch: int) -> WriteOptions:
         """The options for writes under a claim of that epoch."""
-        secret = next(iter(self.secrets), None)
+        secret = next(iter(self.settings.secrets), None)
         return WriteOptions(
-            controller_epoch=controller_epoch, secret=secret, entropy=self.entropy, kept=self._kept
+            controller_epoch=controller_epoch, secret=secret, entropy=self.settings.entropy, kept=self._kept
         )
 
     async def are_equal(self, zk: ZooKeeper, image: MetadataImage, tree: Tree | None = None) -> bool:
@@ -147,7 +164,7 @@ class Reconciler:
     async def compared(self, tree: Tree, image: MetadataImage) -> Verification:
         """The result that `migrate verify` would have."""
         # Live brokers are not metadata: `readiness` checks them, and they change while both sides are read.
-        facts = Facts(cluster_id=self.cluster_id, brokers_registered=False)
-        options = VerifyOptions(phase=Phase.DUAL_WRITE, secrets=self.secrets, facts=facts)
-        found: Verification = await self.apart(partial(verify, tree, image, options))
+        facts = Facts(cluster_id=self.settings.cluster_id, brokers_registered=False)
+        options = VerifyOptions(phase=Phase.DUAL_WRITE, secrets=self.settings.secrets, facts=facts)
+        found: Verification = await self.settings.run_in_thread(partial(verify, tree, image, options))
         return found

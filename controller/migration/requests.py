@@ -18,6 +18,7 @@ from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.protocol.migration import (
     FINALIZE,
     REPLACE,
+    ROLL_BACK,
     RUN,
     STATUS,
     SteerMigrationRequest,
@@ -88,6 +89,8 @@ class MigrationRequests:
                 attempt=request.attempt,
                 new_attempt=self._new_attempt,
             )
+            if request.step == ROLL_BACK and isinstance(decision, Give):
+                await self.driver.require_rollback_fits()
             match decision:
                 case Refuse():
                     raise RequestRejected(ErrorCode.invalid_request, decision.why)

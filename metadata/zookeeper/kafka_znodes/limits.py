@@ -84,7 +84,7 @@ def reject_unwritable(
         next(_configs(changes, limits.secret is not None), None)
         or next(_clients(changes), None)
         or next(_acls(changes), None)
-        or next(_large_znodes(before, after, changes, limits.znode_bytes), None)
+        or next(oversized_znodes(before, after, changes, limits.znode_bytes), None)
         or next(_long_listings(before, after, changes, limits.listing_bytes), None)
     )
     if words is not None:
@@ -136,7 +136,10 @@ def _acls(changes: Changes) -> Iterator[str]:
 # --- what is too large for a znode
 
 
-def _large_znodes(before: MetadataImage, after: MetadataImage, changes: Changes, limit: int) -> Iterator[str]:
+def oversized_znodes(
+    before: MetadataImage, after: MetadataImage, changes: Changes, limit: int
+) -> Iterator[str]:
+    """Describes each znode that has grown and has more than `limit` bytes."""
     for path, data_in in _changed_znodes(after, changes, limit):
         data = data_in(after)
         size = len(data) + _PATH_COPIES * len(path.encode())

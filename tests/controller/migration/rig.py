@@ -19,8 +19,9 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import OwnOperation
-from quorate.controller.migration.driver import DriverSettings, MigrationDriver
+from quorate.controller.migration.driver import MigrationDriver
 from quorate.controller.migration.operations import Operation, give_order, order_of
+from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.ids import Epoch
 from quorate.metadata.image.image import MetadataImage
@@ -293,7 +294,8 @@ class Migration:
             DriverSettings(
                 cluster_id=self.formatted_for or self._cluster_of_the_tree(),
                 secrets=self.secrets,
-                apart=at_once,
+                jute_maxbuffer=self.quorum.node.config.jute_maxbuffer,
+                run_in_thread=at_once,
             ),
             now_ms=lambda: int(trio.current_time() * 1000),
             wall_ms=lambda: 1_700_000_000_000,

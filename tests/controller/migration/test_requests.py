@@ -61,8 +61,8 @@ def ready(**how: Any) -> Migration:
     return made
 
 
-async def copied() -> Migration:
-    made = ready()
+async def copied(**options: Any) -> Migration:
+    made = ready(**options)
     made.quorum.order(MigrationOrder.RUN)
     await made.until(S.DUAL_WRITE)
     return made
