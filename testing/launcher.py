@@ -9,19 +9,18 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.in_process import LOG, NodeTask
 from quorate.admin.clusters.kafka_process import KafkaProcess
-from quorate.admin.clusters.readiness import Readiness, poll_readiness
+from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.testing.isolation import collectable_afterwards, logging_to
 
 Node = NodeTask | NodeProcess | KafkaProcess
 
-_POLL_S: Final = 0.05
 _MOST_REPLICAS: Final = 3
 
 
@@ -74,26 +73,20 @@ class Nodes:
         Raises:
             Refused: a node has failed, or no majority runs. TimedOut: timeout.
         """
-        missing: str | None = "no node has answered"
-        with trio.move_on_after(timeout):
-            while True:
-                self._check_running()
-                found = await self._look(brokers)
-                missing = found.missing
-                if missing is None and found.active is not None:
-                    return found.active
-                await trio.sleep(_POLL_S)
-        raise TimedOut(
-            f"The cluster was not ready within {timeout:g} s.", where=str(self.files.directory), why=missing
+        readiness = await wait_until_ready(
+            lambda: self._poll(brokers), within_s=timeout, directory=self.files.directory
         )
+        assert readiness.active is not None  # a majority of the controllers was polled
+        return readiness.active
 
-    async def _look(self, brokers: tuple[int, ...]) -> Readiness:
-        """Asks one node before all of them: each request takes time from the nodes of this thread."""
+    async def _poll(self, brokers: tuple[int, ...]) -> Readiness:
+        """Polls one node before all of them: each request takes time from the nodes of this thread."""
+        self._check_running()
         down = [id for id in self.by_id if not self.responsive((id,))]
         voters = [node.files for node in self.responsive(self.controllers)]
         others = [node.files for node in self.responsive(brokers)]
-        found = await poll_readiness([] if others else voters[:1], others[-1:], self._login, down)
-        return found if found.missing else await poll_readiness(voters, others, self._login, down)
+        first = await poll_readiness([] if others else voters[:1], others[-1:], self._login, down)
+        return first if first.missing else await poll_readiness(voters, others, self._login, down)
 
     def _check_running(self) -> None:
         for node in self.by_id.values():

@@ -25,16 +25,15 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 import trio
 
-from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
-from quorate.admin.clusters.readiness import Readiness, poll_readiness
+from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.metadata.ids import NodeId
 
 STOP_AT_EOF: Final = "--stop-at-eof"
 STOP_WITHIN_S: Final = 20.0
 """Timeout of a shutdown; then the process is killed."""
-_LOOK_AGAIN_S: Final = 0.02
 _LAST_LINES: Final = 12
 
 
@@ -153,22 +152,7 @@ class Cluster(Generic[NodeOfCluster]):
             Refused: a node's process has ended.
             TimedOut: timeout; the text says what was missing.
         """
-        found: Readiness | None = None
-        with trio.move_on_after(within_s):
-            while True:
-                found = await poll_readiness(
-                    self._running_files(self.controllers), self._running_files(self.brokers), self._login
-                )
-                await self._check_alive()  # also if all answers are good: ended nodes were not asked
-                if found.missing is None:
-                    return found
-                await trio.sleep(_LOOK_AGAIN_S)
-        raise TimedOut(
-            f"The cluster was not ready within {within_s:g} s.",
-            where=str(self.files.directory),
-            why=found.missing if found is not None else "no node answered at all",
-            remedy="see the nodes' *.log files there",
-        )
+        return await wait_until_ready(self._poll, within_s=within_s, directory=self.files.directory)
 
     async def stop(self) -> None:
         """Brokers first, since their controlled shutdown needs a controller; then the controllers."""
@@ -180,10 +164,16 @@ class Cluster(Generic[NodeOfCluster]):
         for node in self.nodes.values():
             node.kill()
 
-    async def _check_alive(self) -> None:
-        for node in self.nodes.values():
+    async def _poll(self) -> Readiness:
+        readiness = await poll_readiness(
+            self._running_files(self.controllers), self._running_files(self.brokers), self._login
+        )
+        for (
+            node
+        ) in self.nodes.values():  # even if all responses are good: a node that has exited got no request
             if node.ended_by_itself:
                 raise ended(node, await node.wait())
+        return readiness
 
     @staticmethod
     def _running_files(nodes: Iterable[Node]) -> list[NodeFiles]:

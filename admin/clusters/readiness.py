@@ -5,12 +5,14 @@ its epoch is committed. A ready broker has itself and the other brokers in its i
 clients can use any node.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+import pathlib
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
+from quorate.admin.cli.errors import TimedOut
 from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.cli.ports import LOOPBACK
 from quorate.metadata.ids import NodeId
@@ -19,6 +21,7 @@ from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
 
 _PER_NODE_MS: Final = 2_000
+_POLL_INTERVAL_S: Final = 0.03
 
 
 class Target(Protocol):
@@ -40,6 +43,28 @@ class Readiness:
 
     active: NodeId | None = None
     missing: str | None = None
+
+
+async def wait_until_ready(
+    poll: Callable[[], Awaitable[Readiness]], *, within_s: float, directory: pathlib.Path
+) -> Readiness:
+    """Repeats `poll` until the cluster is ready. An error of `poll`, as for a node that has exited, ends the wait.
+
+    Raises:
+        TimedOut: the text says what was missing.
+    """
+    missing: str | None = "no node has responded"
+    with trio.move_on_after(within_s):
+        while (readiness := await poll()).missing is not None:
+            missing = readiness.missing
+            await trio.sleep(_POLL_INTERVAL_S)
+        return readiness
+    raise TimedOut(
+        f"The cluster was not ready within {within_s:g} s.",
+        where=str(directory),
+        why=missing,
+        remedy="see the nodes' *.log files there",
+    )
 
 
 async def poll_readiness(
