@@ -21,6 +21,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
+from quorate.metadata.network.accepting import NODES_IN_PROCESS
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.log_sink import LogSink
@@ -33,10 +34,13 @@ _log = structlog.get_logger("process")
 class NodeTask:
     """One node and, while it runs, its tasks. See `cluster.Node`."""
 
-    def __init__(self, files: NodeFiles, nursery: trio.Nursery, log: TextIO | None = None) -> None:
-        """`log`: None leaves the logging of the process as it is."""
+    def __init__(
+        self, files: NodeFiles, nursery: trio.Nursery, log: TextIO | None = None, *, nodes: int = 1
+    ) -> None:
+        """`log`: None leaves the logging of the process as it is. `nodes`: how many share its open files."""
         self.files = files
         self._log = log
+        self._nodes = nodes
         self._nursery = nursery
         self._life: trio.CancelScope | None = None
         self._stop = trio.Event()
@@ -96,6 +100,7 @@ class NodeTask:
     async def _live(self, life: trio.CancelScope, stop: trio.Event, ended: trio.Event) -> None:
         self._last_output = ""
         structlog.contextvars.bind_contextvars(who=self.name)  # inherited by its child tasks
+        NODES_IN_PROCESS.set(self._nodes)
         try:
             with life:
                 await self._run(stop)
@@ -128,7 +133,7 @@ async def running_in_process(files: ClusterFiles) -> AsyncIterator[Cluster[NodeT
     with (files.directory / LOG).open("ab") as file, LogSink(file.fileno()) as sink:
         log = cast(TextIO, sink)
         async with background_tasks() as nursery:
-            cluster = Cluster(files, lambda node: NodeTask(node, nursery, log))
+            cluster = Cluster(files, lambda node: NodeTask(node, nursery, log, nodes=len(files.nodes)))
             try:
                 await cluster.start()
                 yield cluster

@@ -5,6 +5,7 @@ connections and its metrics endpoint; spare connections, through which peers ent
 """
 
 import contextlib
+import contextvars
 import os
 import resource
 from typing import Any, Final, TypeVar
@@ -18,6 +19,9 @@ _MOST_SPARE: Final = 64
 _ACCEPT_PAUSE_S: Final = 0.1
 _WARN_EVERY_S: Final = 10.0
 
+NODES_IN_PROCESS: Final = contextvars.ContextVar("nodes_in_process", default=1)
+"""How many nodes share the limit of open files of this process. Their launcher sets it."""
+
 Stream = TypeVar("Stream", bound=trio.abc.AsyncResource)
 
 _log = structlog.get_logger("quorate.metadata.network.listener")
@@ -25,10 +29,10 @@ _log = structlog.get_logger("quorate.metadata.network.listener")
 
 @attrs.frozen(kw_only=True)
 class ConnectionBudget:
-    """How many connections a process may accept."""
+    """How many connections a node may accept."""
 
     open_files: int
-    """Its limit."""
+    """Its share of the limit of open files."""
     connections: int
     spare: int
 
@@ -42,12 +46,15 @@ class ConnectionBudget:
 
 
 def connection_budget() -> ConnectionBudget:
-    """The budget of this process, now."""
+    """The budget of this node, now. The nodes of one process get equal shares."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     in_use = 0
     with contextlib.suppress(OSError):
         in_use = len(os.listdir("/dev/fd"))
-    return ConnectionBudget.of(2**31 if limit == resource.RLIM_INFINITY else limit, in_use)
+    nodes = NODES_IN_PROCESS.get()
+    return ConnectionBudget.of(
+        (2**31 if limit == resource.RLIM_INFINITY else limit) // nodes, in_use // nodes
+    )
 
 
 class RateLimitedWarnings:
