@@ -17,9 +17,10 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import snapshot_records
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.log_state import LogState
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFiles

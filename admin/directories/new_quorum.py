@@ -20,7 +20,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.recovery_ids import first_batches
+from quorate.metadata.raft.core.recovery_ids import unelected_epoch
 from quorate.metadata.raft.log.directory import first_snapshot
 from quorate.metadata.raft.log.errors import AlreadyFormatted, StorageRefused
 from quorate.metadata.raft.log.files import (
@@ -45,7 +45,14 @@ from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.log.segments import SegmentedLog
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import KRaftVersionRecord, QuorumRecoveryRecord, Voter, VotersRecord, features
+from quorate.metadata.records import (
+    AbortTransactionRecord,
+    KRaftVersionRecord,
+    QuorumRecoveryRecord,
+    Voter,
+    VotersRecord,
+    features,
+)
 from quorate.metadata.records.batch import RecordBatch
 
 OFFSETS_SKIPPED: Final = 1_000_000
@@ -254,3 +261,28 @@ def _write_snapshot(files: Files, plan: Restoration) -> None:
     for batch in sealed(plan.snapshot_id, plan.image, plan.voters):
         writer.append(batch)
     writer.finish()
+
+
+def first_batches(
+    end: OffsetAndEpoch,
+    voter: Voter,
+    record: QuorumRecoveryRecord,
+    *,
+    transaction_open: bool = False,
+    append_time_ms: int,
+) -> tuple[RecordBatch, RecordBatch]:
+    """The batches appended at `end` by a recovery: the new voter set with its one voter, and the audit record.
+
+    The leader in the first record was not elected, and never leads that epoch: it starts as Resigned. The empty list of
+    granted votes marks a voter set that an operator decided. An open transaction is aborted first: otherwise the audit
+    record would be dropped with it.
+    """
+    control = unelected_epoch(end, Epoch(record.epoch), VotersRecord(voters=(voter,)), append_time_ms)
+    abort = AbortTransactionRecord(reason="The quorum was recovered without the controller that began it.")
+    audit = RecordBatch.seal(
+        [abort, record] if transaction_open else [record],
+        base_offset=control.end_offset,
+        epoch=Epoch(record.epoch),
+        append_time_ms=append_time_ms,
+    )
+    return control, audit

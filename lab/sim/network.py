@@ -159,7 +159,7 @@ class Network:
         if not call.target.up or broken is not None:
             self._fail(call, broken or PeerFailure.REFUSED)
             return
-        if call.peer is not None and not call.peer.is_meant(call.target.key):
+        if call.peer is not None and not call.peer.accepts(call.target.key):
             self._fail(call, PeerFailure.WRONG_REPLICA)
             return
         call.target.deliver(RequestReceived(call.token, call.request, CLUSTER_ID))

@@ -22,8 +22,8 @@ from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import RequestRejected, check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, ReplicaKey, random_uuid
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
-from quorate.metadata.raft.core.effects import Effects, Flush, ReadAnswer, SendRequest
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.effects import Effects, Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
@@ -41,6 +41,7 @@ from quorate.metadata.raft.core.invariants import Summary, check_state, check_st
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.core.messages import LeaderAndEpoch, Response
 from quorate.metadata.raft.core.roles import Leader
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.quorum_state_file import check_against_log
 
@@ -302,7 +303,7 @@ class SimNode:
 
         self._schedule.after(0, ask)
 
-    def answer_read(self, answer: ReadAnswer) -> None:
+    def finish_read(self, answer: ReadResult) -> None:
         callback = self._reads.pop(answer.read_id)
         if answer.index is None:
             self._marks["read by a deposed leader"] += 1

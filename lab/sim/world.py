@@ -30,8 +30,8 @@ from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.voter_changes import VoterChanges
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, ReplicaKey, random_uuid
-from quorate.metadata.raft.core.core import QuorumConfig
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
 

@@ -15,9 +15,8 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.image_cache import ImageCache
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
 
 _BYTES_PER_READ: Final = 256 * 1024

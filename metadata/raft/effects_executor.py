@@ -16,7 +16,7 @@ from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.effects import (
     Effects,
     Flush,
-    ReadAnswer,
+    ReadResult,
     SendRequest,
     SendResponse,
 )
@@ -55,7 +55,7 @@ class EffectHandler(Protocol):
         """Everything below is committed. It may be applied later."""
         ...
 
-    def answer_read(self, answer: ReadAnswer) -> None:
+    def finish_read(self, answer: ReadResult) -> None:
         """The read may be answered once its index is applied; or this node is not the leader."""
         ...
 
@@ -109,7 +109,7 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
     if effects.committed is not None:
         handler.committed(effects.committed)
     for answer in effects.reads:
-        handler.answer_read(answer)
+        handler.finish_read(answer)
     if effects.drop_prefix is not None:
         yield partial(handler.log.drop_prefix, effects.drop_prefix.start, effects.drop_prefix.snapshots)
     if effects.superseded_by is not None:

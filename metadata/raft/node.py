@@ -25,10 +25,11 @@ from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import keep_running
+from quorate.metadata.raft import retention
 from quorate.metadata.raft.applier import Applier, StateMachine
-from quorate.metadata.raft.core import pacing, replication, retention, takeover
+from quorate.metadata.raft.core import pacing, replication, takeover
 from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
+from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
@@ -51,9 +52,7 @@ from quorate.metadata.raft.core.events import (
 )
 from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch, Request, Response
-from quorate.metadata.raft.core.retention import RetentionLimits
 from quorate.metadata.raft.core.roles import Leader
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.disk_calls import DiskCall
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
@@ -62,7 +61,8 @@ from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.effects_executor import effect_steps
 from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.old_objects import freeze_as_topics_change
-from quorate.metadata.raft.snapshot_writer import SnapshotSource, Snapshotter
+from quorate.metadata.raft.retention import RetentionLimits
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotSource, Snapshotter
 
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
@@ -484,7 +484,7 @@ class RaftNode:
     def committed(self, high_watermark: Offset) -> None:
         self._applier.committed = high_watermark
 
-    def answer_read(self, answer: ReadAnswer) -> None:
+    def finish_read(self, answer: ReadResult) -> None:
         tell = self._reads.pop(answer.read_id)
         if answer.index is None:
             tell(False)

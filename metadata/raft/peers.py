@@ -146,7 +146,7 @@ class PeerLinks:
     def _put(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
         endpoint, found = request.peer.endpoint, connection.replica
-        if not (request.peer.is_meant(found) or (found and self._is_another_log(connection))):
+        if not (request.peer.accepts(found) or (found and self._is_another_log(connection))):
             wanted = request.peer.replica
             why = (
                 _no_voter(endpoint, found)
@@ -247,9 +247,9 @@ def _no_voter(endpoint: Endpoint, found: ReplicaKey | None) -> Failure:
     return Failure(
         kind=FailureKind.WRONG_REPLICA,
         written=False,
-        text=f"{Address(endpoint.host, endpoint.port)} is node {found}, which is no voter in this node's log: it may "
-        "be of another quorum with the same cluster id. If all controllers were replaced while this node was down, or "
-        "formatted again: move its metadata.log.dir away, and run `quorate storage format` for it",
+        text=f"{Address(endpoint.host, endpoint.port)} is node {found}, which is not a voter in this node's log: it "
+        "may be of another quorum with the same cluster id. If all controllers were replaced while this node was "
+        "down, or formatted again: move its metadata.log.dir away, and run `quorate storage format` for it",
     )
 
 

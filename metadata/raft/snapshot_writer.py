@@ -17,7 +17,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import snapshot_records
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import Log, StorageFailed
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule, max_snapshot_end
+from quorate.metadata.raft.core.snapshots import max_snapshot_end
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
@@ -59,6 +59,44 @@ class SnapshotSource:
             snapshot_records(image),
             image,
         )
+
+
+@attrs.define(eq=False)
+class SnapshotSchedule:
+    """When to create a snapshot: after this many bytes of log, or this much time with new records."""
+
+    max_bytes: int
+    max_interval_ms: int
+    """0: no limit by time."""
+    bytes_since: int = 0
+    last_ms: int = 0
+    early_bytes: int = 0
+    early_ms: int = 0
+    """The first snapshot is due this much earlier."""
+
+    @classmethod
+    def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
+        """Shifted by node id, so that the voters do not all write at once."""
+        early_bytes, early_ms = (limit * (node_id % 5) // 6 for limit in (max_bytes, max_interval_ms))
+        return cls(max_bytes, max_interval_ms, early_bytes=early_bytes, early_ms=early_ms)
+
+    def applied(self, size: int) -> None:
+        self.bytes_since += size
+
+    def begin(self, now_ms: int) -> None:
+        """Starts the interval: a node does not start with a snapshot."""
+        self.last_ms = now_ms
+
+    def due(self, now_ms: int) -> bool:
+        if self.bytes_since >= self.max_bytes - self.early_bytes:
+            return True
+        old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
+        return self.bytes_since > 0 and old
+
+    def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
+        """`bytes_after` were applied while it was written: they count for the next one."""
+        self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
+        self.last_ms = now_ms
 
 
 class Snapshotter:

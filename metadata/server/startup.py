@@ -30,9 +30,8 @@ from quorate.metadata.network.security.server_login import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings
 from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.applier import StateMachine
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
-from quorate.metadata.raft.core.retention import RetentionLimits
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
@@ -40,6 +39,8 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Superseded
 from quorate.metadata.raft.peers import PeerLinks
+from quorate.metadata.raft.retention import RetentionLimits
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import SUPPORTED

@@ -10,7 +10,7 @@ from quorate.lab.replay import replay
 from quorate.lab.run import Run
 from quorate.lab.state import State
 from quorate.metadata.raft.core import read_index
-from quorate.metadata.raft.core.effects import ReadAnswer
+from quorate.metadata.raft.core.effects import ReadResult
 from quorate.metadata.raft.core.voters import VoterSet
 from tests.sim import planted_bugs
 from tests.sizes import size
@@ -155,7 +155,7 @@ def test_two_of_five_as_a_majority_break_a_law_on_the_page():
 
 def test_a_leader_that_confirms_reads_alone_shows_an_old_value():
     def alone(core, read_id, now_ms):
-        core.effects.reads.append(ReadAnswer(read_id, core.high_watermark))
+        core.effects.reads.append(ReadResult(read_id, core.high_watermark))
 
     with patch.object(read_index, "on_requested", alone):
         run = replay([kraft_way.LESSON], State("kraft-way", 4, seed=5000))

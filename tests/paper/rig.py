@@ -5,7 +5,7 @@ import uuid
 from typing import TypeVar
 
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, random_uuid
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, SendRequest, SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
@@ -31,6 +31,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.batch import RecordBatch

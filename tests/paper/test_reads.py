@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
-from quorate.metadata.raft.core.effects import ReadAnswer, SendRequest
+from quorate.metadata.raft.core.effects import ReadResult, SendRequest
 from quorate.metadata.raft.core.events import (
     PeerFailure,
     ReadId,
@@ -124,7 +124,7 @@ def test_a_leader_that_was_replaced_refuses() -> None:
 def test_who_does_not_lead_refuses_at_once() -> None:
     rig = following(leader=2, epoch=4)
     read(rig)
-    assert rig.last.reads == [ReadAnswer(ReadId(1), None)]
+    assert rig.last.reads == [ReadResult(ReadId(1), None)]
 
 
 def test_a_replica_that_is_no_voter_has_no_say() -> None:

@@ -12,6 +12,7 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.directories.new_quorum import first_batches
 from quorate.lab.sim.disk import SimLog
 from quorate.metadata.ids import (
     ZERO_UUID,
@@ -24,8 +25,8 @@ from quorate.metadata.ids import (
     random_uuid,
 )
 from quorate.metadata.raft.core import recovery_ids
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
@@ -61,6 +62,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.raft.node import Superseded
@@ -208,7 +210,7 @@ class ScriptedNode:
     def committed(self, high_watermark: Offset) -> None:
         self.world.say(self, f"committed up to {high_watermark}")
 
-    def answer_read(self, answer: ReadAnswer) -> None:
+    def finish_read(self, answer: ReadResult) -> None:
         said = (
             "no, it does not lead"
             if answer.index is None
@@ -444,7 +446,7 @@ class ScriptedCluster:
             digest=b"",
             shown=(),
         )
-        batches = recovery_ids.first_batches(end, _voter(key), record, append_time_ms=self.now_ms)
+        batches = first_batches(end, _voter(key), record, append_time_ms=self.now_ms)
         node.log.append(batches, end.offset)
         node.log.flush()
         node.config = attrs.evolve(node.config, replica=key, recovery_id=record.recovery_id)
@@ -492,7 +494,7 @@ class ScriptedCluster:
                 return
             failure = None if target.up else PeerFailure.REFUSED
             same_log = sender.config.recovery_id == target.config.recovery_id
-            if target.up and same_log and not request.peer.is_meant(target.config.replica):
+            if target.up and same_log and not request.peer.accepts(target.config.replica):
                 failure = PeerFailure.WRONG_REPLICA
             if failure is not None:
                 refused = RequestFailed(request.correlation, failure)

@@ -21,8 +21,8 @@ from quorate.lab.sim import node as sim_node
 from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import elections, replication
-from quorate.metadata.raft.core.core import Outstanding, RaftCore
+from quorate.metadata.raft.core import elections, fetching, replication
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, Peer
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Correlation, LogFlushed, SnapshotInstalled, Token
@@ -42,6 +42,7 @@ from quorate.metadata.raft.core.roles import (
     Resigned,
     Unattached,
 )
+from quorate.metadata.raft.core.state import Outstanding
 from quorate.metadata.raft.core.transitions import Why
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.effects_executor import EffectHandler as Machine
@@ -244,13 +245,13 @@ def epoch_written_after_its_first_record() -> Iterator[None]:
     only="… calls … committed; they are on",
 )
 def fetch_before_flush() -> Iterator[None]:
-    real = replication.may_fetch
+    real = fetching.may_fetch
 
     def may_fetch(core: RaftCore) -> bool:
         with _flushed(core):
             return real(core)
 
-    with patch.object(replication, "may_fetch", may_fetch):
+    with patch.object(fetching, "may_fetch", may_fetch):
         yield
 
 
@@ -286,7 +287,7 @@ def probing_for_divergence() -> Iterator[None]:
     It asks as replica -1, so that nothing is counted. The core itself waits for the flush, so that a cut never meets
     one: its second guard, the generation, shows what it is for only here.
     """
-    real_may_fetch, real_fetch = replication.may_fetch, replication._fetch
+    real_may_fetch, real_fetch = fetching.may_fetch, fetching._fetch
 
     def may_fetch(core: RaftCore) -> bool:
         with _flushed(core):
@@ -306,7 +307,7 @@ def probing_for_divergence() -> Iterator[None]:
         )
         core.send(Peer(core.role.leader_id, core.role.endpoint), request, now_ms)
 
-    with patch.object(replication, "may_fetch", may_fetch), patch.object(replication, "_fetch", fetch):
+    with patch.object(fetching, "may_fetch", may_fetch), patch.object(fetching, "_fetch", fetch):
         yield
 
 
@@ -532,7 +533,7 @@ def old_epoch_committed_by_counting() -> Iterator[None]:
     within=60,
 )
 def truncation_below_the_high_watermark() -> Iterator[None]:
-    real = replication._truncate
+    real = fetching._truncate
 
     def truncate(core: RaftCore, diverging: OffsetAndEpoch) -> None:
         known, core.high_watermark = core.high_watermark, None
@@ -543,7 +544,7 @@ def truncation_below_the_high_watermark() -> Iterator[None]:
         finally:
             core.high_watermark = known
 
-    with patch.object(replication, "_truncate", truncate):
+    with patch.object(fetching, "_truncate", truncate):
         yield
 
 
@@ -562,7 +563,7 @@ def stale_fetch_response_accepted() -> Iterator[None]:
         elif response.error is ErrorCode.none and isinstance(old.request, FetchRequest):
             request = attrs.evolve(old.request, offset=core.log.end.offset)
             answer = attrs.evolve(response, leader=LeaderAndEpoch(core.election.epoch))
-            replication.on_fetch_response(core, old.peer, request, answer, now_ms)
+            fetching.on_fetch_response(core, old.peer, request, answer, now_ms)
 
     real_send = RaftCore.send
 
@@ -574,7 +575,7 @@ def stale_fetch_response_accepted() -> Iterator[None]:
     with (
         patch.object(RaftCore, "_on_response", on_response),
         patch.object(RaftCore, "send", send),
-        patch.object(replication, "_continue", lambda core, batches: True),  # it would catch most of them
+        patch.object(fetching, "_continue", lambda core, batches: True),  # it would catch most of them
     ):
         yield
 

@@ -20,7 +20,7 @@ from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.raft.core import elections, replication, snapshots
+from quorate.metadata.raft.core import elections, fetching, replication, snapshots
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -236,7 +236,7 @@ def epoch_without_a_record() -> Iterator[None]:
     only="the high watermark lies beyond the log",
 )
 def watermark_ahead_of_the_log() -> Iterator[None]:
-    real = replication._follow_high_watermark
+    real = fetching._follow_high_watermark
     truth: dict[RaftCore, Offset | None] = {}
 
     def follow(core: RaftCore, told: Offset | None) -> None:
@@ -246,7 +246,7 @@ def watermark_ahead_of_the_log() -> Iterator[None]:
         if told is not None:
             core.high_watermark = max(told, core.high_watermark or told)
 
-    with patch.object(replication, "_follow_high_watermark", follow):
+    with patch.object(fetching, "_follow_high_watermark", follow):
         yield
 
 
@@ -342,14 +342,14 @@ def leader_takes_its_log_for_cut() -> Iterator[None]:
     only="the log was cut and old flushes",
 )
 def cut_without_a_new_generation() -> Iterator[None]:
-    real = replication._truncate
+    real = fetching._truncate
 
     def truncate(core: RaftCore, diverging: OffsetAndEpoch) -> None:
         generation = core.log.generation
         real(core, diverging)
         core.log.generation = generation
 
-    with patch.object(replication, "_truncate", truncate):
+    with patch.object(fetching, "_truncate", truncate):
         yield
 
 
@@ -381,7 +381,7 @@ def last_voters_not_known_before_the_flush() -> Iterator[None]:
 @contextmanager
 def _not_known_before_the_flush(what: str, older: Callable[[Any, Any], Any]) -> Iterator[None]:
     """Until it fetches again, a spare controller believes something else of its log."""
-    real_append, real_fetch = replication.append, replication._fetch
+    real_append, real_fetch = replication.append, fetching._fetch
     truth: dict[RaftCore, Any] = {}
 
     def append(core: RaftCore, batches: Iterable[RecordBatch]) -> None:
@@ -396,7 +396,7 @@ def _not_known_before_the_flush(what: str, older: Callable[[Any, Any], Any]) -> 
             setattr(core.log, what, truth.pop(core))
         real_fetch(core, now_ms)
 
-    with patch.object(replication, "append", append), patch.object(replication, "_fetch", fetch):
+    with patch.object(replication, "append", append), patch.object(fetching, "_fetch", fetch):
         yield
 
 
@@ -510,7 +510,7 @@ def _sealed_anew(batch: RecordBatch) -> RecordBatch:
     only="… applied all below",
 )
 def commit_in_the_midst_of_a_batch() -> Iterator[None]:
-    real = replication._follow_high_watermark
+    real = fetching._follow_high_watermark
 
     def follow(core: RaftCore, told: Offset | None) -> None:
         real(core, told)
@@ -518,7 +518,7 @@ def commit_in_the_midst_of_a_batch() -> Iterator[None]:
         if committed is not None and 0 < committed < core.log.end.offset:
             core.effects.committed = Offset(committed - 1)
 
-    with patch.object(replication, "_follow_high_watermark", follow):
+    with patch.object(fetching, "_follow_high_watermark", follow):
         yield
 
 

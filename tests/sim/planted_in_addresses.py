@@ -7,10 +7,10 @@ import attrs
 
 from quorate.lab.sim.options import WorldOptions, cloned_voters, draw_moving
 from quorate.metadata.ids import Endpoint, ReplicaKey
-from quorate.metadata.raft.core import addresses, twins
-from quorate.metadata.raft.core.addresses import Places
+from quorate.metadata.raft.core import addresses, duplicates
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Peer
+from quorate.metadata.raft.core.state import KnownAddresses
 from tests.sim.planted_bugs import planted
 
 
@@ -30,8 +30,8 @@ def two_quorums(seed: int) -> WorldOptions:
     worlds=all_move,
 )
 def log_addresses_alone() -> Iterator[None]:
-    def candidates(_core: RaftCore, places: Places) -> list[Endpoint]:
-        return [] if places.in_log is None else [places.in_log]
+    def candidates(_core: RaftCore, known: KnownAddresses) -> list[Endpoint]:
+        return [] if known.in_log is None else [known.in_log]
 
     with patch.object(addresses, "_candidates", candidates):
         yield
@@ -72,5 +72,5 @@ def observers_believe_anybody() -> Iterator[None]:
     worlds=cloned_voters,
 )
 def clones_take_part() -> Iterator[None]:
-    with patch.object(twins, "look", lambda core, now_ms: None):
+    with patch.object(duplicates, "look", lambda core, now_ms: None):
         yield

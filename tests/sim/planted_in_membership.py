@@ -7,7 +7,7 @@ import attrs
 
 from quorate.lab.sim.options import WorldOptions, draw_changing
 from quorate.metadata.ids import Offset, ReplicaKey
-from quorate.metadata.raft.core import elections, membership
+from quorate.metadata.raft.core import elections, membership, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.events import Token
 from quorate.metadata.raft.core.messages import RemoveVoterRequest
@@ -16,7 +16,7 @@ from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from tests.sim.planted_bugs import planted
 from tests.sim.planted_in_stories import first_commit_not_waited_for
 
-real_not_now = membership._not_now
+real_not_now = membership._cannot_change_now
 
 
 def undone_changes(seed: int) -> WorldOptions:
@@ -60,7 +60,7 @@ def two_changes_at_once() -> Iterator[None]:
         excused = refused is not None and refused[1].startswith(("Another change", "The last change"))
         return None if excused else refused
 
-    with patch.object(membership, "_not_now", not_now):
+    with patch.object(membership, "_cannot_change_now", not_now):
         yield
 
 
@@ -88,7 +88,7 @@ def two_changes_in_one_record() -> Iterator[None]:
     with (
         patch.object(membership, "on_remove_voter", remove),
         patch.object(membership, "_append", append),
-        patch.object(membership, "check_overlap", lambda core, voters: None),
+        patch.object(replication, "check_overlap", lambda core, voters: None),
     ):
         yield
 

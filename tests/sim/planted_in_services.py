@@ -31,7 +31,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core import read_index, replication
 from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadAnswer
+from quorate.metadata.raft.core.effects import Flush, ReadResult
 from quorate.metadata.raft.core.events import LogFlushed, ReadId
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.log.memory import MemoryLog
@@ -287,7 +287,7 @@ def read_by_a_lease() -> Iterator[None]:
                 and now_ms - one.last_fetch_ms < core.config.fetch_timeout_ms
             ]
             if len(lately) + 1 >= core.voters.majority:
-                core.effects.reads.append(ReadAnswer(read_id, core.high_watermark))
+                core.effects.reads.append(ReadResult(read_id, core.high_watermark))
                 return
         real(core, read_id, now_ms)
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from quorate.metadata.ids import NodeId, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import membership, replication
+from quorate.metadata.raft.core import fetching, membership
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import LogSummary
 from quorate.metadata.raft.core.log_state import LogState
@@ -132,7 +132,7 @@ def voters_changed_before_the_epochs_first_commit() -> Iterator[None]:
 
 @contextmanager
 def first_commit_not_waited_for() -> Iterator[None]:
-    real = membership._not_now
+    real = membership._cannot_change_now
 
     def not_now(core: RaftCore, *own: object) -> membership.Refusal | None:
         role = core.role
@@ -144,7 +144,7 @@ def first_commit_not_waited_for() -> Iterator[None]:
         finally:
             role.high_watermark_known = truth
 
-    with patch.object(membership, "_not_now", not_now):
+    with patch.object(membership, "_cannot_change_now", not_now):
         yield
 
 
@@ -167,14 +167,14 @@ def change_is_cut_off(seed: int) -> str | None:
     trial=change_is_cut_off,
 )
 def truncated_change_not_undone() -> Iterator[None]:
-    real = replication._truncate
+    real = fetching._truncate
 
     def truncate(core: RaftCore, diverging: OffsetAndEpoch) -> None:
         kept = core.log.voters
         real(core, diverging)
         core.log.voters = kept
 
-    with patch.object(replication, "_truncate", truncate):
+    with patch.object(fetching, "_truncate", truncate):
         yield
 
 

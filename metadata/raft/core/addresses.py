@@ -1,7 +1,7 @@
 """How to find the other voters: each known address of a voter is a candidate, none is authoritative (pure).
 
 The log has an address of each voter. It can be wrong: operators correct `advertised.listeners`, move controllers while
-all are down, or change name resolution. A replica therefore tries, in this order: the address that answered last, the
+all are down, or change name resolution. A replica therefore tries, in this order: the address that responded last, the
 address that the voter advertises, the address in the log, the bootstrap servers. Safety rules:
 
 - *Node id and directory id identify a replica, its address does not.* Each request to a voter names both
@@ -14,83 +14,69 @@ address that the voter advertises, the address in the log, the bootstrap servers
 - *Vote and BeginQuorumEpoch carry the directory id of the receiving voter.* It is checked before anything else, also
   before the epoch: a persisted epoch of the other quorum would depose our leader.
 - *An untested address never replaces a working one.* An address that a voter advertises enters the log only after that
-  replica has answered there: one wrong line, rolled out to all controllers, would leave no reachable address in the
+  replica has responded there: one wrong line, rolled out to all controllers, would leave no reachable address in the
   log. The leader tests its followers' new addresses. Another voter tests the leader's, because a host can reach itself
   at addresses that mean nothing elsewhere. Only a sole voter's address is accepted untested.
 - *A leader reports one address for a whole epoch*: Kafka's brokers keep the first one. It is the address in the log,
   unless the leader has reached itself at its new address and not at the one in the log. If its new address enters the
   log and it has not reached itself at the reported one, it resigns: observers would never find it in this epoch.
+
+Writes: `addresses`, `fetch_at_ms`, `found_at`, `outstanding`, `role`.
 """
 
-from typing import TYPE_CHECKING, Final
-
-import attrs
+from typing import Final
 
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.messages import FetchRequest, VersionsRequest, VersionsResponse, VoteRequest
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective
-from quorate.metadata.raft.core.voters import VoterSet
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState, KnownAddresses
 
 _FOUND_SHARE: Final = 0.9
-
-
-@attrs.define(eq=False)
-class Places:
-    """The known addresses of one replica, in the order in which they are tried."""
-
-    replica: ReplicaKey
-    answered: Endpoint | None = None
-    """The replica answered a request there last."""
-    found: Endpoint | None = None
-    """The replica identified itself there; no other request was sent."""
-    advertised: Endpoint | None = None
-    """The replica advertises it."""
-    in_log: Endpoint | None = None
-    voters: VoterSet | None = None
-    """The voter set that `in_log` comes from."""
-    failures: int = 0
-    """Consecutive failures since the last response."""
-    current: Peer | None = None
-    just_found: bool = False
-    """A search has found the replica at `current`: an observer without a leader prefers it once."""
 
 
 # ---- finding -----------------------------------------------------------------------------------------
 
 
-def peer_of(core: "RaftCore", replica: ReplicaKey) -> Peer | None:
+def peer_of(core: CoreState, replica: ReplicaKey) -> Peer | None:
     """The address to use now; None if no address is known."""
-    places = places_of(core, replica)
-    if places.current is None:
-        candidates = _candidates(core, places)
+    known = known_addresses(core, replica)
+    if known.current is None:
+        candidates = _candidates(core, known)
         if not candidates:
             return None
-        endpoint = candidates[places.failures % len(candidates)]
-        must_identify = core.is_voter and endpoint not in (places.in_log, places.advertised)
-        places.current = Peer(replica.id, endpoint, places.replica, must_identify=must_identify)
-    return places.current
+        endpoint = candidates[known.failures % len(candidates)]
+        must_identify = core.is_voter and endpoint not in (known.in_log, known.advertised)
+        known.current = Peer(replica.id, endpoint, known.replica, must_identify=must_identify)
+    return known.current
 
 
-def leader_of(core: "RaftCore", role: Follower) -> Peer:
+def other_voters(core: CoreState) -> list[Peer]:
+    """The other voters by id, except those without a known address."""
+    found = []
+    for node_id, replica in core.voters.keys.items():
+        peer = None if node_id == core.id else peer_of(core, replica)
+        if peer is not None:
+            found.append(peer)
+    return found
+
+
+def leader_of(core: CoreState, role: Follower) -> Peer:
     """The address of the leader that this replica follows."""
-    replica = leader_key(core, role)
+    replica = core.leader_key(role)
     return peer_of(core, replica) or Peer(role.leader_id, role.endpoint, replica)
 
 
-def any_server(core: "RaftCore") -> Peer | None:
+def any_server(core: CoreState) -> Peer | None:
     """Where an observer asks for the leader: a voter that was just found, or a random bootstrap server or voter.
 
     A frozen process is found too, if a connection to it is open. So every other server keeps a chance.
     """
-    voters = core.other_voters()
-    found = [peer for peer in voters if core.places[peer.id].just_found]
+    voters = other_voters(core)
+    found = [peer for peer in voters if core.addresses[peer.id].just_found]
     if found and core.rng.random() < _FOUND_SHARE:
         chosen = core.rng.choice(found)
-        core.places[chosen.id].just_found = False
+        core.addresses[chosen.id].just_found = False
         return chosen
     accepted = core.voters if core.voters.ids else None
     bootstrap = core.config.bootstrap
@@ -99,43 +85,36 @@ def any_server(core: "RaftCore") -> Peer | None:
     return core.rng.choice(peers) if peers else None
 
 
-def leader_key(core: "RaftCore", role: Follower) -> ReplicaKey:
-    """The leader with the directory id that it reported, otherwise the one in the log."""
-    if role.leader.directory_id is not None:
-        return role.leader
-    return core.voters.keys.get(role.leader_id, role.leader)
-
-
-def places_of(core: "RaftCore", replica: ReplicaKey) -> Places:
+def known_addresses(core: CoreState, replica: ReplicaKey) -> KnownAddresses:
     """The known addresses of a replica; another directory id of the same node is another replica."""
-    places = core.places.get(replica.id)
-    if places is None or not places.replica.matches(replica):
-        places = core.places[replica.id] = Places(replica)
-    elif places.replica.directory_id is None and replica.directory_id is not None:
-        places.replica, places.current = replica, None
-    if places.voters is not core.voters:
-        places.voters, places.current = core.voters, None
-        places.in_log = core.voters.endpoint(replica.id, core.config.listener)
-    return places
+    known = core.addresses.get(replica.id)
+    if known is None or not known.replica.matches(replica):
+        known = core.addresses[replica.id] = KnownAddresses(replica)
+    elif known.replica.directory_id is None and replica.directory_id is not None:
+        known.replica, known.current = replica, None
+    if known.voters is not core.voters:
+        known.voters, known.current = core.voters, None
+        known.in_log = core.voters.endpoint(replica.id, core.config.listener)
+    return known
 
 
-def _candidates(core: "RaftCore", places: Places) -> list[Endpoint]:
+def _candidates(core: CoreState, known: KnownAddresses) -> list[Endpoint]:
     """Without duplicates, this replica's own addresses, and addresses where other replicas are known to be."""
-    taken = {one.answered for node_id, one in core.places.items() if node_id != places.replica.id}
+    taken = {one.responded for node_id, one in core.addresses.items() if node_id != known.replica.id}
     taken.update(core.config.endpoints)
-    own = [places.answered, places.found, places.advertised, places.in_log]
+    own = [known.responded, known.found, known.advertised, known.in_log]
     found = [one for one in own if one is not None]
     found += [one for one in core.config.bootstrap if one not in taken]
     return list(dict.fromkeys(found))
 
 
-def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
+def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
     """Asks all candidate addresses but `silent` at once for their identity, unless the current one works.
 
     A host that is down does not refuse connections: sequential tries would take a request timeout each.
     """
-    places = places_of(core, replica)
-    if places.answered is not None and not places.failures:
+    known = known_addresses(core, replica)
+    if known.responded is not None and not known.failures:
         return
     used = peer_of(core, replica) if core.is_voter else None  # an observer has no request to each voter
     asked = {
@@ -143,12 +122,12 @@ def look_for(core: "RaftCore", replica: ReplicaKey, now_ms: int, silent: Endpoin
         for one in core.outstanding.values()
         if isinstance(one.request, VersionsRequest) and one.peer.id == replica.id
     }
-    for endpoint in _candidates(core, places):
+    for endpoint in _candidates(core, known):
         if endpoint not in (*asked, silent) and (used is None or endpoint != used.endpoint):
             core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
 
 
-def look_for_voters(core: "RaftCore", now_ms: int, silent: Endpoint | None = None) -> None:
+def look_for_voters(core: CoreState, now_ms: int, silent: Endpoint | None = None) -> None:
     for node_id, replica in core.voters.keys.items():
         if node_id != core.id:
             look_for(core, replica, now_ms, silent)
@@ -157,91 +136,82 @@ def look_for_voters(core: "RaftCore", now_ms: int, silent: Endpoint | None = Non
 # ---- learning ----------------------------------------------------------------------------------------
 
 
-def on_answer(core: "RaftCore", peer: Peer) -> None:
-    """This replica answered at this address."""
-    places = core.places.get(peer.id)
-    if places is None or (places.answered is peer.endpoint and not places.failures) or peer.replica is None:
+def on_response(core: CoreState, peer: Peer) -> None:
+    """This replica responded at this address."""
+    known = core.addresses.get(peer.id)
+    if known is None or (known.responded is peer.endpoint and not known.failures) or peer.replica is None:
         return
-    if places.replica.matches(peer.replica):
-        if places.in_log is not None and peer.endpoint not in (places.in_log, places.answered):
-            core.note(f"reaches {peer.id} at {peer.endpoint}; its address in the log is {places.in_log}")
-        places.answered, places.failures, places.current = peer.endpoint, 0, None
+    if known.replica.matches(peer.replica):
+        if known.in_log is not None and peer.endpoint not in (known.in_log, known.responded):
+            core.note(f"reaches {peer.id} at {peer.endpoint}; its address in the log is {known.in_log}")
+        known.responded, known.failures, known.current = peer.endpoint, 0, None
 
 
-def on_served(core: "RaftCore", leader: ReplicaKey, endpoint: Endpoint) -> None:
-    """A bootstrap server answered as only the leader can: it is the leader's address."""
-    places = places_of(core, leader)
-    places.answered, places.failures, places.current = endpoint, 0, None
+def on_served(core: CoreState, leader: ReplicaKey, endpoint: Endpoint) -> None:
+    """A bootstrap server responded as only the leader can: it is the leader's address."""
+    known = known_addresses(core, leader)
+    known.responded, known.failures, known.current = endpoint, 0, None
 
 
-def on_failure(core: "RaftCore", peer: Peer) -> None:
-    """No response from this address: the next one is tried. A bootstrap server stands for every voter sought there."""
-    for places in core.places.values():
-        used = places.current
-        if used is peer or (peer.replica is None and used is not None and used.endpoint == peer.endpoint):
-            places.failures += 1
-            places.current, places.just_found = None, False
-
-
-def on_advertised(core: "RaftCore", replica: ReplicaKey, endpoint: Endpoint | None) -> None:
+def on_advertised(core: CoreState, replica: ReplicaKey, endpoint: Endpoint | None) -> None:
     """A replica advertises its address."""
     if endpoint is None or endpoint.name != core.config.listener:
         return
-    places = places_of(core, replica)
-    if places.advertised != endpoint:
-        places.advertised = endpoint
-        _look_again(places)
+    known = known_addresses(core, replica)
+    if known.advertised != endpoint:
+        known.advertised = endpoint
+        _look_again(known)
 
 
-def on_leader_announced(core: "RaftCore", endpoint: Endpoint | None) -> None:
+def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
     """The leader itself reports its address. A restarted follower has passed on the one in its log until now."""
     if isinstance(core.role, Follower) and endpoint is not None and endpoint != core.role.endpoint:
         core.role.endpoint = endpoint
-        on_advertised(core, leader_key(core, core.role), endpoint)
+        on_advertised(core, core.leader_key(core.role), endpoint)
 
 
-def _look_again(places: Places) -> None:
+def _look_again(known: KnownAddresses) -> None:
     """A new address is known: restarts the search if one is running."""
-    if places.answered is None or places.failures:
-        places.failures, places.current = 0, None
+    if known.responded is None or known.failures:
+        known.failures, known.current = 0, None
 
 
 # ---- new addresses -----------------------------------------------------------------------------------
 
 
-def new_endpoint(core: "RaftCore") -> Endpoint | None:
+def new_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica advertises, if the log has another one."""
     mine = _configured(core)
     return None if mine is None or mine == _logged(core) else mine
 
 
-def try_new_endpoint(core: "RaftCore", replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
+def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
     """Whether the replica was found there. If unknown, asks that address for its identity."""
-    places = places_of(core, replica)
-    if endpoint in (places.answered, places.found):
+    known = known_addresses(core, replica)
+    if endpoint in (known.responded, known.found):
         return True
     core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
     return False
 
 
-def on_found(core: "RaftCore", peer: Peer, response: VersionsResponse, now_ms: int) -> None:
+def on_found(core: CoreState, peer: Peer, response: VersionsResponse, now_ms: int) -> None:
     """A process has identified itself."""
     if peer.replica is None or response.replica is None or not response.replica.matches(peer.replica):
         return
     if peer.id == core.id:
         core.found_at.add(peer.endpoint)
         return
-    places = places_of(core, peer.replica)
-    is_news, places.found = places.found != peer.endpoint, peer.endpoint
-    if places.answered is not None and not places.failures:
+    known = known_addresses(core, peer.replica)
+    is_new, known.found = known.found != peer.endpoint, peer.endpoint
+    if known.responded is not None and not known.failures:
         return
-    if is_news or not core.is_voter:
-        places.failures, places.current = _candidates(core, places).index(peer.endpoint), None
-        places.just_found = True
-        _ask_there(core, peer, now_ms)
+    if is_new or not core.is_voter:
+        known.failures, known.current = _candidates(core, known).index(peer.endpoint), None
+        known.just_found = True
+        _resend_to(core, peer, now_ms)
 
 
-def _ask_there(core: "RaftCore", found: Peer, now_ms: int) -> None:
+def _resend_to(core: CoreState, found: Peer, now_ms: int) -> None:
     """Gives up requests to the replica's other addresses and sends them again to this one."""
     for number, pending in list(core.outstanding.items()):
         if pending.peer.id != found.id or pending.peer.endpoint == found.endpoint:
@@ -254,7 +224,7 @@ def _ask_there(core: "RaftCore", found: Peer, now_ms: int) -> None:
             core.role.resend_at_ms[found.id] = now_ms
 
 
-def look_for_itself(core: "RaftCore", now_ms: int) -> None:
+def look_for_itself(core: CoreState, now_ms: int) -> None:
     """Tests whether this replica is reached at its logged or its new address, before it may become leader."""
     if new_endpoint(core) is None or len(core.voters) < 2 or not core.is_voter:
         return
@@ -265,7 +235,7 @@ def look_for_itself(core: "RaftCore", now_ms: int) -> None:
             )
 
 
-def own_endpoint(core: "RaftCore") -> Endpoint | None:
+def own_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica reports as leader."""
     logged, mine = _logged(core), _configured(core)
     if logged is None or mine is None:
@@ -275,16 +245,16 @@ def own_endpoint(core: "RaftCore") -> Endpoint | None:
     return mine if sole or moved else logged
 
 
-def reports_old_endpoint(core: "RaftCore", role: Leader) -> bool:
+def reports_old_endpoint(core: CoreState, role: Leader) -> bool:
     """Whether this leader has moved away from the address that it reports in this epoch."""
     return (
         new_endpoint(core) is None and role.endpoint != _logged(core) and role.endpoint not in core.found_at
     )
 
 
-def _logged(core: "RaftCore") -> Endpoint | None:
+def _logged(core: CoreState) -> Endpoint | None:
     return core.voters.endpoint(core.id, core.config.listener)
 
 
-def _configured(core: "RaftCore") -> Endpoint | None:
+def _configured(core: CoreState) -> Endpoint | None:
     return next((one for one in core.config.endpoints if one.name == core.config.listener), None)

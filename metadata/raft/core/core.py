@@ -1,61 +1,45 @@
-"""RaftCore: one replica of the metadata log, as a pure state machine.
+"""RaftCore: one replica of the log as a state machine. This module only dispatches events to the rule modules (pure).
 
 `step(event, now_ms) -> Effects` is the whole interface; `next_deadline()` says when the next `TimePassed` is due. The
-same events, times and `random.Random` give the same effects. The parts:
+same events, times and `random.Random` give the same effects. `state` has the fields; each rule module says which of
+them it writes. A module imports only those below it:
 
-- `elections`   leader election (Vote, BeginQuorumEpoch, EndQuorumEpoch, resignation)
-- `suspicion`   early detection of a leader that is down
-- `replication` log replication (Fetch on both sides, divergence, flushes, the high watermark)
-- `snapshots`   fetching snapshots (FetchSnapshot), deleting old log and snapshots
-- `pacing`      when observers are answered
-- `takeover`    voters that still replay their log do not lead
-- `disk_health` voters with a full or stalled disk do not lead
-- `read_index`  linearizable reads
-- `addresses`   the addresses of the other voters
-- `membership`  changes of the voter set (AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter)
-- `joining`     a controller that adds itself to the voters
-- `twins`       detection of a second process with the same directory
-- `recovery_ids`  detection of another log (after a recovery without a majority)
-- `history_ids`   detection of another log that began from equal directories
-- `transitions` allowed role changes · `invariants` what must hold after every step
+- `fetching`      log replication, the follower's side
+- `membership`    changes of the voter set · `joining` a controller adds itself to the voters
+- `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
+- `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
+- `elections`     Vote, BeginQuorumEpoch, EndQuorumEpoch
+- `replication`   log replication, the leader's side; the high watermark
+- `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
+- `duplicates`    detection of a second process with the same directory · `history_ids` and of a second restore
+- `addresses`     the addresses of the other voters
 
-This file keeps the state, dispatches events, and collects the effects of one step.
+Writes: `disk_low`, `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_down`.
 """
 
-import random
-import uuid
-from typing import Final, assert_never
-
-import attrs
+from typing import assert_never
 
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import (
     FIRST_OFFSET,
-    Endpoint,
-    Epoch,
-    NodeId,
-    Offset,
-    OffsetAndEpoch,
-    ReplicaKey,
-    quorum_name,
 )
 from quorate.metadata.raft.core import (
     addresses,
     disk_health,
+    duplicates,
     elections,
+    fetching,
     joining,
     membership,
     pacing,
     read_index,
     recovery_ids,
     replication,
+    resignation,
     snapshots,
     takeover,
-    twins,
 )
-from quorate.metadata.raft.core.counters import Tally
-from quorate.metadata.raft.core.effects import Effects, Peer, SendRequest, SendResponse
-from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.effects import Effects
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Correlation,
@@ -76,19 +60,14 @@ from quorate.metadata.raft.core.events import (
     SpaceChanged,
     Started,
     TimePassed,
-    Token,
 )
-from quorate.metadata.raft.core.log_interface import LogSummary
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochRequest,
     EndQuorumEpochRequest,
     FetchRequest,
     FetchSnapshotRequest,
-    LeaderAndEpoch,
     RemoveVoterRequest,
-    Request,
     Response,
     UpdateVoterRequest,
     VersionsRequest,
@@ -101,131 +80,13 @@ from quorate.metadata.raft.core.roles import (
     Leader,
     Prospective,
     Resigned,
-    Role,
     Unattached,
 )
-from quorate.metadata.raft.core.transitions import Why, next_role
-from quorate.metadata.raft.core.voters import VoterSet
-from quorate.metadata.values import value_class
-
-_TEXTS_KEPT: Final = 64
+from quorate.metadata.raft.core.state import CoreState
 
 
-@attrs.frozen(kw_only=True)
-class QuorumConfig:
-    """The identity of this replica and its timers (Kafka's `controller.quorum.*`, in milliseconds)."""
-
-    replica: ReplicaKey
-    cluster_id: str
-    recovery_id: uuid.UUID | None = None
-    """The recovery that created this replica's log; None if the quorum was never recovered (`recovery_ids`)."""
-    incarnation_id: uuid.UUID | None = None
-    """Drawn at each process start: two live incarnations are two processes on copies of one directory (`twins`).
-    None: no check for a second process."""
-    listener: str = "CONTROLLER"
-    """The listener that this replica connects to."""
-    endpoints: tuple[Endpoint, ...] = ()
-    """The advertised endpoints of this controller, for its entry in the voter set. Empty: the entry is not updated."""
-    kraft_versions: tuple[int, int] = (0, 1)
-    """The lowest and the highest supported version."""
-    bootstrap: tuple[Endpoint, ...] = ()
-    auto_join: bool = False
-    """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
-    durable: bool = True
-    """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
-    wall_offset_ms: int = 0
-    """Wall clock minus the clock of `step`: for the append times in batches, which affect no decision."""
-    election_timeout_ms: int = 1000
-    fetch_timeout_ms: int = 2000
-    election_backoff_max_ms: int = 1000
-    request_timeout_ms: int = 2000
-    retry_backoff_ms: int = 20
-    fetch_max_wait_ms: int = 500
-    fetch_max_bytes: int = 8 * 1024 * 1024
-    snapshot_max_bytes: int = 1024 * 1024
-    answer_max_bytes: int = 8 * 1024 * 1024
-    """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
-    observer_answer_max_bytes: int = 1024 * 1024
-    """The same for observers, of which hundreds may catch up at once."""
-    replicas_max: int = 10_000
-    """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
-    suspicion_interval_ms: int = 250
-    suspects_in_order: bool = False
-    """Nodes set it (`suspicion`). The simulator draws from the whole range of delays, which includes theirs."""
-    suspicion_delay_ms: tuple[int, int] = (10, 150)
-
-
-@value_class
-class Outstanding:
-    """A request without a response yet."""
-
-    peer: Peer
-    request: Request
-    sent_ms: int
-    deadline_ms: int
-
-
-@attrs.frozen
-class _VoterStatus:
-    """This replica's status in the current voter set."""
-
-    voters: VoterSet
-    is_voter: bool
-    entry_is_old: bool
-
-
-class RaftCore:
+class RaftCore(CoreState):
     """One replica. See the module's docstring."""
-
-    def __init__(
-        self, config: QuorumConfig, election: ElectionState, log: LogSummary, rng: random.Random
-    ) -> None:
-        """Takes the recovered state; `Started` must be the first event."""
-        self.config = config
-        self.id: NodeId = config.replica.id
-        self.quorum_name: Final = quorum_name(config.cluster_id, config.recovery_id)
-        self.flush_timeout_ms: Final = max(disk_health.MIN_FLUSH_TIMEOUT_MS, config.fetch_timeout_ms)
-        self.warned: set[str] = set()
-        """The texts that `warn_once` has logged."""
-        self.rng = rng
-        self.election = election
-        self.log = LogState.of(log)
-        self.role: Role = Unattached(None)
-        self.high_watermark: Offset | None = None
-        """Everything below is committed. None until known; never decreases, not even when the role changes."""
-        self.leader_high_watermark = FIRST_OFFSET
-        """As a leader last reported it; it may lie beyond this replica's log."""
-        self.outstanding: dict[Correlation, Outstanding] = {}
-        self.fetch_at_ms = 0
-        """The earliest time of the next Fetch: the backoff after a failure."""
-        self.elections_lost = 0
-        self.tally = Tally()
-        self.installing: OffsetAndEpoch | None = None
-        self.disk_low = False
-        """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
-        self.flush_overdue = False
-        """The running flush has taken too long: the replica does not stand for election."""
-        self.replaying = False
-        """The state machine is far behind the log."""
-        self.prompt_until_ms = 0
-        """Until then this observer's Fetches are not paced."""
-        self.last_joining_note = ""
-        """The last note about joining the voters."""
-        self.shutting_down = False
-        self.handed_over = False
-        """While shutting down: the successors were notified, or the timeout has passed."""
-        self._last_correlation = 0
-        self._cached_status: _VoterStatus | None = None
-        self.places: dict[NodeId, addresses.Places] = {}
-        """The known addresses of the other replicas."""
-        self.found_at: set[Endpoint] = set()
-        """The addresses at which this replica has reached itself."""
-        self.twin = twins.Search()
-        self._named = LeaderAndEpoch(Epoch(0))
-        """The last result of `leader_and_epoch`: reusing the object makes comparisons fast."""
-        self._effects = Effects()
-
-    # ---- the interface -------------------------------------------------------------------------------
 
     def step(self, event: Event, now_ms: int) -> Effects:
         """Handles one event.
@@ -238,7 +99,7 @@ class RaftCore:
             self.installing is None or isinstance(event, SnapshotInstalled),
             "a snapshot is being installed: nothing else may happen before its end",
         )
-        effects = self._effects = Effects()
+        effects = self.effects = Effects()
         self._handle(event, now_ms)
         if self.installing is None:
             self._after_event(now_ms)
@@ -252,12 +113,12 @@ class RaftCore:
         deadlines: list[int | None] = [pending.deadline_ms for pending in self.outstanding.values()]
         if self.log.flush_running and not self.flush_overdue:
             deadlines.append(self.log.flush_began_ms + self.flush_timeout_ms)
-        if self.twin.is_passive:
-            deadlines.append(self.twin.until_ms)
+        if self.duplicate.is_passive:
+            deadlines.append(self.duplicate.until_ms)
         if self._may_change_voters():
             deadlines += [membership.deadline(self), joining.deadline(self)]
         if not isinstance(role, Leader):
-            deadlines.append(self.fetch_at_ms if replication.may_fetch(self) else None)
+            deadlines.append(self.fetch_at_ms if fetching.may_fetch(self) else None)
         match role:
             case Unattached():
                 deadlines.append(role.election_deadline_ms if self.may_stand else None)
@@ -288,90 +149,6 @@ class RaftCore:
                 earliest = deadline
         return earliest
 
-    @property
-    def leader_and_epoch(self) -> LeaderAndEpoch:
-        """The leader and epoch that this replica reports. A resigned leader reports no leader."""
-        epoch, leader_id, endpoint = self.election.epoch, None, None
-        role = self.role
-        if isinstance(role, Prospective) and role.leader is not None:
-            role = role.leader
-        if isinstance(role, Leader):
-            leader_id, endpoint = self.id, role.endpoint
-        elif isinstance(role, Follower):
-            leader_id, endpoint = role.leader_id, role.endpoint
-        named = self._named
-        if named.endpoint is not endpoint or named.epoch != epoch or named.leader_id != leader_id:
-            directory_id = None
-            if isinstance(role, Leader):
-                directory_id = self.config.replica.directory_id
-            elif isinstance(role, Follower):
-                directory_id = addresses.leader_key(self, role).directory_id
-            named = self._named = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
-        return named
-
-    @property
-    def voters(self) -> VoterSet:
-        """The current voter set: the last one appended here, committed or not (KIP-853)."""
-        return self.log.voters.last
-
-    @property
-    def is_voter(self) -> bool:
-        return self._voter_status().is_voter
-
-    @property
-    def entry_is_old(self) -> bool:
-        """Whether this voter's entry in the log is out of date."""
-        return self._voter_status().entry_is_old
-
-    def _voter_status(self) -> _VoterStatus:
-        """Cached: each step asks many times, and the voters rarely change."""
-        voters, known = self.log.voters.last, self._cached_status
-        if known is None or known.voters is not voters:
-            config = self.config
-            is_voter = voters.contains(config.replica)
-            known = self._cached_status = _VoterStatus(
-                voters,
-                is_voter=is_voter,
-                entry_is_old=is_voter and membership.own_entry_is_old(self),
-            )
-        return known
-
-    @property
-    def is_electable(self) -> bool:
-        """A voter, or one whose removal is appended but not known to be committed (Ongaro's thesis, 4.2.2).
-
-        Voters without that record may need its vote, but it must reject them: its log is longer. So it stands for
-        election itself, without counting itself, and resigns once the record is committed.
-        """
-        if self.is_voter:
-            return True
-        sets = self.log.voters.sets
-        if len(sets) < 2 or self.log.voters.last_offset < (self.high_watermark or 0):
-            return False
-        return sets[-2][1].contains(self.config.replica)
-
-    @property
-    def own_votes(self) -> set[NodeId]:
-        """The votes of a new candidate: its own, if it is a voter."""
-        return {self.id} if self.is_voter else set()
-
-    @property
-    def may_stand(self) -> bool:
-        """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
-        unfit = self.disk_low or self.flush_overdue or self.shutting_down or self.twin.is_passive
-        return self.is_electable and not unfit
-
-    @property
-    def leads(self) -> bool:
-        return isinstance(self.role, Leader)
-
-    @property
-    def shutdown_complete(self) -> bool:
-        """After ShutdownRequested: whether the process may end without disrupting the quorum."""
-        if not self.shutting_down or isinstance(self.role, Leader):
-            return False
-        return self.handed_over or not isinstance(self.role, Resigned)
-
     # ---- events --------------------------------------------------------------------------------------
 
     def _handle(self, event: Event, now_ms: int) -> None:
@@ -400,7 +177,7 @@ class RaftCore:
                 snapshots.delete_before(self, event.oldest_kept, now_ms)
             case ResignRequested():
                 if self.leads and self.election.epoch == event.epoch:
-                    elections.resign(self, now_ms, event.reason)
+                    resignation.resign(self, now_ms, event.reason)
             case SpaceChanged(low=low):
                 self.disk_low = low
                 disk_health.on_space_changed(self, now_ms)
@@ -411,7 +188,7 @@ class RaftCore:
             case ShutdownRequested():
                 self.shutting_down = True
                 if self.leads:
-                    elections.resign(self, now_ms, "it is shutting down")
+                    resignation.resign(self, now_ms, "it is shutting down")
             case _:
                 assert_never(event)
 
@@ -420,10 +197,10 @@ class RaftCore:
         for correlation, pending in list(self.outstanding.items()):
             if pending.deadline_ms <= now_ms:
                 self._on_failure(correlation, PeerFailure.TIMED_OUT, now_ms)
-        if self.twin.held or self.twin.is_passive:
-            for event in twins.released(self, now_ms):
+        if self.duplicate.held or self.duplicate.is_passive:
+            for event in duplicates.released(self, now_ms):
                 self._on_request(event, now_ms)
-            twins.poll(self, now_ms)
+            duplicates.poll(self, now_ms)
         if self.log.flush_running:
             disk_health.poll_flush(self, now_ms)
         elections.poll(self, now_ms)
@@ -433,23 +210,26 @@ class RaftCore:
             joining.poll(self, now_ms)
         if isinstance(self.role, Leader):
             read_index.poll(self, self.role, now_ms)
-        replication.poll(self, now_ms)
+            replication.poll(self, self.role, now_ms)
+        else:
+            fetching.poll(self, now_ms)
+        replication.start_flush(self, now_ms)
 
     def _may_change_voters(self) -> bool:
         """Whether `membership` and `joining` may have work: rarely, but each step asks."""
         known, role = self._voter_status(), self.role
         if not known.is_voter or known.entry_is_old or not self.election.was_voter:
             return True
-        return isinstance(role, Leader) and (role.change is not None or bool(role.twins))
+        return isinstance(role, Leader) and (role.change is not None or bool(role.duplicates))
 
     def _on_request(self, event: RequestReceived, now_ms: int) -> None:
-        if not recovery_ids.is_meant(self, event):
-            recovery_ids.refuse(self, event)
+        if not recovery_ids.is_for_this_log(self, event):
+            recovery_ids.reject(self, event)
             return
         request, token = event.request, event.token
         match request:
-            case VoteRequest() if self.twin.asked is not None:
-                self.twin.held.append(event)
+            case VoteRequest() if self.duplicate.asked is not None:
+                self.duplicate.held.append(event)
             case VoteRequest():
                 elections.on_vote_request(self, token, request, now_ms)
             case BeginQuorumEpochRequest():
@@ -465,17 +245,17 @@ class RaftCore:
             case RemoveVoterRequest():
                 membership.on_remove_voter(self, token, request, now_ms)
             case UpdateVoterRequest() if request.voter == self.config.replica:
-                twins.on_copy_reported(self, token, request, now_ms)
+                duplicates.on_copy_reported(self, token, request, now_ms)
             case UpdateVoterRequest():
                 membership.on_update_voter(self, token, request, now_ms)
             case VersionsRequest():
                 config = self.config
-                answer = VersionsResponse(
+                response = VersionsResponse(
                     kraft_versions=config.kraft_versions,
                     replica=config.replica,
                     incarnation_id=config.incarnation_id,
                 )
-                self.reply(token, answer)
+                self.respond(token, response)
             case _:
                 assert_never(request)
 
@@ -486,7 +266,7 @@ class RaftCore:
         if not isinstance(pending.request, VersionsRequest) and not recovery_ids.is_from_another_log(
             self, response
         ):
-            addresses.on_answer(self, pending.peer)
+            addresses.on_response(self, pending.peer)
         match pending.request:
             case VoteRequest() as request:
                 elections.on_vote_response(self, pending.peer, request, response, now_ms)
@@ -498,15 +278,15 @@ class RaftCore:
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)
             case FetchRequest() as request:
-                replication.on_fetch_response(self, pending.peer, request, response, now_ms)
+                fetching.on_fetch_response(self, pending.peer, request, response, now_ms)
             case FetchSnapshotRequest() as request:
                 snapshots.on_fetch_snapshot_response(self, request, response, now_ms)
             case VersionsRequest():
                 if isinstance(response, VersionsResponse):
-                    twins.on_found(self, pending.peer, response, correlation, now_ms)
+                    duplicates.on_found(self, pending.peer, response, correlation, now_ms)
                     addresses.on_found(self, pending.peer, response, now_ms)
                 membership.on_versions(self, correlation, response, now_ms)
-            case UpdateVoterRequest() if not self.twin.is_passive:
+            case UpdateVoterRequest() if not self.duplicate.is_passive:
                 elections.observe(self, response.leader, now_ms)
             case UpdateVoterRequest():
                 pass  # the original acknowledges the report of its copy
@@ -523,7 +303,7 @@ class RaftCore:
             PeerFailure.RESET,
             PeerFailure.UNSUPPORTED,
         ):  # in these cases the replica was reachable
-            addresses.on_failure(self, pending.peer)
+            self.try_next_address(pending.peer)
         match pending.request:
             case VoteRequest() as request:
                 elections.on_vote_failure(self, pending.peer, request, failure, now_ms)
@@ -532,9 +312,9 @@ class RaftCore:
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_failure(self, pending.peer, failure, now_ms)
             case FetchRequest() | FetchSnapshotRequest():
-                replication.on_fetch_failure(self, pending.peer, failure, now_ms)
+                fetching.on_fetch_failure(self, pending.peer, failure, now_ms)
             case VersionsRequest():
-                twins.end_search(self, correlation)
+                duplicates.end_search(self, correlation)
                 membership.on_versions_failure(self, correlation, pending.peer, failure, now_ms)
             case UpdateVoterRequest() | AddVoterRequest() | RemoveVoterRequest():
                 pass  # repeated later if still needed
@@ -550,81 +330,3 @@ class RaftCore:
             )
         replication.append(self, event.batches)
         replication.after_proposed(self, now_ms)
-
-    # ---- what the parts use --------------------------------------------------------------------------
-
-    def become(self, why: Why, role: Role, election: ElectionState, now_ms: int) -> None:
-        """The only place that changes the role: checks the transition, persists, fails the old role's requests."""
-        old = self.role
-        election = attrs.evolve(
-            self.election, epoch=election.epoch, leader_id=election.leader_id, voted=election.voted
-        )
-        check(next_role(old.name, why) is role.name, f"{why.name} does not make a {role.name.value} replica")
-        check(
-            election.epoch >= self.election.epoch, f"epoch {election.epoch} is behind {self.election.epoch}"
-        )
-        for pending in self.outstanding.values():
-            if now_ms - pending.sent_ms >= self.config.election_timeout_ms:
-                addresses.on_failure(self, pending.peer)  # the role ends before the request times out
-        # Identities of addresses hold in every role.
-        self.outstanding = {
-            number: one
-            for number, one in self.outstanding.items()
-            if isinstance(one.request, VersionsRequest)
-        }
-        self.fetch_at_ms = now_ms
-        self.role = role
-        self.tally.role_changes[old.name, why] += 1
-        if election != self.election:
-            self.election = election
-            self._effects.election = election
-        self.note(f"{old.name.value} -> {role.name.value} in epoch {election.epoch}: {why.value}")
-        if isinstance(old, Leader):
-            replication.fail_parked(self, old)
-            membership.fail_change(self, old)
-            read_index.fail(self, old)
-
-    def note(self, text: str) -> None:
-        self._effects.notes.append(text)
-
-    def warn_once(self, text: str) -> None:
-        """Warns once per text. The number of texts is limited, because they quote other nodes."""
-        if text not in self.warned and len(self.warned) < _TEXTS_KEPT:
-            self.warned.add(text)
-            self._effects.warnings.append(text)
-
-    def send(self, peer: Peer, request: Request, now_ms: int) -> Correlation:
-        self._last_correlation += 1
-        correlation = Correlation(self._last_correlation)
-        deadline_ms = now_ms + self.config.request_timeout_ms
-        self.outstanding[correlation] = Outstanding(peer, request, now_ms, deadline_ms)
-        self._effects.send.append(SendRequest(peer, correlation, request))
-        return correlation
-
-    def reply(self, token: Token, response: Response) -> None:
-        self._effects.send.append(SendResponse(token, response))
-
-    @property
-    def effects(self) -> Effects:
-        """The effects of the current step."""
-        return self._effects
-
-    def other_voters(self) -> list[Peer]:
-        """The other voters by id, except those without a known address."""
-        found = []
-        for node_id, replica in self.voters.keys.items():
-            peer = None if node_id == self.id else addresses.peer_of(self, replica)
-            if peer is not None:
-                found.append(peer)
-        return found
-
-    def wall_ms(self, now_ms: int) -> int:
-        return now_ms + self.config.wall_offset_ms
-
-    def next_epoch(self) -> Epoch:
-        return Epoch(self.election.epoch + 1)
-
-    def election_timeout(self) -> int:
-        """Uniform in [base, 2 × base), as Kafka draws it."""
-        base = self.config.election_timeout_ms
-        return base + self.rng.randrange(base)

@@ -2,21 +2,16 @@
 
 The followers of a leader with a stalled disk still form a majority, so its writes go on. But it counts for nothing, and
 the next restart of a follower would stop the quorum without a visible reason.
+
+Writes: `flush_overdue`.
 """
 
-from typing import TYPE_CHECKING, Final
-
-from quorate.metadata.raft.core import elections
+from quorate.metadata.raft.core import resignation
 from quorate.metadata.raft.core.roles import Leader, Progress
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
-
-MIN_FLUSH_TIMEOUT_MS: Final = 2_000
-"""A flush is overdue after the fetch timeout, but not before this."""
+from quorate.metadata.raft.core.state import CoreState
 
 
-def on_space_changed(core: "RaftCore", now_ms: int) -> None:
+def on_space_changed(core: CoreState, now_ms: int) -> None:
     """A leader with a full disk resigns if enough other voters fetch; a voter with a full disk does not fetch."""
     core.note("is below its free-space floor" if core.disk_low else "has room on its disk again")
     role = core.role
@@ -26,10 +21,10 @@ def on_space_changed(core: "RaftCore", now_ms: int) -> None:
         len(_voters_since(core, role, now_ms - core.config.fetch_timeout_ms)) + 1 >= core.voters.majority
         and len(core.voters) > 1
     ):
-        elections.resign(core, now_ms, "its disk is almost full, another voter has room")
+        resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
 
 
-def poll_flush(core: "RaftCore", now_ms: int) -> None:
+def poll_flush(core: CoreState, now_ms: int) -> None:
     """While a flush runs. A stalled disk cannot store a vote, so the other voters must be a majority by themselves."""
     if now_ms - core.log.flush_began_ms < core.flush_timeout_ms:
         return
@@ -41,12 +36,12 @@ def poll_flush(core: "RaftCore", now_ms: int) -> None:
     alive = _voters_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
     ahead = [one for one in alive if (one.end_offset or 0) > core.log.flushed_end]
     if len(ahead) >= core.voters.majority:
-        elections.resign(
+        resignation.resign(
             core, now_ms, "its flush is overdue, and a majority of other voters has flushed more"
         )
 
 
-def _voters_since(core: "RaftCore", role: Leader, since_ms: int) -> list[Progress]:
+def _voters_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:
     """The other voters that have fetched since then."""
     found = (role.progress.get(key) for key in core.voters.keys.values())
     return [one for one in found if one and one.last_fetch_ms is not None and one.last_fetch_ms >= since_ms]

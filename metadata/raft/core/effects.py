@@ -33,7 +33,7 @@ class Peer:
     voters: VoterSet | None = None
     """With `replica` None: the accepted replicas. None: any replica."""
 
-    def is_meant(self, found: ReplicaKey | None) -> bool:
+    def accepts(self, found: ReplicaKey | None) -> bool:
         """Whether a request may be sent to a process with this identity (None: not reported).
 
         A replica of another log has another quorum name. It may always get the request: it rejects it and says why.
@@ -88,8 +88,8 @@ class DropPrefix:
 
 
 @attrs.frozen
-class ReadAnswer:
-    """A read may be answered once everything below `index` is applied. None: this node is not the leader."""
+class ReadResult:
+    """A read may be served once everything below `index` is applied. None: this node is not the leader."""
 
     read_id: ReadId
     index: Offset | None
@@ -110,7 +110,7 @@ class Effects:
     flush: Flush | None = None
     committed: Offset | None = None
     """The new high watermark: everything below is committed and may be applied."""
-    reads: list[ReadAnswer] = attrs.Factory(list)
+    reads: list[ReadResult] = attrs.Factory(list)
     drop_prefix: DropPrefix | None = None
     superseded_by: uuid.UUID | None = None
     """The recovery that replaced this node's log: the node stops, and restarts without its copy of the log."""

@@ -11,13 +11,15 @@ A replica that loses its leader first requests pre-votes (Prospective). Only a m
   Connections that merely break never depose a healthy leader; nor does a follower that was itself paused.
 - *A second delay.* Two replicas with equal logs that grant each other's pre-vote would both raise the epoch and split
   the vote. A replica that has granted such a peer waits one more random delay before it becomes a candidate.
+
+Writes: `elections_lost`, `handed_over`, `high_watermark`, `role`.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
-from quorate.metadata.raft.core import addresses, replication, takeover, twins
+from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Correlation, PeerFailure, Token
@@ -32,10 +34,8 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
+from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import Why
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
 
 _REFUSED_RETRY_MS: Final = 50
 """The retry backoff for an unreachable voter: if all start together, each is up within moments."""
@@ -46,7 +46,7 @@ _LEADER_GONE: Final = (PeerFailure.REFUSED, PeerFailure.WRONG_REPLICA)
 # ---- starting ----------------------------------------------------------------------------------------
 
 
-def start(core: "RaftCore", now_ms: int) -> None:
+def start(core: CoreState, now_ms: int) -> None:
     """Chooses the initial role from the persistent state (KRaft: `QuorumState.initialize`).
 
     The former leader of the epoch starts as Resigned: its unflushed tail may be lost, and as leader of the same epoch
@@ -61,7 +61,7 @@ def start(core: "RaftCore", now_ms: int) -> None:
         core.high_watermark = newest.offset
         core.effects.committed = newest.offset
     addresses.look_for_itself(core, now_ms)
-    twins.look(core, now_ms)
+    duplicates.look(core, now_ms)
     # Pre-votes disrupt nothing, so the first requests need not wait for an election timeout.
     soon = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
     if core.election.leader_id == core.id:
@@ -81,7 +81,7 @@ def start(core: "RaftCore", now_ms: int) -> None:
 # ---- timers ------------------------------------------------------------------------------------------
 
 
-def poll(core: "RaftCore", now_ms: int) -> None:
+def poll(core: CoreState, now_ms: int) -> None:
     """Runs the election timers. A sole voter passes through every role in one step."""
     role = core.role
     match role:
@@ -99,7 +99,7 @@ def poll(core: "RaftCore", now_ms: int) -> None:
             _poll_resigned(core, role, now_ms)
 
 
-def _poll_unattached(core: "RaftCore", role: Unattached, deadline: int | None, now_ms: int) -> None:
+def _poll_unattached(core: CoreState, role: Unattached, deadline: int | None, now_ms: int) -> None:
     if not core.is_electable:
         role.election_deadline_ms = None
     elif not core.may_stand:
@@ -110,7 +110,7 @@ def _poll_unattached(core: "RaftCore", role: Unattached, deadline: int | None, n
         _ask_for_pre_votes(core, Why.ELECTION_TIMEOUT, now_ms)
 
 
-def _poll_follower(core: "RaftCore", role: Follower, now_ms: int) -> None:
+def _poll_follower(core: CoreState, role: Follower, now_ms: int) -> None:
     overdue = role.fetch_deadline_ms <= now_ms
     suspected = role.suspect_at_ms is not None and role.suspect_at_ms <= now_ms
     if not (overdue or suspected) or not core.may_stand:
@@ -118,7 +118,7 @@ def _poll_follower(core: "RaftCore", role: Follower, now_ms: int) -> None:
     _ask_for_pre_votes(core, Why.FETCH_TIMEOUT if overdue else Why.SUSPICION, now_ms)
 
 
-def _poll_prospective(core: "RaftCore", role: Prospective, now_ms: int) -> None:
+def _poll_prospective(core: CoreState, role: Prospective, now_ms: int) -> None:
     if role.election_deadline_ms <= now_ms and role.awaits_leader:
         role.awaits_leader = False
         role.election_deadline_ms = now_ms + core.election_timeout()
@@ -131,7 +131,7 @@ def _poll_prospective(core: "RaftCore", role: Prospective, now_ms: int) -> None:
     _maybe_stand(core, role, now_ms)
 
 
-def _poll_candidate(core: "RaftCore", role: Candidate, now_ms: int) -> None:
+def _poll_candidate(core: CoreState, role: Candidate, now_ms: int) -> None:
     if role.election_deadline_ms <= now_ms or (role.retry_at_ms is not None and role.retry_at_ms <= now_ms):
         _ask_for_pre_votes(core, Why.VOTES_LOST, now_ms)
         return
@@ -139,16 +139,16 @@ def _poll_candidate(core: "RaftCore", role: Candidate, now_ms: int) -> None:
         core.send(peer, _vote_request(core, peer, pre_vote=False), now_ms)
 
 
-def _poll_leader(core: "RaftCore", role: Leader, now_ms: int) -> None:
+def _poll_leader(core: CoreState, role: Leader, now_ms: int) -> None:
     if role.check_quorum_at_ms is not None and role.check_quorum_at_ms <= now_ms:
-        resign(core, now_ms, "no majority has fetched for 1.5 fetch timeouts")
+        resignation.resign(core, now_ms, "no majority has fetched for 1.5 fetch timeouts")
     elif core.replaying and takeover.has_successor(core, role):
-        resign(core, now_ms, "it still replays its log, and another voter is ready")
+        resignation.resign(core, now_ms, "it still replays its log, and another voter is ready")
     elif role.begin_quorum_at_ms <= now_ms:
         _announce(core, role, now_ms)
 
 
-def _poll_resigned(core: "RaftCore", role: Resigned, now_ms: int) -> None:
+def _poll_resigned(core: CoreState, role: Resigned, now_ms: int) -> None:
     over = role.election_deadline_ms <= now_ms
     if core.shutting_down:
         core.handed_over = core.handed_over or over or not role.unacknowledged
@@ -159,12 +159,12 @@ def _poll_resigned(core: "RaftCore", role: Resigned, now_ms: int) -> None:
         _ask_for_pre_votes(core, Why.ELECTION_TIMEOUT, now_ms)
     else:
         for peer in _due(core, role.resend_at_ms, now_ms):
-            core.send(peer, _end_request(core, role), now_ms)
+            core.send(peer, resignation.end_request(core, role), now_ms)
 
 
-def _due(core: "RaftCore", resend_at_ms: dict[NodeId, int], now_ms: int) -> list[Peer]:
+def _due(core: CoreState, resend_at_ms: dict[NodeId, int], now_ms: int) -> list[Peer]:
     """The peers whose retry is due; removes them from `resend_at_ms`."""
-    due = [peer for peer in core.other_voters() if resend_at_ms.get(peer.id, now_ms + 1) <= now_ms]
+    due = [peer for peer in addresses.other_voters(core) if resend_at_ms.get(peer.id, now_ms + 1) <= now_ms]
     for peer in due:
         del resend_at_ms[peer.id]
     return due
@@ -173,7 +173,7 @@ def _due(core: "RaftCore", resend_at_ms: dict[NodeId, int], now_ms: int) -> list
 # ---- pre-votes and votes, asking ---------------------------------------------------------------------
 
 
-def _vote_request(core: "RaftCore", peer: Peer, *, pre_vote: bool) -> VoteRequest:
+def _vote_request(core: CoreState, peer: Peer, *, pre_vote: bool) -> VoteRequest:
     return VoteRequest(
         epoch=core.election.epoch,
         candidate=core.config.replica,
@@ -185,7 +185,7 @@ def _vote_request(core: "RaftCore", peer: Peer, *, pre_vote: bool) -> VoteReques
     )
 
 
-def _ask_for_pre_votes(core: "RaftCore", why: Why, now_ms: int) -> None:
+def _ask_for_pre_votes(core: CoreState, why: Why, now_ms: int) -> None:
     """Becomes Prospective in the same epoch and requests pre-votes of all other voters, including its leader."""
     old = core.role
     role = Prospective(now_ms + core.election_timeout(), core.own_votes)
@@ -194,13 +194,13 @@ def _ask_for_pre_votes(core: "RaftCore", why: Why, now_ms: int) -> None:
         role.awaits_leader = True
         role.election_deadline_ms = max(old.fetch_deadline_ms, now_ms + core.config.suspicion_delay_ms[1])
     core.become(why, role, core.election, now_ms)
-    for peer in core.other_voters():
+    for peer in addresses.other_voters(core):
         core.send(peer, _vote_request(core, peer, pre_vote=True), now_ms)
     addresses.look_for_voters(core, now_ms)
     _maybe_stand(core, role, now_ms)
 
 
-def _maybe_stand(core: "RaftCore", role: Prospective, now_ms: int) -> None:
+def _maybe_stand(core: CoreState, role: Prospective, now_ms: int) -> None:
     """Becomes a candidate once a majority has granted its pre-vote and no delay is left."""
     if len(role.granted) < core.voters.majority or role.awaits_leader:
         return
@@ -217,17 +217,17 @@ def _maybe_stand(core: "RaftCore", role: Prospective, now_ms: int) -> None:
         _stand(core, Why.PRE_VOTES_WON, now_ms)
 
 
-def _stand(core: "RaftCore", why: Why, now_ms: int) -> None:
+def _stand(core: CoreState, why: Why, now_ms: int) -> None:
     """Raises the epoch, votes for itself, and requests the other votes."""
     role = Candidate(now_ms + core.election_timeout(), core.own_votes)
     election = ElectionState(core.next_epoch(), None, core.config.replica)
     core.become(why, role, election, now_ms)
-    for peer in core.other_voters():
+    for peer in addresses.other_voters(core):
         core.send(peer, _vote_request(core, peer, pre_vote=False), now_ms)
     _maybe_lead(core, role, now_ms)
 
 
-def _maybe_lead(core: "RaftCore", role: Candidate, now_ms: int) -> None:
+def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
     if len(role.granted) < core.voters.majority:
         return
     config = core.config
@@ -246,7 +246,7 @@ def _maybe_lead(core: "RaftCore", role: Candidate, now_ms: int) -> None:
     _announce(core, leader, now_ms)
 
 
-def _pre_votes_lost(core: "RaftCore", role: Prospective, now_ms: int) -> None:
+def _pre_votes_lost(core: CoreState, role: Prospective, now_ms: int) -> None:
     """Returns to its former leader or to Unattached. It still grants pre-votes: it has not fetched since."""
     if role.leader is not None:
         leader = role.leader
@@ -258,9 +258,9 @@ def _pre_votes_lost(core: "RaftCore", role: Prospective, now_ms: int) -> None:
 
 
 def on_vote_response(
-    core: "RaftCore", peer: Peer, request: VoteRequest, response: Response, now_ms: int
+    core: CoreState, peer: Peer, request: VoteRequest, response: Response, now_ms: int
 ) -> None:
-    check(isinstance(response, VoteResponse), "a Vote was answered with something else")
+    check(isinstance(response, VoteResponse), "a Vote got a response of another type")
     if not isinstance(response, VoteResponse):
         return
     role = core.role
@@ -271,7 +271,7 @@ def on_vote_response(
     ):
         endpoint = response.leader.endpoint or peer.endpoint
         leader = ReplicaKey(peer.id, response.leader.directory_id)
-        _to_follower(core, Why.LEADER_ANSWERED, core.election.epoch, leader, endpoint, now_ms)
+        _to_follower(core, Why.LEADER_RESPONDED, core.election.epoch, leader, endpoint, now_ms)
         return
     observe(core, response.leader, now_ms)
     if core.role is not role or request.epoch != core.election.epoch:
@@ -293,7 +293,7 @@ def on_vote_response(
             core.note("cannot win this epoch any more")
 
 
-def _stop_awaiting_leader(core: "RaftCore", role: Prospective, now_ms: int) -> None:
+def _stop_awaiting_leader(core: CoreState, role: Prospective, now_ms: int) -> None:
     """The deadline was that of the wait for the leader: it must not cut the pre-vote short."""
     if role.awaits_leader:
         role.awaits_leader = False
@@ -306,11 +306,11 @@ def _count(role: Prospective | Candidate, peer_id: NodeId, granted: bool) -> Non
     (role.rejected if granted else role.granted).discard(peer_id)
 
 
-def _cannot_win(core: "RaftCore", role: Prospective | Candidate) -> bool:
+def _cannot_win(core: CoreState, role: Prospective | Candidate) -> bool:
     return len(core.voters) - len(role.rejected) < core.voters.majority
 
 
-def _backoff(core: "RaftCore") -> int:
+def _backoff(core: CoreState) -> int:
     """Kafka's binary exponential backoff after a lost election."""
     steps = core.rng.randrange(2 * 2 ** min(20, core.elections_lost))
     core.elections_lost += 1
@@ -318,7 +318,7 @@ def _backoff(core: "RaftCore") -> int:
 
 
 def on_vote_failure(
-    core: "RaftCore", peer: Peer, request: VoteRequest, failure: PeerFailure, now_ms: int
+    core: CoreState, peer: Peer, request: VoteRequest, failure: PeerFailure, now_ms: int
 ) -> None:
     role = core.role
     if not isinstance(role, Prospective | Candidate) or request.epoch != core.election.epoch:
@@ -340,37 +340,37 @@ def on_vote_failure(
         _maybe_stand(core, role, now_ms)
 
 
-# ---- votes, answering --------------------------------------------------------------------------------
+# ---- Vote requests -----------------------------------------------------------------------------------
 
 
-def on_vote_request(core: "RaftCore", token: Token, request: VoteRequest, now_ms: int) -> None:
+def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms: int) -> None:
     """Validates request, receiver and epoch, then decides.
 
     Kafka adopts a higher epoch before it checks the receiver. It may be the epoch of another quorum (`addresses`).
     """
     last_allowed = request.epoch if request.pre_vote else request.epoch - 1
     if request.last.offset < 0 or not 0 <= request.last.epoch <= last_allowed or request.candidate.id < 0:
-        return _answer_vote(core, token, error=ErrorCode.invalid_request)
+        return _respond_to_vote(core, token, error=ErrorCode.invalid_request)
     if not request.voter.matches(core.config.replica):
         core.note(f"was asked for the vote of {request.voter}, but is {core.config.replica}")
-        return _answer_vote(core, token, error=ErrorCode.invalid_voter_key)
+        return _respond_to_vote(core, token, error=ErrorCode.invalid_voter_key)
     addresses.on_advertised(core, request.candidate, request.endpoint)
     if request.epoch < core.election.epoch:
-        return _answer_vote(core, token, error=ErrorCode.fenced_leader_epoch)
+        return _respond_to_vote(core, token, error=ErrorCode.fenced_leader_epoch)
     if request.epoch > core.election.epoch:
         _to_unattached(core, Why.HIGHER_EPOCH, request.epoch, now_ms)
     decide = _grants_pre_vote if request.pre_vote else _grants_vote
-    granted = not core.twin.is_passive and decide(core, request, now_ms)
+    granted = not core.duplicate.is_passive and decide(core, request, now_ms)
     kind = "pre-vote" if request.pre_vote else "vote"
     core.note(
-        f"{'grants' if granted else 'refuses'} {request.candidate.id} its {kind} in epoch {request.epoch}"
+        f"{'grants' if granted else 'rejects'} {request.candidate.id} its {kind} in epoch {request.epoch}"
     )
     if not granted:
-        _after_refusal(core, request, now_ms)
-    return _answer_vote(core, token, granted=granted)
+        _after_rejection(core, request, now_ms)
+    return _respond_to_vote(core, token, granted=granted)
 
 
-def _after_refusal(core: "RaftCore", request: VoteRequest, now_ms: int) -> None:
+def _after_rejection(core: CoreState, request: VoteRequest, now_ms: int) -> None:
     """Shortens timeouts after a rejected request, by what the request shows of its sender.
 
     - A rival candidate of the same epoch: the vote may be split. A candidate waits only a few message delays longer.
@@ -390,13 +390,13 @@ def _after_refusal(core: "RaftCore", request: VoteRequest, now_ms: int) -> None:
         role.resend_at_ms.setdefault(request.candidate.id, soon)
 
 
-def _answer_vote(
-    core: "RaftCore", token: Token, *, granted: bool = False, error: ErrorCode = ErrorCode.none
+def _respond_to_vote(
+    core: CoreState, token: Token, *, granted: bool = False, error: ErrorCode = ErrorCode.none
 ) -> None:
-    core.reply(token, VoteResponse(leader=core.leader_and_epoch, granted=granted, error=error))
+    core.respond(token, VoteResponse(leader=core.leader_and_epoch, granted=granted, error=error))
 
 
-def _grants_pre_vote(core: "RaftCore", request: VoteRequest, now_ms: int) -> bool:
+def _grants_pre_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     """Not persisted; several may be granted. A leader never grants one, nor does a follower with a live leader.
 
     A replica that cannot stand for election (an observer, or a voter with a full disk) stays a follower when its leader
@@ -414,7 +414,7 @@ def _grants_pre_vote(core: "RaftCore", request: VoteRequest, now_ms: int) -> boo
     return True
 
 
-def _grants_vote(core: "RaftCore", request: VoteRequest, now_ms: int) -> bool:
+def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     """One vote per epoch, on disk before the response is sent; the log rule of the Raft paper, 5.4.1.
 
     Neither the candidate nor this replica need be in this replica's voter set: a replica whose log lags behind a change
@@ -436,7 +436,7 @@ def _grants_vote(core: "RaftCore", request: VoteRequest, now_ms: int) -> bool:
 # ---- the leader's presence ---------------------------------------------------------------------------
 
 
-def observe(core: "RaftCore", hint: LeaderAndEpoch, now_ms: int) -> None:
+def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
     """Handles the leader and epoch that another replica reports. An older epoch changes nothing."""
     mine = core.election
     if hint.epoch < mine.epoch:
@@ -457,14 +457,14 @@ def observe(core: "RaftCore", hint: LeaderAndEpoch, now_ms: int) -> None:
         _to_unattached(core, Why.HIGHER_EPOCH, hint.epoch, now_ms)
 
 
-def _endpoint_of(core: "RaftCore", leader_id: NodeId | None, reported: Endpoint | None) -> Endpoint | None:
+def _endpoint_of(core: CoreState, leader_id: NodeId | None, reported: Endpoint | None) -> Endpoint | None:
     if leader_id is None:
         return None
     return reported or core.voters.endpoint(leader_id, core.config.listener)
 
 
 def on_begin_quorum_epoch(
-    core: "RaftCore", token: Token, request: BeginQuorumEpochRequest, now_ms: int
+    core: CoreState, token: Token, request: BeginQuorumEpochRequest, now_ms: int
 ) -> None:
     """Checks the receiver first, as for a Vote."""
     error, new_endpoint_works = ErrorCode.none, False
@@ -482,24 +482,24 @@ def on_begin_quorum_epoch(
         addresses.on_leader_announced(core, endpoint)
         if request.new_endpoint is not None:
             new_endpoint_works = addresses.try_new_endpoint(core, leader, request.new_endpoint, now_ms)
-    answer = BeginQuorumEpochResponse(
+    response = BeginQuorumEpochResponse(
         leader=core.leader_and_epoch,
         error=error,
         new_endpoint_works=new_endpoint_works,
         replaying=core.replaying,
     )
-    core.reply(token, answer)
+    core.respond(token, response)
 
 
-def _return_to_leader(core: "RaftCore", leader: ReplicaKey, reported: Endpoint | None, now_ms: int) -> None:
+def _return_to_leader(core: CoreState, leader: ReplicaKey, reported: Endpoint | None, now_ms: int) -> None:
     """A Prospective returns to its leader when that leader sends a request."""
     role = core.role
     if isinstance(role, Prospective) and role.leader is not None and role.leader.leader_id == leader.id:
         endpoint = reported or role.leader.endpoint
-        _to_follower(core, Why.LEADER_ANSWERED, core.election.epoch, leader, endpoint, now_ms)
+        _to_follower(core, Why.LEADER_RESPONDED, core.election.epoch, leader, endpoint, now_ms)
 
 
-def on_end_quorum_epoch(core: "RaftCore", token: Token, request: EndQuorumEpochRequest, now_ms: int) -> None:
+def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRequest, now_ms: int) -> None:
     """The leader resigns. Its first successor stands for election immediately; the others give it time to win."""
     error = ErrorCode.none
     if request.epoch < core.election.epoch:
@@ -508,7 +508,7 @@ def on_end_quorum_epoch(core: "RaftCore", token: Token, request: EndQuorumEpochR
         error = ErrorCode.invalid_request
     else:
         observe(core, LeaderAndEpoch(request.epoch, request.leader_id), now_ms)
-    core.reply(token, EndQuorumEpochResponse(leader=core.leader_and_epoch, error=error))
+    core.respond(token, EndQuorumEpochResponse(leader=core.leader_and_epoch, error=error))
     role = core.role
     if error is not ErrorCode.none or not isinstance(role, Follower) or not core.is_electable:
         return
@@ -521,7 +521,7 @@ def on_end_quorum_epoch(core: "RaftCore", token: Token, request: EndQuorumEpochR
         role.fetch_deadline_ms = min(role.fetch_deadline_ms, now_ms + wait)
 
 
-def _is_ours(core: "RaftCore", request: EndQuorumEpochRequest) -> bool:
+def _is_ours(core: CoreState, request: EndQuorumEpochRequest) -> bool:
     """Whether the sender leads this quorum: the request names no receiver, but the successors' directory ids."""
     return (
         request.leader_id in core.voters.keys or _position(request.preferred, core.config.replica) is not None
@@ -539,15 +539,15 @@ def _successor_wait(longest_ms: int, position: int | None, count: int) -> int:
     return min(longest_ms, (longest_ms >> (count - 1)) << (position - 1))
 
 
-def _announce(core: "RaftCore", role: Leader, now_ms: int) -> None:
+def _announce(core: CoreState, role: Leader, now_ms: int) -> None:
     """Sends BeginQuorumEpoch to the other voters, now and every half fetch timeout: restarted voters need it."""
     role.begin_quorum_at_ms = now_ms + core.config.fetch_timeout_ms // 2
-    for peer in core.other_voters():
+    for peer in addresses.other_voters(core):
         announce_to(core, role, peer, now_ms)
     addresses.look_for_voters(core, now_ms)
 
 
-def announce_to(core: "RaftCore", role: Leader, peer: Peer, now_ms: int) -> Correlation:
+def announce_to(core: CoreState, role: Leader, peer: Peer, now_ms: int) -> Correlation:
     request = BeginQuorumEpochRequest(
         epoch=core.election.epoch,
         leader_id=core.id,
@@ -560,49 +560,17 @@ def announce_to(core: "RaftCore", role: Leader, peer: Peer, now_ms: int) -> Corr
     return core.send(peer, request, now_ms)
 
 
-# ---- stepping down -----------------------------------------------------------------------------------
+# ---- EndQuorumEpoch -------------------------------------------------------------------------------
 
 
-def resign(core: "RaftCore", now_ms: int, reason: str) -> None:
-    """Ends its leadership of this epoch for good, and names successors, longest log first."""
-    role = core.role
-    if not isinstance(role, Leader):
-        return
-    core.note(f"resigns as leader of epoch {core.election.epoch}: {reason}")
-    others = core.other_voters()
-
-    def end_of(peer: Peer) -> int:
-        progress = role.progress.get(core.voters.key(peer.id))
-        return -1 if progress is None or progress.end_offset is None else progress.end_offset
-
-    ranked = sorted(others, key=lambda peer: (-end_of(peer), role.replaying.get(peer.id, False), peer.id))
-    resigned = Resigned(
-        now_ms + core.election_timeout(),
-        {peer.id for peer in others},
-        tuple(core.voters.key(peer.id) for peer in ranked),
-    )
-    core.become(Why.RESIGNED, resigned, core.election, now_ms)
-    for peer in others:
-        core.send(peer, _end_request(core, resigned), now_ms)
-
-
-def _end_request(core: "RaftCore", role: Resigned) -> EndQuorumEpochRequest:
-    return EndQuorumEpochRequest(
-        epoch=core.election.epoch,
-        leader_id=core.id,
-        preferred=role.preferred,
-        history_id=core.election.history_id,
-    )
-
-
-def on_end_quorum_response(core: "RaftCore", peer: Peer, response: Response, now_ms: int) -> None:
+def on_end_quorum_response(core: CoreState, peer: Peer, response: Response, now_ms: int) -> None:
     role = core.role
     if isinstance(role, Resigned) and isinstance(response, EndQuorumEpochResponse):
         role.unacknowledged.discard(peer.id)
     observe(core, response.leader, now_ms)
 
 
-def on_end_quorum_failure(core: "RaftCore", peer: Peer, failure: PeerFailure, now_ms: int) -> None:
+def on_end_quorum_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: int) -> None:
     role = core.role
     if not isinstance(role, Resigned) or peer.id not in role.unacknowledged:
         return
@@ -612,10 +580,10 @@ def on_end_quorum_failure(core: "RaftCore", peer: Peer, failure: PeerFailure, no
         role.resend_at_ms[peer.id] = now_ms + _REFUSED_RETRY_MS
 
 
-# ---- the two roles that others lead to ---------------------------------------------------------------
+# ---- becoming Unattached or Follower --------------------------------------------------------------
 
 
-def _to_unattached(core: "RaftCore", why: Why, epoch: Epoch, now_ms: int) -> None:
+def _to_unattached(core: CoreState, why: Why, epoch: Epoch, now_ms: int) -> None:
     """Keeps a running election timer: higher epochs of others must not postpone this replica's election for ever."""
     old = core.role
     deadline: int | None = None
@@ -630,7 +598,7 @@ def _to_unattached(core: "RaftCore", why: Why, epoch: Epoch, now_ms: int) -> Non
 
 
 def _to_follower(
-    core: "RaftCore", why: Why, epoch: Epoch, leader: ReplicaKey, endpoint: Endpoint, now_ms: int
+    core: CoreState, why: Why, epoch: Epoch, leader: ReplicaKey, endpoint: Endpoint, now_ms: int
 ) -> None:
     check(leader.id != core.id, "a replica cannot follow itself")
     voted = core.election.voted if epoch == core.election.epoch else None
@@ -639,5 +607,5 @@ def _to_follower(
     core.become(why, role, ElectionState(epoch, leader.id, voted), now_ms)
     addresses.on_advertised(core, leader, endpoint)
     if core.is_voter:
-        addresses.look_for(core, addresses.leader_key(core, role), now_ms)
+        addresses.look_for(core, core.leader_key(role), now_ms)
     core.elections_lost = 0

@@ -77,7 +77,7 @@ class Proposed:
 
 @attrs.frozen
 class ReadRequested:
-    """A linearizable read arrived. Effects.reads has the answer."""
+    """A linearizable read arrived. Effects.reads has the response."""
 
     read_id: ReadId
 

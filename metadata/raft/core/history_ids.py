@@ -7,9 +7,9 @@ The id is the append time of the first batch that a leader adds to such a log, o
 derive the same one. Followers take it with their first records, and all keep it in their election state. Replicas with
 different ids reject each other like those of different recoveries (`recovery_ids`). A replica without an id accepts
 any: it is new, or its log is older than these ids.
-"""
 
-from typing import TYPE_CHECKING
+Writes: `election`.
+"""
 
 import attrs
 
@@ -23,9 +23,7 @@ from quorate.metadata.raft.core.messages import (
     UpdateVoterRequest,
     VoteRequest,
 )
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 _WITH_ID = (FetchRequest, VoteRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, UpdateVoterRequest)
 
@@ -34,12 +32,12 @@ def of_request(request: Request) -> int | None:
     return request.history_id if isinstance(request, _WITH_ID) else None
 
 
-def differs(core: "RaftCore", theirs: int | None) -> bool:
+def differs(core: CoreState, theirs: int | None) -> bool:
     own = core.election.history_id
     return own != theirs and own is not None and theirs is not None
 
 
-def cannot_vouch_for(core: "RaftCore", theirs: int | None) -> bool:
+def cannot_vouch_for(core: CoreState, theirs: int | None) -> bool:
     """Whether a voter of a log without a commit lacks the first batch of that history. It then tells a replica that
     fetches nothing about its leader and epoch: they may be those of another history."""
     election = core.election
@@ -48,19 +46,19 @@ def cannot_vouch_for(core: "RaftCore", theirs: int | None) -> bool:
     return core.log.end.offset <= election.origin or _first_append_ms(core) not in (theirs, None)
 
 
-def on_first_commit(core: "RaftCore") -> None:
+def on_first_commit(core: CoreState) -> None:
     """This leader has committed a record of its epoch, and with it the log's first batch."""
     if core.election.history_id is None:
         _keep(core, _first_append_ms(core))
 
 
-def on_fetched(core: "RaftCore", response: FetchResponse) -> None:
+def on_fetched(core: CoreState, response: FetchResponse) -> None:
     """The leader has accepted this replica's log, or replaces it."""
     if core.election.history_id is None and response.diverging is None:
         _keep(core, response.history_id)
 
 
-def on_other_history(core: "RaftCore", peer: Peer, theirs: int) -> None:
+def on_other_history(core: CoreState, peer: Peer, theirs: int) -> None:
     """Only an observer of a restored log follows, and only a later restore: a format may be a mistake."""
     own, recovery_id = core.election.history_id or 0, core.config.recovery_id
     found = f"{peer.endpoint} serves history {theirs} of this cluster, and this directory has history {own}"
@@ -68,19 +66,19 @@ def on_other_history(core: "RaftCore", peer: Peer, theirs: int) -> None:
         core.warn_once(f"does not follow: {found}. That history is older, and was left behind")
     elif core.is_voter or recovery_id is None:
         core.warn_once(
-            f"takes no part: {found}. The other controllers were formatted or restored again. If that was meant: stop "
-            "this node, move the directory away, and format an empty one with --no-initial-controllers"
+            f"takes no part: {found}. The other controllers were formatted or restored again. If that was intended: "
+            "stop this node, move the directory away, and format an empty one with --no-initial-controllers"
         )
     else:
         core.note(f"discards its copy of the log, which ends at {core.log.end}: {found}")
         core.effects.superseded_by = recovery_id
 
 
-def _first_append_ms(core: "RaftCore") -> int | None:
+def _first_append_ms(core: CoreState) -> int | None:
     origin = core.election.origin
     return next((one.time_ms for one in core.log.epochs.starts if one.offset == origin), None)
 
 
-def _keep(core: "RaftCore", history_id: int | None) -> None:
+def _keep(core: CoreState, history_id: int | None) -> None:
     if history_id is not None and history_id >= 0:
         core.election = core.effects.election = attrs.evolve(core.election, history_id=history_id)

@@ -3,6 +3,8 @@
 After logcabin's RaftConsensusInvariants. Tests run both after every step; the simulator adds the invariants of a whole
 cluster (one leader per epoch, equal committed records). Each function checks one invariant, and for each there is a bug
 that only it catches (`tests/sim/test_laws.py`): an invariant that never fails first is removed.
+
+Writes: nothing.
 """
 
 from collections.abc import Callable
@@ -13,9 +15,9 @@ import attrs
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
+from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import RoleName
 
 
@@ -30,7 +32,7 @@ class Summary:
     generation: int
 
 
-def summarize(core: RaftCore) -> Summary:
+def summarize(core: CoreState) -> Summary:
     log = core.log
     return Summary(
         election=core.election,
@@ -41,7 +43,7 @@ def summarize(core: RaftCore) -> Summary:
     )
 
 
-def check_state(core: RaftCore) -> None:
+def check_state(core: CoreState) -> None:
     """Checks the state.
 
     Raises:
@@ -64,7 +66,7 @@ def check_step(before: Summary, after: Summary) -> None:
 # ---- one moment --------------------------------------------------------------------------------------
 
 
-def watermark_lies_in_the_log(core: RaftCore) -> None:
+def high_watermark_is_in_the_log(core: CoreState) -> None:
     """Since the high watermark never decreases, committed records are never truncated either."""
     known = core.high_watermark
     check(
@@ -73,7 +75,7 @@ def watermark_lies_in_the_log(core: RaftCore) -> None:
     )
 
 
-def a_snapshot_stands_for_what_is_gone(core: RaftCore) -> None:
+def snapshot_covers_the_deleted_log(core: CoreState) -> None:
     log = core.log
     check(
         log.start == 0 or any(one.offset >= log.start for one in log.snapshots),
@@ -81,7 +83,7 @@ def a_snapshot_stands_for_what_is_gone(core: RaftCore) -> None:
     )
 
 
-def epochs_rise_along_the_log(core: RaftCore) -> None:
+def epochs_rise_along_the_log(core: CoreState) -> None:
     starts = core.log.epochs.starts
     check(
         all(one.epoch < other.epoch and one.offset < other.offset for one, other in pairwise(starts)),
@@ -89,38 +91,38 @@ def epochs_rise_along_the_log(core: RaftCore) -> None:
     )
 
 
-def a_leader_is_on_record(core: RaftCore) -> None:
+def leader_is_in_the_election_state(core: CoreState) -> None:
     check(not core.leads or core.election.leader_id == core.id, "a leader is not on record as leader")
 
 
-def a_leader_has_a_record_of_its_epoch(core: RaftCore) -> None:
+def a_leader_has_a_record_of_its_epoch(core: CoreState) -> None:
     check(
         not core.leads or core.log.end.epoch == core.election.epoch, "a leader has no record of its own epoch"
     )
 
 
-def a_candidate_votes_for_itself(core: RaftCore) -> None:
+def a_candidate_votes_for_itself(core: CoreState) -> None:
     check(
         not isinstance(core.role, Candidate) or core.election.voted == core.config.replica,
         "a candidate has not voted for itself",
     )
 
 
-def whom_it_follows_is_on_record(core: RaftCore) -> None:
+def followed_leader_is_in_the_election_state(core: CoreState) -> None:
     """Also for a Prospective, which returns to that leader unless it is down."""
     match core.role:
         case Follower(leader_id=leader_id) | Prospective(leader=Follower(leader_id=leader_id)):
             check(core.election.leader_id == leader_id, "a replica follows somebody else than is on record")
 
 
-def who_resigned_had_led(core: RaftCore) -> None:
+def resigned_replica_was_leader(core: CoreState) -> None:
     check(
         not isinstance(core.role, Resigned) or core.election.leader_id == core.id,
         "a resigned leader never was leader",
     )
 
 
-def who_has_no_vote_never_stands(core: RaftCore) -> None:
+def observer_never_stands_for_election(core: CoreState) -> None:
     match core.role:
         case Unattached(election_deadline_ms=None) | Follower() | Leader() | Resigned():
             pass  # a leader that removed itself leads until its removal is committed
@@ -128,16 +130,16 @@ def who_has_no_vote_never_stands(core: RaftCore) -> None:
             check(core.is_electable, "a replica without a vote stands for election")
 
 
-LAWS_OF_A_STATE: Final[tuple[Callable[[RaftCore], None], ...]] = (
-    watermark_lies_in_the_log,
-    a_snapshot_stands_for_what_is_gone,
+LAWS_OF_A_STATE: Final[tuple[Callable[[CoreState], None], ...]] = (
+    high_watermark_is_in_the_log,
+    snapshot_covers_the_deleted_log,
     epochs_rise_along_the_log,
-    a_leader_is_on_record,
+    leader_is_in_the_election_state,
     a_leader_has_a_record_of_its_epoch,
     a_candidate_votes_for_itself,
-    whom_it_follows_is_on_record,
-    who_resigned_had_led,
-    who_has_no_vote_never_stands,
+    followed_leader_is_in_the_election_state,
+    resigned_replica_was_leader,
+    observer_never_stands_for_election,
 )
 
 
@@ -148,11 +150,11 @@ def _same_epoch(before: Summary, after: Summary) -> bool:
     return before.election.epoch == after.election.epoch
 
 
-def the_epoch_never_goes_back(before: Summary, after: Summary) -> None:
+def epoch_never_decreases(before: Summary, after: Summary) -> None:
     check(after.election.epoch >= before.election.epoch, "the epoch went back")
 
 
-def one_vote_an_epoch(before: Summary, after: Summary) -> None:
+def one_vote_per_epoch(before: Summary, after: Summary) -> None:
     voted = before.election.voted
     check(
         voted is None or after.election.voted == voted or not _same_epoch(before, after),
@@ -160,7 +162,7 @@ def one_vote_an_epoch(before: Summary, after: Summary) -> None:
     )
 
 
-def one_leader_an_epoch(before: Summary, after: Summary) -> None:
+def one_leader_per_epoch(before: Summary, after: Summary) -> None:
     leader_id = before.election.leader_id
     check(
         leader_id is None or after.election.leader_id == leader_id or not _same_epoch(before, after),
@@ -168,24 +170,24 @@ def one_leader_an_epoch(before: Summary, after: Summary) -> None:
     )
 
 
-def who_resigned_never_leads_again(before: Summary, after: Summary) -> None:
+def resigned_leader_never_leads_its_epoch_again(before: Summary, after: Summary) -> None:
     """In that epoch."""
     again = before.role is RoleName.RESIGNED and after.role is RoleName.LEADER
     check(not again or not _same_epoch(before, after), "an epoch is led a second time after resignation")
 
 
-def the_watermark_never_goes_back(before: Summary, after: Summary) -> None:
+def high_watermark_never_decreases(before: Summary, after: Summary) -> None:
     known = before.high_watermark
     check(known is None or (after.high_watermark or 0) >= known, "the high watermark went back")
 
 
-def a_leader_never_cuts_its_log(before: Summary, after: Summary) -> None:
+def leader_never_truncates(before: Summary, after: Summary) -> None:
     """Raft paper, 5.3: leader append-only."""
     led_on = before.role is RoleName.LEADER and after.role is RoleName.LEADER and _same_epoch(before, after)
     check(not led_on or after.generation == before.generation, "a leader cut its own log")
 
 
-def after_a_cut_old_flushes_prove_nothing(before: Summary, after: Summary) -> None:
+def truncation_invalidates_running_flushes(before: Summary, after: Summary) -> None:
     check(
         after.end.offset >= before.end.offset or after.generation > before.generation,
         "the log was cut and old flushes are still believed",
@@ -193,11 +195,11 @@ def after_a_cut_old_flushes_prove_nothing(before: Summary, after: Summary) -> No
 
 
 LAWS_OF_A_STEP: Final[tuple[Callable[[Summary, Summary], None], ...]] = (
-    the_epoch_never_goes_back,
-    one_vote_an_epoch,
-    one_leader_an_epoch,
-    who_resigned_never_leads_again,
-    the_watermark_never_goes_back,
-    a_leader_never_cuts_its_log,
-    after_a_cut_old_flushes_prove_nothing,
+    epoch_never_decreases,
+    one_vote_per_epoch,
+    one_leader_per_epoch,
+    resigned_leader_never_leads_its_epoch_again,
+    high_watermark_never_decreases,
+    leader_never_truncates,
+    truncation_invalidates_running_flushes,
 )

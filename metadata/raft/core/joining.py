@@ -7,9 +7,9 @@ node id is a voter with another directory id, that voter is removed first. Two r
   records it, since log and snapshots do not keep former voters for ever;
 - a voter with the same node id and another directory id is removed only if its address is this node's own: this node
   listens there, so the former process is dead. At another address a second process may be alive, started by mistake.
-"""
 
-from typing import TYPE_CHECKING
+Writes: `election`, `last_joining_note`, `role`.
+"""
 
 import attrs
 
@@ -23,31 +23,29 @@ from quorate.metadata.raft.core.messages import (
     Response,
 )
 from quorate.metadata.raft.core.roles import Follower
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 ASK_EVERY = 3
 """Fetch timeouts between two requests, as for updates of a voter's entry."""
 
 
-def remember(core: "RaftCore") -> None:
+def remember(core: CoreState) -> None:
     """Records that this replica is a voter, durably before it can act as one."""
     if core.is_voter and not core.election.was_voter:
         _write(core, was_voter=True)
 
 
-def forget(core: "RaftCore") -> None:
+def forget(core: CoreState) -> None:
     """The record that made it a voter was truncated: it never was one."""
     if core.election.was_voter:
         _write(core, was_voter=False)
 
 
-def _write(core: "RaftCore", *, was_voter: bool) -> None:
+def _write(core: CoreState, *, was_voter: bool) -> None:
     core.election = core.effects.election = attrs.evolve(core.election, was_voter=was_voter)
 
 
-def poll(core: "RaftCore", now_ms: int) -> None:
+def poll(core: CoreState, now_ms: int) -> None:
     role = _joining_follower(core)
     if role is None or role.update_at_ms > now_ms:
         return
@@ -80,14 +78,14 @@ def poll(core: "RaftCore", now_ms: int) -> None:
     core.send(addresses.leader_of(core, role), request, now_ms)
 
 
-def deadline(core: "RaftCore") -> int | None:
+def deadline(core: CoreState) -> int | None:
     """The time of the next request to join."""
     role = _joining_follower(core)
     return None if role is None else role.update_at_ms
 
 
 def on_response(
-    core: "RaftCore", request: AddVoterRequest | RemoveVoterRequest, response: Response, now_ms: int
+    core: CoreState, request: AddVoterRequest | RemoveVoterRequest, response: Response, now_ms: int
 ) -> None:
     if not isinstance(response, AddVoterResponse | RemoveVoterResponse):
         return
@@ -105,7 +103,7 @@ def on_response(
         )
 
 
-def _joining_follower(core: "RaftCore") -> Follower | None:
+def _joining_follower(core: CoreState) -> Follower | None:
     """The role of a replica that wants to become a voter and can ask; otherwise None."""
     role, config = core.role, core.config
     if (
@@ -120,7 +118,7 @@ def _joining_follower(core: "RaftCore") -> Follower | None:
     return role if ready and reachable else None
 
 
-def _note_once(core: "RaftCore", text: str) -> None:
+def _note_once(core: CoreState, text: str) -> None:
     """Notes each text once, however often it is retried."""
     if core.last_joining_note != text:
         core.last_joining_note = text

@@ -2,7 +2,7 @@
 
 import attrs
 
-from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.log_interface import LogSummary
 from quorate.metadata.raft.core.voters import VoterHistory
@@ -39,3 +39,9 @@ class LogState:
     def newest_snapshot(self) -> OffsetAndEpoch | None:
         """The newest snapshot that may be sent: 0-0 never is."""
         return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
+
+    def epoch_before(self, end: Offset) -> Epoch:
+        """The epoch of the record before `end`: from the log, or of the snapshot at the log start."""
+        if end > self.start:
+            return self.epochs.epoch_before(end)
+        return next((one.epoch for one in reversed(self.snapshots) if one.offset == end), Epoch(0))

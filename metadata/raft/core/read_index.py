@@ -1,32 +1,30 @@
 """Linearizable reads by read index (Ongaro's thesis, 6.4).
 
-A deposed leader that does not know its successor would return stale data. So before a read is answered, a majority must
+A deposed leader that does not know its successor would return stale data. So before a read is served, a majority must
 confirm this epoch in response to a request sent after the read arrived. One round of BeginQuorumEpoch requests, matched
 by correlation id, serves all waiting reads; later reads wait for the next round. A Fetch confirms nothing: it may have
 been sent before its sender voted for another candidate, and clocks are not trusted.
 
 The response must include everything committed when the read arrived, and everything that earlier leaders committed. The
 latter is below the end of the first record of this epoch.
-"""
 
-from typing import TYPE_CHECKING
+Writes: `role`.
+"""
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
-from quorate.metadata.raft.core import elections
-from quorate.metadata.raft.core.effects import ReadAnswer
+from quorate.metadata.raft.core import addresses, elections
+from quorate.metadata.raft.core.effects import ReadResult
 from quorate.metadata.raft.core.events import Correlation, ReadId
 from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader, PendingRead, ReadRound
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 
-def on_requested(core: "RaftCore", read_id: ReadId, now_ms: int) -> None:
+def on_requested(core: CoreState, read_id: ReadId, now_ms: int) -> None:
     role = core.role
     if not isinstance(role, Leader):
-        core.effects.reads.append(ReadAnswer(read_id, None))
+        core.effects.reads.append(ReadResult(read_id, None))
         return
     index = max(core.high_watermark or 0, role.epoch_start + 1)
     role.waiting_reads.append(PendingRead(read_id, Offset(index)))
@@ -34,15 +32,15 @@ def on_requested(core: "RaftCore", read_id: ReadId, now_ms: int) -> None:
         _begin_round(core, role, now_ms)
 
 
-def _begin_round(core: "RaftCore", role: Leader, now_ms: int) -> None:
+def _begin_round(core: CoreState, role: Leader, now_ms: int) -> None:
     reads, role.waiting_reads = role.waiting_reads, []
     current = role.read_round = ReadRound(reads)
-    for peer in core.other_voters():
+    for peer in addresses.other_voters(core):
         current.asked[elections.announce_to(core, role, peer, now_ms)] = peer.id
     _settle(core, role, current, now_ms)
 
 
-def on_response(core: "RaftCore", correlation: Correlation, response: Response, now_ms: int) -> None:
+def on_response(core: CoreState, correlation: Correlation, response: Response, now_ms: int) -> None:
     """Handles a response to BeginQuorumEpoch, which may belong to the round."""
     role = core.role
     current = role.read_round if isinstance(role, Leader) else None
@@ -58,19 +56,19 @@ def on_response(core: "RaftCore", correlation: Correlation, response: Response, 
     _settle(core, role, current, now_ms)
 
 
-def on_failure(core: "RaftCore", correlation: Correlation, now_ms: int) -> None:
+def on_failure(core: CoreState, correlation: Correlation, now_ms: int) -> None:
     role = core.role
     current = role.read_round if isinstance(role, Leader) else None
     if isinstance(role, Leader) and current is not None and current.asked.pop(correlation, None) is not None:
         _settle(core, role, current, now_ms)
 
 
-def _settle(core: "RaftCore", role: Leader, current: ReadRound, now_ms: int) -> None:
+def _settle(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     """Confirms the reads of the round, or schedules a retry if it failed."""
     voters = core.voters
     agreed = len(current.agreed.intersection(voters.ids)) + (1 if core.is_voter else 0)
     if agreed >= voters.majority:
-        core.effects.reads += [ReadAnswer(read.id, read.index) for read in current.reads]
+        core.effects.reads += [ReadResult(read.id, read.index) for read in current.reads]
         role.read_round = None
         if role.waiting_reads:
             _begin_round(core, role, now_ms)
@@ -78,14 +76,8 @@ def _settle(core: "RaftCore", role: Leader, current: ReadRound, now_ms: int) -> 
         current.retry_at_ms = now_ms + core.config.retry_backoff_ms
 
 
-def poll(core: "RaftCore", role: Leader, now_ms: int) -> None:
+def poll(core: CoreState, role: Leader, now_ms: int) -> None:
     current = role.read_round
     if current is not None and (current.retry_at_ms or now_ms + 1) <= now_ms:
         role.waiting_reads = [*current.reads, *role.waiting_reads]
         _begin_round(core, role, now_ms)
-
-
-def fail(core: "RaftCore", role: Leader) -> None:
-    """Leadership ended: the reads must go to the new leader."""
-    waiting = role.waiting_reads + (role.read_round.reads if role.read_round is not None else [])
-    core.effects.reads += [ReadAnswer(read.id, None) for read in waiting]

@@ -10,14 +10,16 @@ from another quorum are rejected before their epoch, vote or offset is read. In 
 - A *voter* never deletes its log: it may hold the last copy of records that the other log lacks. It does not take part,
   and logs what an operator can do.
 - Operators' requests and readers that are not replicas send the cluster id alone, as Kafka's tools do.
+
+Writes: `fetch_at_ms`, `role`.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, OffsetAndEpoch, cluster_of, quorum_name
-from quorate.metadata.raft.core import history_ids, replication
+from quorate.metadata.raft.core import history_ids
 from quorate.metadata.raft.core.effects import Peer, RejectClusterId
 from quorate.metadata.raft.core.events import RequestReceived
 from quorate.metadata.raft.core.messages import (
@@ -30,72 +32,67 @@ from quorate.metadata.raft.core.messages import (
     Response,
 )
 from quorate.metadata.raft.core.roles import Follower
-from quorate.metadata.records import AbortTransactionRecord, QuorumRecoveryRecord
+from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.control import (
     KRaftVersionRecord,
     LeaderChangeRecord,
     LeaderChangeVoter,
-    Voter,
     VotersRecord,
 )
-from quorate.metadata.records.declare import Record
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
 
 EPOCHS_SKIPPED: Final = 1_000
 _ASK_AGAIN_MS: Final = 1_000
 """The backoff after a response from another log: without it there would be fifty requests a second."""
 
 
-def is_meant(core: "RaftCore", event: RequestReceived) -> bool:
+def is_for_this_log(core: CoreState, event: RequestReceived) -> bool:
     """Whether the request is for this log."""
-    said, history_id = event.cluster_id, history_ids.of_request(event.request)
+    named, history_id = event.cluster_id, history_ids.of_request(event.request)
     if history_id != core.election.history_id and (
         history_ids.differs(core, history_id)
         or (isinstance(event.request, FetchRequest) and history_ids.cannot_vouch_for(core, history_id))
     ):
         return False
-    if said is None or said == core.quorum_name:
+    if named is None or named == core.quorum_name:
         return True
     match event.request:
         case AddVoterRequest() | RemoveVoterRequest():
-            return said == core.config.cluster_id
+            return named == core.config.cluster_id
         case FetchRequest(replica=replica) | FetchSnapshotRequest(replica=replica):
-            return replica.id < 0 and said == core.config.cluster_id
+            return replica.id < 0 and named == core.config.cluster_id
         case _:
             return False
 
 
-def refuse(core: "RaftCore", event: RequestReceived) -> None:
+def reject(core: CoreState, event: RequestReceived) -> None:
     """Rejects a request. A replica of another log of this cluster gets this log's recovery id in the response."""
-    said, own = event.cluster_id or core.quorum_name, core.election.history_id
-    if said != core.quorum_name:
-        core.warn_once(f"refuses requests for {_named(said)}: this is {_named(core.quorum_name)}")
+    named, own = event.cluster_id or core.quorum_name, core.election.history_id
+    if named != core.quorum_name:
+        core.warn_once(f"rejects requests for {_named(named)}: this is {_named(core.quorum_name)}")
     elif own is not None:
         theirs = history_ids.of_request(event.request)
-        core.warn_once(f"refuses requests for history {theirs} of this cluster: this is history {own}")
+        core.warn_once(f"rejects requests for history {theirs} of this cluster: this is history {own}")
     else:  # see `history_ids.cannot_vouch_for`
         unknown = LeaderAndEpoch(Epoch(0))
         error = ErrorCode.not_leader_or_follower
-        core.reply(
+        core.respond(
             event.token, FetchResponse(leader=unknown, error=error, recovery_id=core.config.recovery_id)
         )
         return
-    if isinstance(event.request, FetchRequest) and cluster_of(said) == core.config.cluster_id:
-        core.reply(event.token, replication.refused(core, ErrorCode.inconsistent_topic_id))
+    if isinstance(event.request, FetchRequest) and cluster_of(named) == core.config.cluster_id:
+        core.respond(event.token, core.fetch_error(ErrorCode.inconsistent_topic_id))
     else:
         core.effects.send.append(RejectClusterId(event.token))
 
 
-def is_from_another_log(core: "RaftCore", response: Response) -> bool:
+def is_from_another_log(core: CoreState, response: Response) -> bool:
     return isinstance(response, FetchResponse) and (
         response.recovery_id != core.config.recovery_id or history_ids.differs(core, response.history_id)
     )
 
 
-def on_other_log(core: "RaftCore", peer: Peer, response: FetchResponse, now_ms: int) -> None:
+def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> None:
     """Handles a response from a log with another recovery id or history id. The rest of the response is ignored."""
     core.fetch_at_ms = now_ms + _ASK_AGAIN_MS
     role, theirs = core.role, response.recovery_id
@@ -111,9 +108,9 @@ def on_other_log(core: "RaftCore", peer: Peer, response: FetchResponse, now_ms: 
         )
     elif core.is_voter:
         core.warn_once(
-            f"takes no part: {peer.endpoint} serves {name}, and this directory is of before that. If that recovery was "
-            "meant: stop this node, move the directory away, format an empty one with --no-initial-controllers, start "
-            "the node and run `quorate quorum add-controller`",
+            f"takes no part: {peer.endpoint} serves {name}, and this directory is older. If that recovery was "
+            "intended: stop this node, move the directory away, format an empty one with --no-initial-controllers, "
+            "start the node and run `quorate quorum add-controller`",
         )
     else:
         end = core.log.end
@@ -144,37 +141,6 @@ def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, tim
     return RecordBatch.seal(
         records, base_offset=end.offset, epoch=epoch, append_time_ms=time_ms, is_control=True
     )
-
-
-def first_batches(
-    end: OffsetAndEpoch,
-    voter: Voter,
-    record: QuorumRecoveryRecord,
-    *,
-    transaction_open: bool = False,
-    append_time_ms: int,
-) -> tuple[RecordBatch, RecordBatch]:
-    """The batches appended at `end` by a recovery: the new voter set with its one voter, and the audit record.
-
-    The leader in the first record was not elected, and never leads that epoch: it starts as Resigned. The empty list of
-    granted votes marks a voter set that an operator decided. An open transaction is aborted first: otherwise the audit
-    record would be dropped with it.
-    """
-    control = unelected_epoch(end, Epoch(record.epoch), VotersRecord(voters=(voter,)), append_time_ms)
-    abort = AbortTransactionRecord(reason="The quorum was recovered without the controller that began it.")
-    audit = RecordBatch.seal(
-        [abort, record] if transaction_open else [record],
-        base_offset=control.end_offset,
-        epoch=Epoch(record.epoch),
-        append_time_ms=append_time_ms,
-    )
-    return control, audit
-
-
-def is_beginning(records: Sequence[Record]) -> bool:
-    """Whether a control batch starts an epoch without an election."""
-    first = records[0]
-    return isinstance(first, LeaderChangeRecord) and not first.granting_voters
 
 
 # ---- texts -------------------------------------------------------------------------------------------

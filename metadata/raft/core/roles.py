@@ -1,7 +1,7 @@
 """The roles of a replica, each with the state that it needs.
 
-They are plain mutable values, changed by `elections`, `replication` and `snapshots` only, and replaced by
-`RaftCore.become`. All times are milliseconds of the clock that `step` gets.
+They are plain mutable values. The rule modules that list `role` write them, and
+`CoreState.become` replaces them. All times are milliseconds of the clock that `step` gets.
 """
 
 import attrs
@@ -112,7 +112,7 @@ class VoterChange:
 
 @attrs.define(eq=False)
 class AddressTrial:
-    """The test of a voter's new address, before its UpdateRaftVoter is answered."""
+    """The test of a voter's new address, before its UpdateRaftVoter is served."""
 
     token: Token
     request: UpdateVoterRequest
@@ -125,7 +125,7 @@ class AddressTrial:
 
 
 @attrs.frozen
-class Twins:
+class DuplicateVoter:
     """Two processes with one voter's identity, at two addresses: neither counts while both run."""
 
     text: str
@@ -134,7 +134,7 @@ class Twins:
 
 @attrs.frozen
 class PendingRead:
-    """`index`: everything below must be applied before the read is answered."""
+    """`index`: everything below must be applied before the read is served."""
 
     id: ReadId
     index: Offset
@@ -175,7 +175,7 @@ class Leader:
     change: VoterChange | None = None
     trials: dict[Correlation, "AddressTrial"] = attrs.Factory(dict)
     """Running tests of voters' new addresses."""
-    twins: dict[ReplicaKey, "Twins"] = attrs.Factory(dict)
+    duplicates: dict[ReplicaKey, "DuplicateVoter"] = attrs.Factory(dict)
     new_endpoint_works: bool = False
     """Another voter has reached this leader at its new address, which is not in the log yet."""
     waiting_reads: list[PendingRead] = attrs.Factory(list)

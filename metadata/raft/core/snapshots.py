@@ -1,13 +1,13 @@
 """Fetching snapshots, and deleting old log and snapshots (KIP-630).
 
 A replica that is too far behind fetches a snapshot from the leader in chunks, by position, and sends no Fetch
-meanwhile. Then its log restarts at the snapshot's end. The shell creates this node's own snapshots from the applied
-image; this module only says when. `retention` has the limits; this module keeps the snapshots that are being fetched.
+meanwhile. Then its log restarts at the snapshot's end. `snapshot_writer` creates this node's own
+snapshots. `retention` has the limits; this module keeps the snapshots that are being fetched.
+
+Writes: `fetch_at_ms`, `high_watermark`, `installing`, `log`, `role`.
 """
 
-from typing import TYPE_CHECKING, Final
-
-import attrs
+from typing import Final
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
@@ -24,9 +24,7 @@ from quorate.metadata.raft.core.messages import (
     SnapshotRead,
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, SnapshotFetch
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 READER_TIMEOUT_MS: Final = 30_000
 """A snapshot is kept if a replica has requested a chunk of it within this time…"""
@@ -41,7 +39,7 @@ def is_fetch(request: Request) -> bool:
     return isinstance(request, FetchSnapshotRequest)
 
 
-def begin(core: "RaftCore", role: Follower, snapshot_id: OffsetAndEpoch) -> None:
+def begin(core: CoreState, role: Follower, snapshot_id: OffsetAndEpoch) -> None:
     """Starts fetching the snapshot that the leader offers. It must not end below the high watermark."""
     check(
         core.high_watermark is None or snapshot_id.offset >= core.high_watermark,
@@ -51,7 +49,7 @@ def begin(core: "RaftCore", role: Follower, snapshot_id: OffsetAndEpoch) -> None
     core.note(f"fetches snapshot {snapshot_id}")
 
 
-def fetch(core: "RaftCore", snapshot: SnapshotFetch, peer: Peer, now_ms: int) -> None:
+def fetch(core: CoreState, snapshot: SnapshotFetch, peer: Peer, now_ms: int) -> None:
     request = FetchSnapshotRequest(
         replica=core.config.replica,
         epoch=core.election.epoch,
@@ -63,9 +61,9 @@ def fetch(core: "RaftCore", snapshot: SnapshotFetch, peer: Peer, now_ms: int) ->
 
 
 def on_fetch_snapshot_response(
-    core: "RaftCore", request: FetchSnapshotRequest, response: Response, now_ms: int
+    core: CoreState, request: FetchSnapshotRequest, response: Response, now_ms: int
 ) -> None:
-    check(isinstance(response, FetchSnapshotResponse), "a FetchSnapshot was answered with something else")
+    check(isinstance(response, FetchSnapshotResponse), "a FetchSnapshot got a response of another type")
     if not isinstance(response, FetchSnapshotResponse):
         return
     elections.observe(core, response.leader, now_ms)
@@ -84,7 +82,7 @@ def on_fetch_snapshot_response(
     if not response.data and fetching.position < response.size:
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
-    replication.on_snapshot_chunk(core, role, now_ms)
+    core.on_leader_response(role, now_ms)
     core.effects.snapshot_chunk = SnapshotChunk(fetching.snapshot_id, fetching.position, response.data)
     fetching.position += len(response.data)
     if fetching.position >= response.size:
@@ -96,7 +94,7 @@ def on_fetch_snapshot_response(
         core.note(f"installs snapshot {fetching.snapshot_id}, {response.size} bytes")
 
 
-def on_installed(core: "RaftCore", summary: LogSummary, now_ms: int) -> None:
+def on_installed(core: CoreState, summary: LogSummary, now_ms: int) -> None:
     """The log restarts at the snapshot's end, with the voters and epochs of the snapshot."""
     wanted = core.installing
     core.installing = None
@@ -112,7 +110,7 @@ def on_installed(core: "RaftCore", summary: LogSummary, now_ms: int) -> None:
     core.fetch_at_ms = now_ms
 
 
-def _adopt(core: "RaftCore", summary: LogSummary) -> None:
+def _adopt(core: CoreState, summary: LogSummary) -> None:
     """Replaces the log state; the generation increases, so that older flushes are ignored."""
     fresh = LogState.of(summary)
     fresh.generation = core.log.generation + 1
@@ -123,8 +121,8 @@ def _adopt(core: "RaftCore", summary: LogSummary) -> None:
 # ---- serving -----------------------------------------------------------------------------------------
 
 
-def on_fetch_snapshot(core: "RaftCore", token: Token, request: FetchSnapshotRequest, now_ms: int) -> None:
-    error = replication.refusal(core, request.epoch)
+def on_fetch_snapshot(core: CoreState, token: Token, request: FetchSnapshotRequest, now_ms: int) -> None:
+    error = core.leadership_error(request.epoch)
     if error is ErrorCode.none:
         replication.track_snapshot_fetch(core, request.replica, request.snapshot_id, now_ms)
         if request.snapshot_id not in core.log.snapshots or request.snapshot_id.offset == 0:
@@ -135,20 +133,20 @@ def on_fetch_snapshot(core: "RaftCore", token: Token, request: FetchSnapshotRequ
     if error is ErrorCode.none:
         max_bytes = replication.response_bytes(core, request.replica, request.max_bytes)
         read = SnapshotRead(request.snapshot_id, request.position, max_bytes)
-    answer = FetchSnapshotResponse(
+    response = FetchSnapshotResponse(
         leader=core.leader_and_epoch,
         snapshot_id=request.snapshot_id,
         position=request.position,
         error=error,
         read=read,
     )
-    core.reply(token, answer)
+    core.respond(token, response)
 
 
-# ---- our own -----------------------------------------------------------------------------------------
+# ---- this node's snapshots ---------------------------------------------------------------------------
 
 
-def on_created(core: "RaftCore", snapshot_id: OffsetAndEpoch) -> None:
+def on_created(core: CoreState, snapshot_id: OffsetAndEpoch) -> None:
     """This node has completed a snapshot."""
     log = core.log
     if snapshot_id in log.snapshots:
@@ -165,7 +163,7 @@ def on_created(core: "RaftCore", snapshot_id: OffsetAndEpoch) -> None:
     core.note(f"has snapshot {snapshot_id}")
 
 
-def delete_before(core: "RaftCore", oldest_kept: OffsetAndEpoch, now_ms: int) -> None:
+def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> None:
     """Deletes older snapshots and the log before this one; keeps for a while what a replica is fetching."""
     log = core.log
     if oldest_kept not in log.snapshots:
@@ -175,7 +173,7 @@ def delete_before(core: "RaftCore", oldest_kept: OffsetAndEpoch, now_ms: int) ->
     dropped, kept = log.snapshots[:first], log.snapshots[first:]
     if kept[0].offset <= log.start and not dropped:
         return
-    replication.answer_parked_before(core, kept[0].offset, now_ms)
+    replication.complete_parked_before(core, kept[0].offset, now_ms)
     log.snapshots = kept
     log.start = max(log.start, kept[0].offset)
     log.epochs = log.epochs.from_start(log.start, log.end.offset)
@@ -183,7 +181,7 @@ def delete_before(core: "RaftCore", oldest_kept: OffsetAndEpoch, now_ms: int) ->
     core.note(f"deletes log and snapshots before {kept[0]}: its log now starts at {log.start}")
 
 
-def _being_read(core: "RaftCore", now_ms: int) -> list[OffsetAndEpoch]:
+def _being_read(core: CoreState, now_ms: int) -> list[OffsetAndEpoch]:
     """Snapshots that replicas fetch: if one were deleted, its reader would restart, and might never finish."""
     role = core.role
     if not isinstance(role, Leader):
@@ -198,44 +196,6 @@ def _being_read(core: "RaftCore", now_ms: int) -> list[OffsetAndEpoch]:
     ]
 
 
-def max_snapshot_end(core: "RaftCore") -> Offset:
+def max_snapshot_end(core: CoreState) -> Offset:
     """A snapshot must be committed and flushed here: otherwise the log could end before it after a crash."""
     return min(core.high_watermark or Offset(0), core.log.flushed_end)
-
-
-@attrs.define(eq=False)
-class SnapshotSchedule:
-    """When to create a snapshot: after this many bytes of log, or this much time with new records."""
-
-    max_bytes: int
-    max_interval_ms: int
-    """0: no limit by time."""
-    bytes_since: int = 0
-    last_ms: int = 0
-    early_bytes: int = 0
-    early_ms: int = 0
-    """The first snapshot is due this much earlier."""
-
-    @classmethod
-    def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
-        """Shifted by node id, so that the voters do not all write at once."""
-        early_bytes, early_ms = (limit * (node_id % 5) // 6 for limit in (max_bytes, max_interval_ms))
-        return cls(max_bytes, max_interval_ms, early_bytes=early_bytes, early_ms=early_ms)
-
-    def applied(self, size: int) -> None:
-        self.bytes_since += size
-
-    def begin(self, now_ms: int) -> None:
-        """Starts the interval: a node does not start with a snapshot."""
-        self.last_ms = now_ms
-
-    def due(self, now_ms: int) -> bool:
-        if self.bytes_since >= self.max_bytes - self.early_bytes:
-            return True
-        old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
-        return self.bytes_since > 0 and old
-
-    def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
-        """`bytes_after` were applied while it was written: they count for the next one."""
-        self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
-        self.last_ms = now_ms

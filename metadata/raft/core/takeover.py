@@ -3,32 +3,32 @@
 A leader becomes the active controller only when it has replayed its log, which takes many seconds after a restart with
 millions of partitions. Such a voter stands for election late. It still stands: its log may be the longest. If it wins,
 it resigns once a voter that is ready has the whole log. Voters report their state in the BeginQuorumEpoch response.
+
+Writes: `role`.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 FAR_BEHIND_RECORDS: Final = 50_000
 """Replaying this many takes longer than an election."""
 
 
-def head_start_ms(core: "RaftCore") -> int:
+def head_start_ms(core: CoreState) -> int:
     """How long this voter waits with a majority of pre-votes, so that another one can win."""
     return 2 * core.config.suspicion_delay_ms[1] if core.replaying and len(core.voters) > 1 else 0
 
 
-def on_begin_response(core: "RaftCore", voter_id: NodeId, response: Response) -> None:
+def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> None:
     if isinstance(core.role, Leader) and isinstance(response, BeginQuorumEpochResponse):
         core.role.replaying[voter_id] = response.replaying
 
 
-def has_successor(core: "RaftCore", role: Leader) -> bool:
+def has_successor(core: CoreState, role: Leader) -> bool:
     """Whether a voter is ready and waits at the end of this leader's log."""
     return role.high_watermark_known and any(
         role.replaying.get(key.id) is False

@@ -33,11 +33,11 @@ class Why(enum.Enum):
     PRE_VOTES_WON = "a majority would vote for it"
     PRE_VOTES_LOST = "a majority would not vote for it, and no leader is known"
     PRE_VOTES_LOST_TO_LEADER = "a majority would not vote for it; it goes back to the leader it had"
-    LEADER_ANSWERED = "the leader of this epoch is alive"
+    LEADER_RESPONDED = "the leader of this epoch is alive"
     VOTES_WON = "a majority voted for it"
     VOTES_LOST = "it was not elected in time"
     RESIGNED = "it gives up leadership"
-    NO_LONGER_VOTER = "it was leader and is no voter any more"
+    NO_LONGER_VOTER = "it was leader and is no longer a voter"
 
 
 _U, _P, _C, _L, _F, _R = (
@@ -63,7 +63,7 @@ TRANSITIONS: Final[Mapping[tuple[RoleName, Why], RoleName]] = {
     (_P, Why.PRE_VOTES_WON): _C,
     (_P, Why.PRE_VOTES_LOST): _U,
     (_P, Why.PRE_VOTES_LOST_TO_LEADER): _F,
-    (_P, Why.LEADER_ANSWERED): _F,
+    (_P, Why.LEADER_RESPONDED): _F,
     (_C, Why.VOTES_WON): _L,
     (_C, Why.VOTES_LOST): _P,
     (_L, Why.RESIGNED): _R,

@@ -12,8 +12,8 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.ids import Endpoint, NodeId, Offset, ReplicaKey
-from quorate.metadata.records.control import KRaftVersionRecord, Voter, VotersRecord
+from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, Offset, ReplicaKey
+from quorate.metadata.records.control import KRaftVersionRecord, VersionRange, Voter, VotersRecord
 from quorate.metadata.records.declare import Record
 
 BOOTSTRAP_OFFSET: Final = Offset(-1)
@@ -142,3 +142,13 @@ class VoterHistory:
 
 NO_VOTERS: Final = VoterHistory()
 """No voters are known."""
+
+
+def voter_entry(key: ReplicaKey, endpoints: tuple[Endpoint, ...], versions: tuple[int, int]) -> Voter:
+    lowest, highest = versions
+    return Voter(
+        voter_id=key.id,
+        voter_directory_id=key.directory_id or ZERO_UUID,
+        endpoints=endpoints,
+        kraft_version_feature=VersionRange(min_supported_version=lowest, max_supported_version=highest),
+    )

@@ -157,7 +157,7 @@ class KafkaServing:
             self._send_chunk(call, asked, response)
         else:
             on_chunk = call.guard(partial(self._read, call, asked, response))
-            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.observer_answer_max_bytes)
+            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.observer_response_max_bytes)
             self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk, call.connected)
 
     def _read(

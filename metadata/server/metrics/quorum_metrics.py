@@ -104,7 +104,7 @@ def quorum_samples(core: RaftCore, now_ms: int) -> Iterator[Sample]:
 
 
 def _elections(core: RaftCore) -> Iterator[Sample]:
-    changes = core.tally.role_changes
+    changes = core.counters.role_changes
     won = (RoleName.CANDIDATE, Why.VOTES_WON)
     yield PRE_VOTES.of(sum(changes[step] for step in _into(RoleName.PROSPECTIVE)))
     yield ELECTIONS_STARTED.of(sum(changes[step] for step in _into(RoleName.CANDIDATE)))
@@ -127,8 +127,8 @@ def _log(core: RaftCore) -> Iterator[Sample]:
     yield LOG_END.of(log.end.offset)
     yield LOG_END_EPOCH.of(log.end.epoch)
     yield FLUSHED_END.of(log.flushed_end)
-    yield BATCHES.of(core.tally.batches_appended)
-    yield RECORDS.of(core.tally.records_appended)
+    yield BATCHES.of(core.counters.batches_appended)
+    yield RECORDS.of(core.counters.records_appended)
     yield SNAPSHOT_END.of(-1 if newest is None else newest.offset)
     yield SNAPSHOT_EPOCH.of(-1 if newest is None else newest.epoch)
 

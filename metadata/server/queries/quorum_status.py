@@ -6,7 +6,7 @@ refuse to print.
 """
 
 from quorate.metadata.ids import NodeId, ReplicaKey
-from quorate.metadata.raft.core import twins
+from quorate.metadata.raft.core import duplicates
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Follower, Leader, Progress
 from quorate.metadata.server.queries.quorum import UNKNOWN, QuorumStatus, ReplicaStatus
@@ -26,7 +26,7 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
             high_watermark=None,
             voters=tuple([ReplicaStatus(replica=key) for key in core.voters.keys.values()]),
             observers=(),
-            remarks=(*_idle(core), *twins.copies(core, now_ms), *_full_disk(core)),
+            remarks=(*_idle(core), *duplicates.copies(core, now_ms), *_full_disk(core)),
             endpoints=endpoints,
         )
     voters = []
@@ -55,8 +55,8 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
         voters=tuple(voters),
         observers=tuple(observers),
         remarks=(
-            *(pair.text for pair in role.twins.values()),
-            *twins.copies(core, now_ms),
+            *(pair.text for pair in role.duplicates.values()),
+            *duplicates.copies(core, now_ms),
             *_full_disk(core),
         ),
         endpoints=endpoints,
@@ -65,8 +65,8 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
 
 def _idle(core: RaftCore) -> tuple[str, ...]:
     """Why this node takes no part in the quorum, if it does not."""
-    twin = twins.describe(core)
-    return () if twin is None else (f"Controller {core.id} takes no part: {twin}.",)
+    duplicate = duplicates.describe(core)
+    return () if duplicate is None else (f"Controller {core.id} takes no part: {duplicate}.",)
 
 
 def _full_disk(core: RaftCore) -> tuple[str, ...]:

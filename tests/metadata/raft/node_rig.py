@@ -12,7 +12,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import ResponseReceived
@@ -24,12 +24,12 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk import disk_calls
 from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.raft.snapshot_writer import SnapshotSource, snapshot_batches
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotSource, snapshot_batches
 from quorate.metadata.records import AnyRecord, ConfigRecord, KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import point

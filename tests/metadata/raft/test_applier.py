@@ -5,13 +5,14 @@ from random import Random
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.applier import Applier
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import ResponseReceived
 from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.log.memory import MemoryLog
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_bytes

@@ -13,8 +13,8 @@ from typing import Final
 import attrs
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadAnswer, SendRequest
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
@@ -28,6 +28,7 @@ from quorate.metadata.raft.core.events import (
     Token,
 )
 from quorate.metadata.raft.core.messages import Response
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.raft.log.files import Files, RealFiles
@@ -145,7 +146,7 @@ class Process:
                 known = self.promised.committed.setdefault(one.base_offset, one)
                 assert known.data == one.data, "a committed record was replaced"
 
-    def answer_read(self, answer: ReadAnswer) -> None:
+    def finish_read(self, answer: ReadResult) -> None:
         raise AssertionError("nobody reads")
 
     def superseded(self, recovery_id: uuid.UUID) -> None:

@@ -20,7 +20,7 @@ from quorate.metadata.raft.core.messages import (
     Response,
     VoteResponse,
 )
-from quorate.metadata.raft.core.snapshots import SnapshotSchedule
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import ConfigRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import point, row

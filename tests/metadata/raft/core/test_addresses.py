@@ -7,6 +7,7 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
+from quorate.metadata.raft.core import addresses
 from quorate.metadata.raft.core.effects import Peer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived
@@ -68,7 +69,7 @@ def test_a_voter_is_retried_at_its_logged_address(failure: PeerFailure) -> None:
     rig = CoreRig()
     rig.until_timeout()
     fail(rig, asked(rig, VoteRequest, 2), failure)
-    assert {one.id: one.endpoint for one in rig.core.other_voters()}[NodeId(2)] == endpoint(2)
+    assert {one.id: one.endpoint for one in addresses.other_voters(rig.core)}[NodeId(2)] == endpoint(2)
 
 
 def test_a_voter_keeps_the_address_at_which_it_responded() -> None:
@@ -79,7 +80,10 @@ def test_a_voter_keeps_the_address_at_which_it_responded() -> None:
     request = asked(rig, VoteRequest, 2)
     assert request.peer.endpoint == endpoint(3)
     rig.answer_vote((request, request.request), granted=False)  # type: ignore[arg-type]
-    assert {one.id: one.endpoint for one in rig.core.other_voters()} == {2: endpoint(3), 3: endpoint(3)}
+    assert {one.id: one.endpoint for one in addresses.other_voters(rig.core)} == {
+        2: endpoint(3),
+        3: endpoint(3),
+    }
 
 
 def test_a_voters_self_reported_address_is_tried_first() -> None:
@@ -94,7 +98,7 @@ def test_a_voters_self_reported_address_is_tried_first() -> None:
 def test_a_vote_request_updates_the_candidates_address() -> None:
     rig = CoreRig()
     rig.receive(attrs.evolve(rig.vote_request(3, epoch=4), endpoint=NEW))
-    assert {one.id: one.endpoint for one in rig.core.other_voters()}[NodeId(3)] == NEW
+    assert {one.id: one.endpoint for one in addresses.other_voters(rig.core)}[NodeId(3)] == NEW
 
 
 @pytest.mark.parametrize(
@@ -113,7 +117,7 @@ def test_a_vote_request_updates_the_candidates_address() -> None:
     ],
 )
 def test_a_peer_matches_only_the_expected_replica(peer: Peer, found: ReplicaKey | None, meant: bool) -> None:
-    assert peer.is_meant(found) is meant
+    assert peer.accepts(found) is meant
 
 
 def test_an_unidentified_peer_is_trusted_only_at_its_logged_address() -> None:

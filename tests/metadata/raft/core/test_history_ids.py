@@ -102,7 +102,7 @@ def test_a_request_of_another_history_is_rejected_unread(kind: str) -> None:
     effects = rig.step(RequestReceived(Token(9), request, "c"))
 
     assert (rig.core.election, rig.core.role) == before
-    assert effects.warnings == ["refuses requests for history 78 of this cluster: this is history 77"]
+    assert effects.warnings == ["rejects requests for history 78 of this cluster: this is history 77"]
     if kind == "fetch":
         assert (rig.answered(FetchResponse).error, rig.answered(FetchResponse).history_id) == (
             ErrorCode.inconsistent_topic_id,

@@ -5,6 +5,7 @@ import uuid
 import attrs
 import pytest
 
+from quorate.admin.directories.new_quorum import first_batches
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, quorum_name
 from quorate.metadata.raft.core.effects import Effects, RejectClusterId
@@ -18,7 +19,8 @@ from quorate.metadata.raft.core.messages import (
     LeaderAndEpoch,
     Request,
 )
-from quorate.metadata.raft.core.recovery_ids import first_batches, first_epoch, is_beginning
+from quorate.metadata.raft.core.recovery_ids import first_epoch
+from quorate.metadata.raft.core.replication import is_unelected
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
@@ -182,7 +184,7 @@ def test_a_disjoint_voter_set_is_accepted_only_from_a_recovery(by_hand: bool) ->
     ((asked, _),) = rig.sent(FetchRequest)
     batch = beginning(by_hand)
     answer = FetchResponse(leader=leader, high_watermark=batch.end_offset, batches=(batch,))
-    assert is_beginning(batch.records()) is by_hand
+    assert is_unelected(batch.records()) is by_hand
     if by_hand:
         rig.step(ResponseReceived(asked.correlation, answer))
         assert rig.core.voters.ids == (3,)

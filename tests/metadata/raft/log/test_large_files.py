@@ -12,8 +12,9 @@ import pytest
 
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.raft import snapshot_writer
-from quorate.metadata.raft.core.core import QuorumConfig, RaftCore
+from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log import snapshot_files
 from quorate.metadata.raft.log.errors import SnapshotRefused

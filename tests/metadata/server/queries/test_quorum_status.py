@@ -91,7 +91,7 @@ def test_a_copied_voter_says_why_it_takes_no_part() -> None:
     rig = CoreRig()
     assert quorum_status(rig.core, rig.now_ms, WALL_MS).remarks == ()
 
-    rig.core.twin.found_at = endpoint(1)
+    rig.core.duplicate.found_at = endpoint(1)
     (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks
     assert remark.startswith(f"Controller 1 takes no part: another process at {endpoint(1)} is")
 

@@ -12,8 +12,8 @@ from quorate.metadata.raft.core.messages import (
     FetchSnapshotResponse,
     SnapshotRead,
 )
-from quorate.metadata.raft.core.retention import RetentionLimits, oldest_kept
 from quorate.metadata.raft.core.snapshots import READER_LIMIT_MS, READER_TIMEOUT_MS
+from quorate.metadata.raft.retention import RetentionLimits, oldest_kept
 from tests.paper.rig import KEYS, CoreRig
 
 NO_LIMIT = RetentionLimits()
@@ -149,7 +149,7 @@ def test_retention_waits_a_limited_time_for_a_replica_that_keeps_fetching() -> N
 def test_a_snapshot_response_is_capped_whatever_size_is_requested() -> None:
     rig, made = leading()
     assert read_part(rig, made[2], 100).max_bytes == 100
-    assert read_part(rig, made[2], 2**31 - 1).max_bytes == rig.core.config.observer_answer_max_bytes
+    assert read_part(rig, made[2], 2**31 - 1).max_bytes == rig.core.config.observer_response_max_bytes
 
 
 def test_retention_first_responds_to_a_paced_fetch_of_the_deleted_records() -> None:

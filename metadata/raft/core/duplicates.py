@@ -9,13 +9,12 @@ this replica responds, that one was first: this process neither fetches, nor vot
 until its restart, even if the other process stops responding: a copy is older than the original, and must not replace
 it during a restart. The copy keeps reporting itself to the original, by an UpdateRaftVoter with the original's own key,
 which no other process sends: operators look at the original and at the quorum, rarely at the copy.
+
+Writes: `duplicate`.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-import attrs
-
-from quorate.metadata.ids import Endpoint
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.events import Correlation, RequestReceived, Token
 from quorate.metadata.raft.core.messages import (
@@ -24,69 +23,46 @@ from quorate.metadata.raft.core.messages import (
     VersionsRequest,
     VersionsResponse,
 )
-
-if TYPE_CHECKING:
-    from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.state import CoreState
 
 _SEARCH_TIMEOUT_MS: Final = 500
 """The limit of the search at startup: the address of a host that is down may never respond."""
 _REPORT_EVERY_MS: Final = 5_000
 
 
-@attrs.define(eq=False)
-class Search:
-    """The state of the search."""
-
-    asked: Correlation | None = None
-    """The open request."""
-    until_ms: int = 0
-    """The end of the search; once a twin was found, the time of the next report to it."""
-    found_at: Endpoint | None = None
-    copy_at: Endpoint | None = None
-    """The address of a copy of this replica that reported itself."""
-    copy_heard_ms: int = 0
-    held: list[RequestReceived] = attrs.Factory(list)
-    """Vote requests received during the search: a rejection would cost the candidate an election timeout."""
-
-    @property
-    def is_passive(self) -> bool:
-        """Whether this process does not take part: a twin exists, or the search is not finished."""
-        return self.asked is not None or self.found_at is not None
-
-
-def look(core: "RaftCore", now_ms: int) -> None:
+def look(core: CoreState, now_ms: int) -> None:
     endpoint = core.voters.endpoint(core.id, core.config.listener)
     if core.config.incarnation_id is None or endpoint is None or not core.is_voter:
         return
     peer = Peer(core.id, endpoint, core.config.replica, must_identify=True)
-    core.twin.asked = core.send(peer, VersionsRequest(), now_ms)
-    core.twin.until_ms = now_ms + _SEARCH_TIMEOUT_MS
+    core.duplicate.asked = core.send(peer, VersionsRequest(), now_ms)
+    core.duplicate.until_ms = now_ms + _SEARCH_TIMEOUT_MS
 
 
 def on_found(
-    core: "RaftCore", peer: Peer, response: VersionsResponse, asked: Correlation, now_ms: int
+    core: CoreState, peer: Peer, response: VersionsResponse, asked: Correlation, now_ms: int
 ) -> None:
     """Checks whether the identified process is another incarnation of this replica."""
     own = core.config
     if response.replica == own.replica and response.incarnation_id not in (None, own.incarnation_id):
-        core.twin.found_at, core.twin.until_ms = peer.endpoint, now_ms
+        core.duplicate.found_at, core.duplicate.until_ms = peer.endpoint, now_ms
         core.warn_once(f"takes no part: {describe(core)}")
     end_search(core, asked)
 
 
-def describe(core: "RaftCore") -> str | None:
-    """The message for operators; None: no twin was found."""
-    if core.twin.found_at is None:
+def describe(core: CoreState) -> str | None:
+    """The message for operators; None: no duplicate was found."""
+    if core.duplicate.found_at is None:
         return None
     return (
-        f"another process at {core.twin.found_at} is {core.config.replica} too, so one of the two directories is a "
-        "copy. Stop the process that is not wanted, and format its directory again; then start this node again if it "
+        f"another process at {core.duplicate.found_at} is {core.config.replica} too, so one of the two directories is "
+        "a copy. Stop the process that is not wanted, and format its directory again; then start this node again if it "
         "is the one to stay"
     )
 
 
-def poll(core: "RaftCore", now_ms: int) -> None:
-    search = core.twin
+def poll(core: CoreState, now_ms: int) -> None:
+    search = core.duplicate
     if search.found_at is None or search.until_ms > now_ms:
         return
     search.until_ms = now_ms + _REPORT_EVERY_MS
@@ -101,18 +77,18 @@ def poll(core: "RaftCore", now_ms: int) -> None:
     core.send(Peer(core.id, search.found_at, own.replica, must_identify=True), request, now_ms)
 
 
-def on_copy_reported(core: "RaftCore", token: Token, request: UpdateVoterRequest, now_ms: int) -> None:
+def on_copy_reported(core: CoreState, token: Token, request: UpdateVoterRequest, now_ms: int) -> None:
     """Another process reports that it has this replica's identity."""
     at = next((one for one in request.endpoints if one.name == core.config.listener), None)
-    core.twin.copy_at, core.twin.copy_heard_ms = at, now_ms
+    core.duplicate.copy_at, core.duplicate.copy_heard_ms = at, now_ms
     for text in copies(core, now_ms):
         core.warn_once(text)
-    core.reply(token, UpdateVoterResponse(leader=core.leader_and_epoch))
+    core.respond(token, UpdateVoterResponse(leader=core.leader_and_epoch))
 
 
-def copies(core: "RaftCore", now_ms: int) -> tuple[str, ...]:
+def copies(core: CoreState, now_ms: int) -> tuple[str, ...]:
     """The message for operators while a copy of this replica reports itself."""
-    search = core.twin
+    search = core.duplicate
     if search.copy_at is None or now_ms > search.copy_heard_ms + 2 * _REPORT_EVERY_MS:
         return ()
     text = (
@@ -122,14 +98,14 @@ def copies(core: "RaftCore", now_ms: int) -> tuple[str, ...]:
     return (text,)
 
 
-def end_search(core: "RaftCore", asked: Correlation) -> None:
-    if core.twin.asked == asked:
-        core.twin.asked = None
+def end_search(core: CoreState, asked: Correlation) -> None:
+    if core.duplicate.asked == asked:
+        core.duplicate.asked = None
 
 
-def released(core: "RaftCore", now_ms: int) -> list[RequestReceived]:
+def released(core: CoreState, now_ms: int) -> list[RequestReceived]:
     """The Vote requests held back during the search, once it is over."""
-    search = core.twin
+    search = core.duplicate
     if search.asked is not None and search.until_ms <= now_ms:
         search.asked = None
     if search.asked is not None:

@@ -1,0 +1,244 @@
+"""Log replication, the follower's side: Fetch requests, truncation, the high watermark (KIP-595; Raft paper 5.3).
+
+A voter's Fetch at offset n acknowledges everything below n as durable. So a follower fetches again only when its
+appends are flushed.
+
+Writes: `fetch_at_ms`, `high_watermark`, `leader_high_watermark`, `log`, `role`.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.metadata.errors import ErrorCode, InvariantViolated, check
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.raft.core import (
+    addresses,
+    elections,
+    history_ids,
+    joining,
+    pacing,
+    recovery_ids,
+    replication,
+    snapshots,
+)
+from quorate.metadata.raft.core.effects import Peer
+from quorate.metadata.raft.core.events import PeerFailure
+from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, Response
+from quorate.metadata.raft.core.roles import Follower, Unattached
+from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.records.batch import RecordBatch
+
+_RETRY_WITHOUT_LEADER_MS: Final = 50
+
+
+def poll(core: CoreState, now_ms: int) -> None:
+    """Sends the next Fetch, if it is due."""
+    if may_fetch(core) and core.fetch_at_ms <= now_ms:
+        _fetch(core, now_ms)
+
+
+def may_fetch(core: CoreState) -> bool:
+    """Whether to send a Fetch (or FetchSnapshot). Only one at a time: two could append an offset twice."""
+    role = core.role
+    if not isinstance(role, Follower) and (core.is_voter or not isinstance(role, Unattached)):
+        return False
+    if (
+        core.installing is not None
+        or core.disk_low
+        or core.duplicate.is_passive
+        or core.log.flushed_end < core.log.end.offset
+    ):
+        return False
+    for pending in core.outstanding.values():
+        if isinstance(pending.request, FetchRequest) or snapshots.is_fetch(pending.request):
+            return False
+    return True
+
+
+def _fetch(core: CoreState, now_ms: int) -> None:
+    role = core.role
+    peer = _fetch_peer(core, now_ms)
+    if peer is None:
+        core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
+        return
+    if isinstance(role, Follower) and role.snapshot is not None and peer.id == role.leader_id:
+        snapshots.fetch(core, role.snapshot, peer, now_ms)
+        return
+    request = FetchRequest(
+        replica=core.config.replica,
+        epoch=core.election.epoch,
+        offset=core.log.end.offset,
+        last_fetched_epoch=core.log.end.epoch,
+        max_wait_ms=pacing.STEP_MS if now_ms < core.prompt_until_ms else core.config.fetch_max_wait_ms,
+        max_bytes=core.config.fetch_max_bytes,
+        high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
+        history_id=core.election.history_id,
+    )
+    core.send(peer, request, now_ms)
+
+
+def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
+    """The leader; any server for an observer without a reachable leader."""
+    role = core.role
+    if isinstance(role, Follower) and (core.is_voter or not role.reconnecting):
+        return addresses.leader_of(core, role)
+    return addresses.any_server(core)
+
+
+def on_fetch_response(
+    core: CoreState, peer: Peer, request: FetchRequest, response: Response, now_ms: int
+) -> None:
+    check(isinstance(response, FetchResponse), "a Fetch got a response of another type")
+    if not isinstance(response, FetchResponse):
+        return
+    if recovery_ids.is_from_another_log(core, response):
+        recovery_ids.on_other_log(core, peer, response, now_ms)
+        return
+    epoch_before = core.election.epoch
+    elections.observe(core, response.leader, now_ms)
+    role = core.role
+    if core.election.epoch != epoch_before:
+        return  # the response belongs to an epoch that this replica had not joined when it sent the request
+    if response.leader.epoch < core.election.epoch or response.error is not ErrorCode.none:
+        pause = core.config.retry_backoff_ms if isinstance(role, Follower) else _RETRY_WITHOUT_LEADER_MS
+        core.fetch_at_ms = now_ms + pause
+        denied = response.error is ErrorCode.not_leader_or_follower and response.leader.leader_id is None
+        if isinstance(role, Follower) and peer.id == role.leader_id and denied:
+            _on_leader_denies(core, role, now_ms)
+            role.reconnecting = (
+                role.reconnecting or not core.is_voter
+            )  # an observer tries another server next
+        elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
+            role.reconnecting = False  # another replica reports it as leader: it may respond again
+            addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
+        return
+    if not isinstance(role, Follower) or request.offset != core.log.end.offset:
+        return
+    if not _continue(core, response.batches):
+        core.note(
+            f"{peer.id} responded to a Fetch with batches that do not continue the log at {core.log.end}"
+        )
+        core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
+        return
+    core.on_leader_response(role, now_ms)
+    history_ids.on_fetched(core, response)
+    core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
+    if peer.replica is None:
+        addresses.on_served(core, core.leader_key(role), peer.endpoint)
+    if response.diverging is not None:
+        _truncate(core, response.diverging)
+    elif response.snapshot_id is not None:
+        snapshots.begin(core, role, response.snapshot_id)
+    else:
+        replication.append(core, response.batches)
+        _follow_high_watermark(core, response.high_watermark)
+
+
+def _continue(core: CoreState, batches: Sequence[RecordBatch]) -> bool:
+    """Whether the batches continue the log. If not, the peer is faulty; this node continues."""
+    end, epoch = core.log.end.offset, core.log.end.epoch
+    for batch in batches:
+        if batch.base_offset != end or not epoch <= batch.epoch <= core.election.epoch:
+            return False
+        end, epoch = batch.end_offset, batch.epoch
+    return True
+
+
+def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: int) -> None:
+    core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
+    role = core.role
+    if isinstance(role, Follower) and peer.id == role.leader_id:
+        _on_leader_connection_lost(core, role, failure, now_ms)
+        if not core.is_voter:
+            role.reconnecting = True  # an observer tries another server next
+    elif not isinstance(role, Follower):
+        core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
+    if failure is PeerFailure.TIMED_OUT and not core.is_voter:
+        addresses.look_for_voters(core, now_ms, silent=peer.endpoint)
+
+
+def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
+    if reported is None:
+        return
+    reachable = min(reported, core.log.end.offset)
+    known = core.high_watermark
+    if known is not None and reachable < known and reported < known:
+        raise InvariantViolated(
+            f"the leader's high watermark {reported} is behind {known}, which an earlier leader reported"
+        )
+    if known is None or reachable > known:
+        core.high_watermark = Offset(reachable)
+        core.effects.committed = Offset(reachable)
+
+
+def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
+    """Truncates the log to where it may match the leader's (KIP-595). Can take several rounds."""
+    log = core.log
+    if diverging.epoch == 0:
+        cut = min(diverging.offset, log.end.offset)
+    else:
+        mine = log.epochs.end_for(diverging.epoch, log.end.offset)
+        if mine is None:
+            cut = log.start
+        elif mine.epoch == diverging.epoch:
+            cut = min(mine.offset, diverging.offset)
+        else:
+            cut = mine.offset
+    check(
+        core.high_watermark is None or cut >= core.high_watermark,
+        f"the leader asks to truncate the log at {cut}, below the high watermark {core.high_watermark}",
+    )
+    if cut >= log.end.offset:
+        return
+    was_voter = core.is_voter
+    core.note(f"truncates its log from {log.end} to {cut}: it diverges from the leader's")
+    log.epochs = log.epochs.truncated_to(cut)
+    log.voters = log.voters.truncated_to(cut)
+    log.end = OffsetAndEpoch(cut, core.log.epoch_before(cut))
+    log.flushed_end = min(log.flushed_end, cut)
+    log.generation += 1
+    core.effects.truncate_to = cut
+    if was_voter and not core.is_voter:
+        joining.forget(core)
+
+
+# ---- suspicion: failed connections show early that the leader is down ---------------------------------
+
+
+def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFailure, now_ms: int) -> None:
+    """A Fetch to the leader failed. The first reset reconnects; a refused connection or second reset is suspicion."""
+    if failure is PeerFailure.RESET and not role.reconnecting:
+        role.reconnecting = True
+        core.fetch_at_ms = now_ms
+        return
+    if failure is PeerFailure.REFUSED:
+        role.has_fetched = False  # the leader is down: other replicas may get a pre-vote immediately
+    if failure in (PeerFailure.REFUSED, PeerFailure.RESET):
+        _suspect(core, role, f"connection {failure.value}", now_ms)
+
+
+def _on_leader_denies(core: CoreState, role: Follower, now_ms: int) -> None:
+    """The leader reports that it does not lead this epoch: it resigned or restarted."""
+    role.has_fetched = False
+    _suspect(core, role, "it says that it does not lead", now_ms)
+
+
+def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
+    if not core.may_stand or now_ms < role.no_suspicion_before_ms or role.suspect_at_ms is not None:
+        return
+    role.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
+    role.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role)
+    if role.has_fetched:  # a dying process may have accepted the connection; the next attempt is refused
+        core.fetch_at_ms = now_ms
+    core.note(f"suspects leader {role.leader_id}: {why}")
+
+
+def _suspicion_delay_ms(core: CoreState, role: Follower) -> int:
+    """All followers lose their leader at once. The next voter by id asks first, so that they rarely split the vote."""
+    shortest, longest = core.config.suspicion_delay_ms
+    if not core.config.suspects_in_order:
+        return core.rng.randint(shortest, longest)
+    ids, span = core.voters.ids, longest - shortest
+    if core.id == min([one for one in ids if one > role.leader_id] or ids):
+        return core.rng.randint(shortest, shortest + span // 10)
+    return core.rng.randint(shortest + span // 2, longest)

@@ -1,0 +1,450 @@
+"""The state of one replica's Raft core, which the rule modules read and write (pure).
+
+The methods here are queries, and the few changes that several rule modules share. `become` is the only place that
+changes the role after the start. Every rule module may add to `effects`; it lists the other fields that it writes.
+"""
+
+import random
+import uuid
+from collections import Counter
+from typing import Final
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode, check
+from quorate.metadata.ids import (
+    FIRST_OFFSET,
+    Endpoint,
+    Epoch,
+    NodeId,
+    Offset,
+    OffsetAndEpoch,
+    ReplicaKey,
+    quorum_name,
+)
+from quorate.metadata.raft.core.effects import Effects, Peer, ReadResult, SendRequest, SendResponse
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.events import (
+    Correlation,
+    RequestReceived,
+    Token,
+)
+from quorate.metadata.raft.core.log_interface import LogSummary
+from quorate.metadata.raft.core.log_state import LogState
+from quorate.metadata.raft.core.messages import (
+    AddVoterRequest,
+    AddVoterResponse,
+    FetchResponse,
+    LeaderAndEpoch,
+    RemoveVoterResponse,
+    Request,
+    Response,
+    UpdateVoterResponse,
+    VersionsRequest,
+)
+from quorate.metadata.raft.core.roles import (
+    Follower,
+    Leader,
+    Prospective,
+    Resigned,
+    Role,
+    Unattached,
+)
+from quorate.metadata.raft.core.transitions import RoleName, Why, next_role
+from quorate.metadata.raft.core.voters import VoterSet, voter_entry
+from quorate.metadata.records.control import Voter
+from quorate.metadata.values import value_class
+
+_TEXTS_KEPT: Final = 64
+MIN_FLUSH_TIMEOUT_MS: Final = 2_000
+"""A flush is overdue after the fetch timeout, but not before this."""
+
+
+@attrs.frozen(kw_only=True)
+class QuorumConfig:
+    """The identity of this replica and its timers (Kafka's `controller.quorum.*`, in milliseconds)."""
+
+    replica: ReplicaKey
+    cluster_id: str
+    recovery_id: uuid.UUID | None = None
+    """The recovery that created this replica's log; None if the quorum was never recovered (`recovery_ids`)."""
+    incarnation_id: uuid.UUID | None = None
+    """Drawn at each process start: two live incarnations are two processes on copies of one directory (`duplicates`).
+    None: no check for a second process."""
+    listener: str = "CONTROLLER"
+    """The listener that this replica connects to."""
+    endpoints: tuple[Endpoint, ...] = ()
+    """The advertised endpoints of this controller, for its entry in the voter set. Empty: the entry is not updated."""
+    kraft_versions: tuple[int, int] = (0, 1)
+    """The lowest and the highest supported version."""
+    bootstrap: tuple[Endpoint, ...] = ()
+    auto_join: bool = False
+    """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
+    durable: bool = True
+    """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
+    wall_offset_ms: int = 0
+    """Wall clock minus the clock of `step`: for the append times in batches, which affect no decision."""
+    election_timeout_ms: int = 1000
+    fetch_timeout_ms: int = 2000
+    election_backoff_max_ms: int = 1000
+    request_timeout_ms: int = 2000
+    retry_backoff_ms: int = 20
+    fetch_max_wait_ms: int = 500
+    fetch_max_bytes: int = 8 * 1024 * 1024
+    snapshot_max_bytes: int = 1024 * 1024
+    response_max_bytes: int = 8 * 1024 * 1024
+    """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
+    observer_response_max_bytes: int = 1024 * 1024
+    """The same for observers, of which hundreds may catch up at once."""
+    replicas_max: int = 10_000
+    """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
+    suspicion_interval_ms: int = 250
+    suspects_in_order: bool = False
+    """Nodes set it (`fetching`). The simulator draws from the whole range of delays, which includes theirs."""
+    suspicion_delay_ms: tuple[int, int] = (10, 150)
+
+
+@value_class
+class Outstanding:
+    """A request without a response yet."""
+
+    peer: Peer
+    request: Request
+    sent_ms: int
+    deadline_ms: int
+
+
+@attrs.define(eq=False)
+class KnownAddresses:
+    """The known addresses of one replica, in the order in which they are tried."""
+
+    replica: ReplicaKey
+    responded: Endpoint | None = None
+    """The replica responded there last."""
+    found: Endpoint | None = None
+    """The replica identified itself there; no other request was sent."""
+    advertised: Endpoint | None = None
+    """The replica advertises it."""
+    in_log: Endpoint | None = None
+    voters: VoterSet | None = None
+    """The voter set that `in_log` comes from."""
+    failures: int = 0
+    """Consecutive failures since the last response."""
+    current: Peer | None = None
+    just_found: bool = False
+    """A search has found the replica at `current`: an observer without a leader prefers it once."""
+
+
+@attrs.define(eq=False)
+class DuplicateSearch:
+    """The state of the search."""
+
+    asked: Correlation | None = None
+    """The open request."""
+    until_ms: int = 0
+    """The end of the search; once a duplicate was found, the time of the next report to it."""
+    found_at: Endpoint | None = None
+    copy_at: Endpoint | None = None
+    """The address of a copy of this replica that reported itself."""
+    copy_heard_ms: int = 0
+    held: list[RequestReceived] = attrs.Factory(list)
+    """Vote requests received during the search: a rejection would cost the candidate an election timeout."""
+
+    @property
+    def is_passive(self) -> bool:
+        """Whether this process does not take part: a duplicate exists, or the search is not finished."""
+        return self.asked is not None or self.found_at is not None
+
+
+@attrs.define(eq=False)
+class Counters:
+    """For metrics, since the process started; they affect no decision."""
+
+    role_changes: Counter[tuple[RoleName, Why]] = attrs.Factory(Counter)
+    """By the previous role and the reason."""
+    batches_appended: int = 0
+    """To this replica's log: proposed and fetched batches."""
+    records_appended: int = 0
+
+
+@attrs.frozen
+class _VoterStatus:
+    """This replica's status in the current voter set."""
+
+    voters: VoterSet
+    is_voter: bool
+    entry_is_old: bool
+
+
+class CoreState:
+    """See the module's docstring."""
+
+    def __init__(
+        self, config: QuorumConfig, election: ElectionState, log: LogSummary, rng: random.Random
+    ) -> None:
+        """Takes the recovered state; `Started` must be the first event."""
+        self.config = config
+        self.id: NodeId = config.replica.id
+        self.quorum_name: Final = quorum_name(config.cluster_id, config.recovery_id)
+        self.flush_timeout_ms: Final = max(MIN_FLUSH_TIMEOUT_MS, config.fetch_timeout_ms)
+        self.warned: set[str] = set()
+        """The texts that `warn_once` has logged."""
+        self.rng = rng
+        self.election = election
+        self.log = LogState.of(log)
+        self.role: Role = Unattached(None)
+        self.high_watermark: Offset | None = None
+        """Everything below is committed. None until known; never decreases, not even when the role changes."""
+        self.leader_high_watermark = FIRST_OFFSET
+        """As a leader last reported it; it may lie beyond this replica's log."""
+        self.outstanding: dict[Correlation, Outstanding] = {}
+        self.fetch_at_ms = 0
+        """The earliest time of the next Fetch: the backoff after a failure."""
+        self.elections_lost = 0
+        self.counters = Counters()
+        self.installing: OffsetAndEpoch | None = None
+        self.disk_low = False
+        """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
+        self.flush_overdue = False
+        """The running flush has taken too long: the replica does not stand for election."""
+        self.replaying = False
+        """The state machine is far behind the log."""
+        self.prompt_until_ms = 0
+        """Until then this observer's Fetches are not paced."""
+        self.last_joining_note = ""
+        """The last note about joining the voters."""
+        self.shutting_down = False
+        self.handed_over = False
+        """While shutting down: the successors were notified, or the timeout has passed."""
+        self._last_correlation = 0
+        self._cached_status: _VoterStatus | None = None
+        self.addresses: dict[NodeId, KnownAddresses] = {}
+        """The known addresses of the other replicas."""
+        self.found_at: set[Endpoint] = set()
+        """The addresses at which this replica has reached itself."""
+        self.duplicate = DuplicateSearch()
+        self._named = LeaderAndEpoch(Epoch(0))
+        """The last result of `leader_and_epoch`: reusing the object makes comparisons fast."""
+        self.effects = Effects()
+        """Of the current step."""
+
+    # ---- queries -------------------------------------------------------------------------------------
+
+    @property
+    def leader_and_epoch(self) -> LeaderAndEpoch:
+        """The leader and epoch that this replica reports. A resigned leader reports no leader."""
+        epoch, leader_id, endpoint = self.election.epoch, None, None
+        role = self.role
+        if isinstance(role, Prospective) and role.leader is not None:
+            role = role.leader
+        if isinstance(role, Leader):
+            leader_id, endpoint = self.id, role.endpoint
+        elif isinstance(role, Follower):
+            leader_id, endpoint = role.leader_id, role.endpoint
+        named = self._named
+        if named.endpoint is not endpoint or named.epoch != epoch or named.leader_id != leader_id:
+            directory_id = None
+            if isinstance(role, Leader):
+                directory_id = self.config.replica.directory_id
+            elif isinstance(role, Follower):
+                directory_id = self.leader_key(role).directory_id
+            named = self._named = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
+        return named
+
+    @property
+    def voters(self) -> VoterSet:
+        """The current voter set: the last one appended here, committed or not (KIP-853)."""
+        return self.log.voters.last
+
+    @property
+    def is_voter(self) -> bool:
+        return self._voter_status().is_voter
+
+    @property
+    def entry_is_old(self) -> bool:
+        """Whether this voter's entry in the log is out of date."""
+        return self._voter_status().entry_is_old
+
+    def _voter_status(self) -> _VoterStatus:
+        """Cached: each step asks many times, and the voters rarely change."""
+        voters, known = self.log.voters.last, self._cached_status
+        if known is None or known.voters is not voters:
+            config = self.config
+            is_voter = voters.contains(config.replica)
+            known = self._cached_status = _VoterStatus(
+                voters,
+                is_voter=is_voter,
+                entry_is_old=is_voter and self._own_entry_is_old(),
+            )
+        return known
+
+    @property
+    def is_electable(self) -> bool:
+        """A voter, or one whose removal is appended but not known to be committed (Ongaro's thesis, 4.2.2).
+
+        Voters without that record may need its vote, but it must reject them: its log is longer. So it stands for
+        election itself, without counting itself, and resigns once the record is committed.
+        """
+        if self.is_voter:
+            return True
+        sets = self.log.voters.sets
+        if len(sets) < 2 or self.log.voters.last_offset < (self.high_watermark or 0):
+            return False
+        return sets[-2][1].contains(self.config.replica)
+
+    @property
+    def own_votes(self) -> set[NodeId]:
+        """The votes of a new candidate: its own, if it is a voter."""
+        return {self.id} if self.is_voter else set()
+
+    @property
+    def may_stand(self) -> bool:
+        """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
+        unfit = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
+        return self.is_electable and not unfit
+
+    @property
+    def leads(self) -> bool:
+        return isinstance(self.role, Leader)
+
+    @property
+    def shutdown_complete(self) -> bool:
+        """After ShutdownRequested: whether the process may end without disrupting the quorum."""
+        if not self.shutting_down or isinstance(self.role, Leader):
+            return False
+        return self.handed_over or not isinstance(self.role, Resigned)
+
+    def wall_ms(self, now_ms: int) -> int:
+        return now_ms + self.config.wall_offset_ms
+
+    def next_epoch(self) -> Epoch:
+        return Epoch(self.election.epoch + 1)
+
+    def election_timeout(self) -> int:
+        """Uniform in [base, 2 × base), as Kafka draws it."""
+        base = self.config.election_timeout_ms
+        return base + self.rng.randrange(base)
+
+    def leader_key(self, role: Follower) -> ReplicaKey:
+        """The leader with the directory id that it reported, otherwise the one in the log."""
+        if role.leader.directory_id is not None:
+            return role.leader
+        return self.voters.keys.get(role.leader_id, role.leader)
+
+    def own_entry(self) -> Voter:
+        known = self.voters.key(self.id)
+        return voter_entry(known, self.config.endpoints, self.config.kraft_versions)
+
+    def _own_entry_is_old(self) -> bool:
+        """Whether this voter's entry in the log has an old address or old kraft.versions."""
+        if not self.config.endpoints or self.log.voters.kraft_version < 1:
+            return False
+        return self.voters.voters[self.id] != self.own_entry()
+
+    def leadership_error(self, epoch: Epoch) -> ErrorCode:
+        """Checks epoch and leadership in Kafka's order; NONE if this replica leads that epoch."""
+        if epoch < self.election.epoch:
+            return ErrorCode.fenced_leader_epoch
+        if epoch > self.election.epoch:
+            return ErrorCode.unknown_leader_epoch
+        return ErrorCode.none if self.leads else ErrorCode.not_leader_or_follower
+
+    def fetch_error(self, error: ErrorCode) -> FetchResponse:
+        """An error response with the current leader and the recovery id."""
+        return FetchResponse(
+            leader=self.leader_and_epoch,
+            error=error,
+            recovery_id=self.config.recovery_id,
+            history_id=self.election.history_id,
+        )
+
+    # ---- changes that several rule modules make ------------------------------------------------------
+
+    def become(self, why: Why, role: Role, election: ElectionState, now_ms: int) -> None:
+        """The only place that changes the role: checks the transition, persists, fails the old role's requests."""
+        old = self.role
+        election = attrs.evolve(
+            self.election, epoch=election.epoch, leader_id=election.leader_id, voted=election.voted
+        )
+        check(next_role(old.name, why) is role.name, f"{why.name} does not make a {role.name.value} replica")
+        check(
+            election.epoch >= self.election.epoch, f"epoch {election.epoch} is behind {self.election.epoch}"
+        )
+        for pending in self.outstanding.values():
+            if now_ms - pending.sent_ms >= self.config.election_timeout_ms:
+                self.try_next_address(pending.peer)  # the role ends before the request times out
+        # Identities of addresses hold in every role.
+        self.outstanding = {
+            number: one
+            for number, one in self.outstanding.items()
+            if isinstance(one.request, VersionsRequest)
+        }
+        self.fetch_at_ms = now_ms
+        self.role = role
+        self.counters.role_changes[old.name, why] += 1
+        if election != self.election:
+            self.election = election
+            self.effects.election = election
+        self.note(f"{old.name.value} -> {role.name.value} in epoch {election.epoch}: {why.value}")
+        if isinstance(old, Leader):
+            self._end_leadership(old)
+
+    def _end_leadership(self, role: Leader) -> None:
+        """Fails what waits at a former leader. The next leader's log decides whether a voter change is committed."""
+        error = ErrorCode.not_leader_or_follower
+        for progress in role.progress.values():
+            if progress.parked is not None:
+                self.respond(progress.parked.token, self.fetch_error(error))
+                progress.parked = None
+        leader = self.leader_and_epoch
+        for trial in dict.fromkeys(role.trials.values()):
+            self.respond(trial.token, UpdateVoterResponse(leader=leader, error=error))
+        why = f"Controller {self.id} is no longer the leader. Ask the quorum whether the change was made: {leader}."
+        self.end_voter_change(role, error, why)
+        reads = role.waiting_reads + (role.read_round.reads if role.read_round is not None else [])
+        self.effects.reads += [ReadResult(read.id, None) for read in reads]
+
+    def end_voter_change(self, role: Leader, error: ErrorCode, message: str | None) -> None:
+        change, role.change = role.change, None
+        if change is None:
+            return
+        kind = AddVoterResponse if isinstance(change.request, AddVoterRequest) else RemoveVoterResponse
+        self.respond(change.token, kind(leader=self.leader_and_epoch, error=error, message=message))
+
+    def on_leader_response(self, role: Follower, now_ms: int) -> None:
+        """A Fetch or FetchSnapshot succeeded: the leader is alive, and any suspicion ends."""
+        role.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms
+        role.has_fetched, role.remembered = True, False
+        role.reconnecting = False
+        role.suspect_at_ms = None
+        self.fetch_at_ms = now_ms
+
+    def try_next_address(self, peer: Peer) -> None:
+        """This address did not respond. A bootstrap server stands for every voter that was sought there."""
+        for known in self.addresses.values():
+            used = known.current
+            if used is peer or (peer.replica is None and used is not None and used.endpoint == peer.endpoint):
+                known.failures += 1
+                known.current, known.just_found = None, False
+
+    # ---- effects -------------------------------------------------------------------------------------
+
+    def note(self, text: str) -> None:
+        self.effects.notes.append(text)
+
+    def warn_once(self, text: str) -> None:
+        """Warns once per text. The number of texts is limited, because they quote other nodes."""
+        if text not in self.warned and len(self.warned) < _TEXTS_KEPT:
+            self.warned.add(text)
+            self.effects.warnings.append(text)
+
+    def send(self, peer: Peer, request: Request, now_ms: int) -> Correlation:
+        self._last_correlation += 1
+        correlation = Correlation(self._last_correlation)
+        deadline_ms = now_ms + self.config.request_timeout_ms
+        self.outstanding[correlation] = Outstanding(peer, request, now_ms, deadline_ms)
+        self.effects.send.append(SendRequest(peer, correlation, request))
+        return correlation
+
+    def respond(self, token: Token, response: Response) -> None:
+        self.effects.send.append(SendResponse(token, response))
