@@ -55,7 +55,7 @@ def cluster() -> ClusterState:
     return ClusterState()
 
 
-def test_an_acl_is_written_as_it_was_asked_for(cluster: ClusterState) -> None:
+def test_create_acls_stores_every_field(cluster: ClusterState) -> None:
     assert create(cluster, creation()) == [ErrorCode.none]
 
     assert list(cluster.image.acls.ids) == [
@@ -71,7 +71,7 @@ def test_an_acl_is_written_as_it_was_asked_for(cluster: ClusterState) -> None:
     ]
 
 
-def test_one_that_exists_is_a_success_and_no_record(cluster: ClusterState) -> None:
+def test_create_acls_accepts_a_duplicate_without_a_record(cluster: ClusterState) -> None:
     assert create(cluster, creation(), creation()) == [ErrorCode.none] * 2
     assert len(cluster.image.acls) == 1
     assert list(cluster.decide(create_acls, CreateAclsRequest(creations=(creation(),))).records) == []
@@ -94,7 +94,7 @@ def test_one_that_exists_is_a_success_and_no_record(cluster: ClusterState) -> No
         ({"principal": "alice"}, "Could not parse principal from `alice`"),
     ],
 )
-def test_what_means_nothing_is_refused_and_the_others_are_made(
+def test_create_acls_rejects_an_invalid_entry_and_creates_the_others(
     cluster: ClusterState, changes: dict[str, Any], words: str
 ) -> None:
     request = CreateAclsRequest(creations=(creation(**changes), creation(resource_name="fine")))
@@ -127,7 +127,7 @@ def made_for(cluster: ClusterState, host: str, permission: int = ALLOW) -> tuple
         (21, "", ErrorCode.invalid_request, "Host pattern cannot be null or empty"),
     ],
 )
-def test_hosts_as_kafka_takes_them(
+def test_create_acls_validates_hosts_as_kafka_does(
     level: int, host: str, code: ErrorCode, words: str, permission: int
 ) -> None:
     cluster = ClusterState()
@@ -140,7 +140,7 @@ def test_hosts_as_kafka_takes_them(
     assert len(cluster.image.acls) == (code is ErrorCode.none)
 
 
-def test_a_host_that_no_client_has_may_be_allowed_with_a_warning_and_not_denied(
+def test_create_acls_warns_of_allow_and_rejects_deny_for_a_host_name(
     cluster: ClusterState,
 ) -> None:
     assert made_for(cluster, "example.com", DENY)[0] is ErrorCode.invalid_request
@@ -153,7 +153,9 @@ def test_a_host_that_no_client_has_may_be_allowed_with_a_warning_and_not_denied(
 
 
 @pytest.mark.parametrize("host", ["10.0.0.0/8", "10.0.0.0/99", "example.com", ""])
-def test_an_acl_of_before_these_rules_may_be_asked_for_again(cluster: ClusterState, host: str) -> None:
+def test_create_acls_accepts_an_existing_acl_whose_host_is_now_invalid(
+    cluster: ClusterState, host: str
+) -> None:
     """By scripts that say every time what there should be."""
     cluster.replay(acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host=host))
 
@@ -194,7 +196,9 @@ def full(cluster: ClusterState) -> ClusterState:
         ({"principal_filter": ""}, []),
     ],
 )
-def test_what_a_filter_means(full: ClusterState, changes: dict[str, Any], gone: list[str]) -> None:
+def test_delete_acls_removes_exactly_the_matching_acls(
+    full: ClusterState, changes: dict[str, Any], gone: list[str]
+) -> None:
     before = names(full)
     response = full.run(delete_acls, DeleteAclsRequest(filters=(wanted(**changes),)))
 
@@ -218,7 +222,9 @@ def test_each_filter_returns_all_its_matches_and_each_acl_is_deleted_once(full: 
     "changes",
     [{"resource_type_filter": 0}, {"pattern_type_filter": 5}, {"operation": 0}, {"permission_type": 4}],
 )
-def test_a_filter_with_an_unknown_number_removes_nothing(full: ClusterState, changes: dict[str, Any]) -> None:
+def test_delete_acls_rejects_a_filter_with_an_unknown_code(
+    full: ClusterState, changes: dict[str, Any]
+) -> None:
     before = names(full)
     response = full.run(
         delete_acls, DeleteAclsRequest(filters=(wanted(**changes), wanted(resource_name_filter="app")))
@@ -231,7 +237,7 @@ def test_a_filter_with_an_unknown_number_removes_nothing(full: ClusterState, cha
     assert names(full) == [name for name in before if name != "app"]
 
 
-def test_more_than_one_request_may_change() -> None:
+def test_acl_requests_over_the_record_limit_are_rejected() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=2))
     three = CreateAclsRequest(creations=tuple(creation(resource_name=name) for name in "abc"))
     assert rejection_code(cluster, create_acls, three) is ErrorCode.policy_violation

@@ -74,7 +74,7 @@ def configs_of(cluster: ClusterState, type_: int, name: str) -> dict[str, str]:
 # --- what is written
 
 
-def test_set_and_delete(cluster: ClusterState) -> None:
+def test_set_stores_a_config_and_delete_removes_it(cluster: ClusterState) -> None:
     assert alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6"))) == [
         ErrorCode.none
     ]
@@ -92,7 +92,7 @@ def test_append_starts_from_the_default_and_adds_nothing_twice(cluster: ClusterS
     assert configs_of(cluster, TOPIC, "t") == {"cleanup.policy": "compact"}
 
 
-def test_a_value_that_does_not_change_is_not_written(cluster: ClusterState) -> None:
+def test_unchanged_topic_config_writes_no_record(cluster: ClusterState) -> None:
     alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5")))
     before = cluster.next_offset
 
@@ -103,14 +103,14 @@ def test_a_value_that_does_not_change_is_not_written(cluster: ClusterState) -> N
 
 
 @pytest.mark.parametrize("name", ["1", ""])
-def test_a_brokers_value_is_written_even_if_it_does_not_change(cluster: ClusterState, name: str) -> None:
+def test_unchanged_broker_config_writes_a_record(cluster: ClusterState, name: str) -> None:
     for _ in range(2):
         before = cluster.next_offset
         alter(cluster, resource(BROKER, name, (SET, "log.cleaner.threads", "2")))
         assert cluster.next_offset == before + 1
 
 
-def test_a_refused_resource_does_not_keep_the_others_from_changing(cluster: ClusterState) -> None:
+def test_rejected_resource_does_not_block_the_others(cluster: ClusterState) -> None:
     codes = alter(
         cluster,
         resource(TOPIC, "t", (SET, "retention.ms", "5")),
@@ -123,14 +123,14 @@ def test_a_refused_resource_does_not_keep_the_others_from_changing(cluster: Clus
     assert configs_of(cluster, TOPIC, "u") == {"retention.ms": "6"}
 
 
-def test_one_bad_key_keeps_the_whole_resource_as_it_is(cluster: ClusterState) -> None:
+def test_one_invalid_key_leaves_the_whole_resource_unchanged(cluster: ClusterState) -> None:
     codes = alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "never")))
 
     assert codes == [ErrorCode.invalid_config]
     assert configs_of(cluster, TOPIC, "t") == {}
 
 
-def test_validate_only(cluster: ClusterState) -> None:
+def test_alter_configs_with_validate_only_returns_errors_and_writes_nothing(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
     codes = alter(
@@ -144,7 +144,7 @@ def test_validate_only(cluster: ClusterState) -> None:
     assert cluster.next_offset == before
 
 
-def test_what_a_topic_would_have_is_validated_as_a_whole(cluster: ClusterState) -> None:
+def test_change_is_validated_together_with_the_stored_configs(cluster: ClusterState) -> None:
     alter(cluster, resource(TOPIC, "t", (SET, "max.compaction.lag.ms", "10")))
 
     assert alter(cluster, resource(TOPIC, "t", (SET, "min.compaction.lag.ms", "11"))) == [
@@ -164,7 +164,7 @@ def test_what_a_topic_would_have_is_validated_as_a_whole(cluster: ClusterState) 
         (CLIENT_METRICS, "m", "former.key", "interval.ms", "1000"),
     ],
 )
-def test_a_key_that_kafka_removed_hinders_no_change(
+def test_stored_key_that_kafka_removed_does_not_block_other_changes(
     cluster: ClusterState, type_: int, name: str, old: str, new: str, value: str
 ) -> None:
     # KAFKA-19851. Kafka 3.9's brokers still heed it, so it stays until somebody deletes it; nobody sets it again.
@@ -224,7 +224,7 @@ def test_a_key_that_kafka_removed_hinders_no_change(
         ),
     ],
 )
-def test_what_is_stored_and_would_be_refused_now_hinders_no_change_of_other_keys(
+def test_stored_invalid_value_does_not_block_changes_of_other_keys(
     cluster: ClusterState,
     type_: int,
     name: str,
@@ -249,7 +249,7 @@ def test_what_is_stored_and_would_be_refused_now_hinders_no_change_of_other_keys
 
 
 @pytest.mark.parametrize(("level", "code"), [(29, ErrorCode.invalid_config), (30, ErrorCode.none)])
-def test_disks_are_cordoned_from_the_level_on_that_records_say_it(
+def test_cordoning_directories_requires_metadata_version_30(
     cluster: ClusterState, level: int, code: ErrorCode
 ) -> None:
     cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=level)])
@@ -259,7 +259,7 @@ def test_disks_are_cordoned_from_the_level_on_that_records_say_it(
     assert alter(cluster, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
 
 
-def test_disks_are_cordoned_by_the_broker_and_let_go_by_controllers_too(cluster: ClusterState) -> None:
+def test_direct_request_may_uncordon_directories_but_not_cordon_them(cluster: ClusterState) -> None:
     """KIP-1066: only the broker knows its directories."""
     cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=30)])
 
@@ -282,7 +282,7 @@ def test_disks_are_cordoned_by_the_broker_and_let_go_by_controllers_too(cluster:
     assert alter(cluster, resource(BROKER, "1", (DELETE, "cordoned.log.dirs", None))) == [ErrorCode.none]
 
 
-def test_a_controller_that_is_asked_itself_deletes_what_is_set_to_null(cluster: ClusterState) -> None:
+def test_direct_request_deletes_a_config_that_is_set_to_null(cluster: ClusterState) -> None:
     """A broker refuses it, as Kafka's do."""
     cluster.direct = True
     alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
@@ -299,7 +299,9 @@ def test_a_controller_that_is_asked_itself_deletes_what_is_set_to_null(cluster: 
 @pytest.mark.parametrize(
     ("direct", "code"), [(True, ErrorCode.unsupported_version), (False, ErrorCode.invalid_request)]
 )
-def test_a_type_of_resource_that_nobody_knows(cluster: ClusterState, direct: bool, code: ErrorCode) -> None:
+def test_alter_configs_rejects_an_unknown_resource_type(
+    cluster: ClusterState, direct: bool, code: ErrorCode
+) -> None:
     cluster.direct = direct
 
     assert alter(cluster, resource(3, "t", (SET, "x", "1")), resource(0, "t"), resource(0, "t")) == [code] * 3
@@ -307,7 +309,7 @@ def test_a_type_of_resource_that_nobody_knows(cluster: ClusterState, direct: boo
 
 
 @pytest.mark.parametrize("level", [0, 1, 2])
-def test_dead_letters_are_configured_at_every_share_version_and_said_to_wait_for_2(
+def test_dead_letter_config_is_accepted_with_a_warning_below_share_version_2(
     cluster: ClusterState, level: int
 ) -> None:
     """Kafka's controllers take the configs; only its brokers ask for share.version 2 (`supportsShareGroupDLQ`)."""
@@ -351,14 +353,16 @@ def test_dead_letters_are_configured_at_every_share_version_and_said_to_wait_for
         (resource(CLIENT_METRICS, "m", (SET, "interval.ms", "1")), ErrorCode.invalid_request),
     ],
 )
-def test_what_is_refused(cluster: ClusterState, wanted: Any, code: ErrorCode) -> None:
+def test_incremental_alter_configs_rejects_invalid_changes_without_a_record(
+    cluster: ClusterState, wanted: Any, code: ErrorCode
+) -> None:
     before = cluster.next_offset
 
     assert alter(cluster, wanted) == [code]
     assert cluster.next_offset == before
 
 
-def test_a_resource_that_comes_twice(cluster: ClusterState) -> None:
+def test_alter_configs_rejects_a_duplicate_resource(cluster: ClusterState) -> None:
     twice = resource(TOPIC, "t", (SET, "retention.ms", "5"))
 
     codes = alter(cluster, twice, resource(TOPIC, "u", (SET, "retention.ms", "5")), twice)
@@ -367,14 +371,14 @@ def test_a_resource_that_comes_twice(cluster: ClusterState) -> None:
     assert configs_of(cluster, TOPIC, "t") == {}
 
 
-def test_existence_is_judged_before_values(cluster: ClusterState) -> None:
+def test_unknown_topic_is_reported_before_invalid_values(cluster: ClusterState) -> None:
     assert alter(cluster, resource(TOPIC, "t2", (APPEND, "retention.ms", "5"))) == [
         ErrorCode.unknown_topic_or_partition
     ]
 
 
 @pytest.mark.parametrize("name", ["3000", "3001"])
-def test_controllers_have_configs_too(cluster: ClusterState, name: str) -> None:
+def test_alter_configs_accepts_the_id_of_a_controller(cluster: ClusterState, name: str) -> None:
     cluster.run(
         register_controller,
         ControllerRegistrationRequest(controller_id=3001, incarnation_id=incarnation(3001)),
@@ -408,7 +412,7 @@ def test_controllers_have_configs_too(cluster: ClusterState, name: str) -> None:
         ),
     ],
 )
-def test_rights(
+def test_alter_configs_requires_permission_on_the_resource(
     cluster: ClusterState, wanted: Any, right: tuple[Operation, Resource, str], code: ErrorCode
 ) -> None:
     cluster.permits = permit_only()
@@ -418,7 +422,7 @@ def test_rights(
     assert alter(cluster, wanted) == [ErrorCode.none]
 
 
-def test_too_many_changes_refuse_the_whole_request() -> None:
+def test_alter_configs_over_the_record_limit_is_rejected_as_a_whole() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=2))
     cluster.add_topic("t", (1,))
     request = IncrementalAlterConfigsRequest(
@@ -435,7 +439,7 @@ def test_too_many_changes_refuse_the_whole_request() -> None:
 # --- the older call
 
 
-def test_what_is_not_named_is_deleted(cluster: ClusterState) -> None:
+def test_legacy_alter_configs_deletes_keys_missing_from_the_request(cluster: ClusterState) -> None:
     alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
 
     assert replace(cluster, TOPIC, "t", {"flush.ms": "6", "segment.ms": "7"}) is ErrorCode.none
@@ -457,7 +461,7 @@ def test_what_is_not_named_is_deleted(cluster: ClusterState) -> None:
         (ResourceType.BROKER_LOGGER, "1", {}, ErrorCode.invalid_request),
     ],
 )
-def test_what_the_older_call_refuses(
+def test_legacy_alter_configs_rejects_invalid_changes(
     cluster: ClusterState, type_: int, name: str, configs: dict[str, str | None], code: ErrorCode
 ) -> None:
     assert replace(cluster, type_, name, configs) is code

@@ -53,7 +53,7 @@ def alter(
     return [*cluster.run(alter_partition, request).topics[0].partitions]
 
 
-def test_the_isr_grows(cluster: ClusterState) -> None:
+def test_alter_partition_expands_the_isr(cluster: ClusterState) -> None:
     answer = alter(cluster, wanted((1, 2, 3)))[0]
 
     assert answer == AlterPartitionResponsePartitionData(
@@ -67,13 +67,13 @@ def test_the_isr_grows(cluster: ClusterState) -> None:
     assert cluster.partition("t").isr == (1, 2, 3)
 
 
-def test_the_isr_shrinks_without_a_new_leader_epoch(cluster: ClusterState) -> None:
+def test_alter_partition_shrinks_the_isr_without_a_new_leader_epoch(cluster: ClusterState) -> None:
     answer = alter(cluster, wanted((1,)))[0]
 
     assert (answer.isr, answer.leader_epoch, answer.partition_epoch) == ((1,), 3, 8)
 
 
-def test_what_is_already_so_is_answered_without_a_record(cluster: ClusterState) -> None:
+def test_alter_partition_with_an_unchanged_isr_writes_no_record(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
     answer = alter(cluster, wanted((1, 2)))[0]
@@ -82,13 +82,15 @@ def test_what_is_already_so_is_answered_without_a_record(cluster: ClusterState) 
 
 
 @pytest.mark.parametrize(("sender", "epoch"), [(9, 1), (1, 10_000), (1, -1)])
-def test_an_unknown_broker_or_an_old_registration(cluster: ClusterState, sender: int, epoch: int) -> None:
+def test_alter_partition_rejects_an_unknown_broker_or_stale_broker_epoch(
+    cluster: ClusterState, sender: int, epoch: int
+) -> None:
     request = AlterPartitionRequest(broker_id=sender, broker_epoch=epoch)
 
     assert rejection_code(cluster, alter_partition, request) is ErrorCode.stale_broker_epoch
 
 
-def test_an_unknown_topic(cluster: ClusterState) -> None:
+def test_alter_partition_rejects_an_unknown_topic_id(cluster: ClusterState) -> None:
     answer = alter(cluster, wanted((1,)), topic_id=uuid.UUID(int=5))[0]
 
     assert answer.error_code is ErrorCode.unknown_topic_id
@@ -115,33 +117,37 @@ def test_an_unknown_topic(cluster: ClusterState) -> None:
         (wanted((1, 3), epochs={3: 10_000}), ErrorCode.ineligible_replica),
     ],
 )
-def test_fences(cluster: ClusterState, asked: AlterPartitionRequestPartitionData, code: ErrorCode) -> None:
+def test_alter_partition_rejects_invalid_epochs_and_isrs_with_kafkas_codes(
+    cluster: ClusterState, asked: AlterPartitionRequestPartitionData, code: ErrorCode
+) -> None:
     before = cluster.next_offset
 
     assert alter(cluster, asked)[0].error_code is code
     assert cluster.next_offset == before
 
 
-def test_only_the_leader_may_ask(cluster: ClusterState) -> None:
+def test_alter_partition_rejects_a_sender_that_is_not_the_leader(cluster: ClusterState) -> None:
     assert alter(cluster, wanted((1, 2)), sender=2)[0].error_code is ErrorCode.invalid_request
     old = wanted((1, 2), partition_epoch=6)
     assert alter(cluster, old, sender=2)[0].error_code is ErrorCode.invalid_request
 
 
 @pytest.mark.parametrize("state", [{"fenced": True}, {"in_controlled_shutdown": True}])
-def test_an_inactive_member(cluster: ClusterState, state: dict[str, bool]) -> None:
+def test_alter_partition_rejects_an_inactive_isr_member(
+    cluster: ClusterState, state: dict[str, bool]
+) -> None:
     cluster.set_broker(3, **state)
 
     assert alter(cluster, wanted((1, 2, 3)))[0].error_code is ErrorCode.ineligible_replica
 
 
-def test_a_member_with_the_right_epoch(cluster: ClusterState) -> None:
+def test_alter_partition_accepts_a_member_with_its_current_broker_epoch(cluster: ClusterState) -> None:
     epochs = {3: cluster.broker(3).epoch}
 
     assert alter(cluster, wanted((1, 2, 3), epochs=epochs))[0].error_code is ErrorCode.none
 
 
-def test_a_leader_recovers() -> None:
+def test_alter_partition_moves_a_leader_from_recovering_to_recovered() -> None:
     cluster = ClusterState()
     for broker_id in (1, 2):
         cluster.add_broker(broker_id)
@@ -160,7 +166,9 @@ def test_a_leader_recovers() -> None:
     )
 
 
-def test_a_reassignment_that_completes_and_takes_the_lead(cluster: ClusterState) -> None:
+def test_alter_partition_returns_new_leader_elected_when_a_reassignment_removes_the_leader(
+    cluster: ClusterState,
+) -> None:
     moving = PartitionChangeRecord(
         version=1,
         partition_id=0,
@@ -180,7 +188,7 @@ def test_a_reassignment_that_completes_and_takes_the_lead(cluster: ClusterState)
     assert partition.leader_epoch == 4
 
 
-def test_a_partition_that_comes_twice_is_changed_once(cluster: ClusterState) -> None:
+def test_alter_partition_rejects_the_second_entry_for_a_partition(cluster: ClusterState) -> None:
     answers = alter(cluster, wanted((1,)), wanted((1, 2, 3)))
 
     assert [a.error_code for a in answers] == [ErrorCode.none, ErrorCode.invalid_request]

@@ -49,7 +49,7 @@ def warnings(node: SteppedController) -> list[str]:
     return [text for effects in node.effects for text in effects.warnings]
 
 
-def test_a_killed_broker_is_back_at_once() -> None:
+def test_killed_broker_registers_again_at_once() -> None:
     node, first, second = two()
 
     first.connected = False
@@ -59,7 +59,7 @@ def test_a_killed_broker_is_back_at_once() -> None:
     assert warnings(node) == []
 
 
-def test_it_is_back_at_once_although_it_came_before_its_former_selfs_last_words() -> None:
+def test_restarted_broker_registers_after_a_late_heartbeat_of_its_previous_process() -> None:
     _, first, second = two()
     assert not second.registers()
     assert first.beats()
@@ -69,7 +69,7 @@ def test_it_is_back_at_once_although_it_came_before_its_former_selfs_last_words(
     assert second.registers()
 
 
-def test_while_the_first_one_lives_a_clone_never_takes_its_place() -> None:
+def test_clone_cannot_replace_a_live_broker() -> None:
     node, first, clone = two()
     clone.host = "there"
     for _ in range(35):
@@ -87,7 +87,7 @@ def test_while_the_first_one_lives_a_clone_never_takes_its_place() -> None:
     assert "copies of the same directories" in told[-1]
 
 
-def test_a_clone_that_even_has_the_address_waits_for_the_end_of_the_session() -> None:
+def test_clone_with_the_same_address_waits_for_the_session_to_expire() -> None:
     node, first, clone = two()
     for _ in range(3):
         assert not clone.registers()
@@ -101,7 +101,7 @@ def test_a_clone_that_even_has_the_address_waits_for_the_end_of_the_session() ->
     assert node.controller.refused_brokers == {}
 
 
-def test_two_that_start_together_do_not_take_turns() -> None:
+def test_second_of_two_starting_processes_is_rejected() -> None:
     """Both are fenced until one has caught up."""
     _, first, clone = two(first_registers=False)
     assert first.registers()
@@ -110,7 +110,7 @@ def test_two_that_start_together_do_not_take_turns() -> None:
     assert first.beats()
 
 
-def test_a_paused_broker_loses_its_id_with_its_session_and_does_not_take_it_back() -> None:
+def test_paused_broker_cannot_regain_its_id_after_it_was_replaced() -> None:
     node, first, second = two()
     assert not second.registers()
     node.pass_time(SESSION_MS)
@@ -125,7 +125,7 @@ def test_a_paused_broker_loses_its_id_with_its_session_and_does_not_take_it_back
     assert "10.0.0.7" in warnings(node)[1]
 
 
-def test_a_lost_answer_to_a_registration_costs_nothing() -> None:
+def test_repeated_registration_keeps_the_broker_epoch() -> None:
     _, first, second = two(first_registers=False)
     assert first.registers()
     epoch = first.epoch
@@ -137,7 +137,7 @@ def test_a_lost_answer_to_a_registration_costs_nothing() -> None:
     assert second.registers()
 
 
-def test_a_new_controller_has_to_hear_of_a_broker_before_its_silence_means_anything() -> None:
+def test_new_controller_rejects_a_clone_until_the_broker_has_connected_and_disconnected() -> None:
     node, first, clone = two()
     node.lose_leadership(epoch=2)
     node.lead(epoch=3)
@@ -149,7 +149,7 @@ def test_a_new_controller_has_to_hear_of_a_broker_before_its_silence_means_anyth
     assert clone.registers()
 
 
-def test_a_broker_that_died_with_the_controller_waits_for_a_session_at_most() -> None:
+def test_broker_killed_with_the_controller_registers_after_one_session_timeout() -> None:
     node, _, second = two()
     node.lose_leadership(epoch=2)
     node.lead(epoch=3)

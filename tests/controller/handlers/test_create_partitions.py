@@ -56,7 +56,7 @@ def _topic(
     )
 
 
-def test_the_controller_places_new_partitions_with_the_topics_factor(cluster: ClusterState) -> None:
+def test_create_partitions_uses_the_topics_replication_factor(cluster: ClusterState) -> None:
     assert grow(cluster, "t", 5) is ErrorCode.none
 
     topic = cluster.topic("t")
@@ -68,7 +68,7 @@ def test_the_controller_places_new_partitions_with_the_topics_factor(cluster: Cl
         assert (partition.isr, partition.leader) == (partition.replicas, partition.replicas[0])
 
 
-def test_by_hand(cluster: ClusterState) -> None:
+def test_create_partitions_follows_a_manual_assignment(cluster: ClusterState) -> None:
     assert grow(cluster, "t", 4, [(3, 1), (2, 1)]) is ErrorCode.none
 
     assert cluster.partition("t", 2).replicas == (3, 1)
@@ -92,13 +92,13 @@ def test_by_hand(cluster: ClusterState) -> None:
         ("t", 3, [(1, 9)], ErrorCode.invalid_replica_assignment),
     ],
 )
-def test_what_is_refused(
+def test_create_partitions_rejects_invalid_counts_and_assignments(
     cluster: ClusterState, name: str, count: int, assignments: list[tuple[int, ...]] | None, code: ErrorCode
 ) -> None:
     assert grow(cluster, name, count, assignments) is code
 
 
-def test_nobody_active_in_a_manual_assignment(cluster: ClusterState) -> None:
+def test_create_partitions_rejects_an_assignment_without_an_active_broker(cluster: ClusterState) -> None:
     cluster.set_broker(1, fenced=True)
     cluster.set_broker(2, in_controlled_shutdown=True)
 
@@ -107,14 +107,14 @@ def test_nobody_active_in_a_manual_assignment(cluster: ClusterState) -> None:
     assert cluster.partition("t", 2).isr == (3,)
 
 
-def test_too_few_brokers_for_the_topics_factor(cluster: ClusterState) -> None:
+def test_create_partitions_rejects_a_replication_factor_above_the_broker_count(cluster: ClusterState) -> None:
     for broker_id in (1, 2):
         cluster.set_broker(broker_id, in_controlled_shutdown=True)
 
     assert grow(cluster, "t", 3) is ErrorCode.invalid_replication_factor
 
 
-def test_a_topic_that_comes_twice(cluster: ClusterState) -> None:
+def test_create_partitions_rejects_a_duplicate_topic(cluster: ClusterState) -> None:
     request = CreatePartitionsRequest(topics=(_topic("t", 3), _topic("t", 4)), timeout_ms=1)
 
     results = cluster.run(create_partitions, request).results
@@ -123,7 +123,7 @@ def test_a_topic_that_comes_twice(cluster: ClusterState) -> None:
     assert cluster.topic("t").partition_count == 2
 
 
-def test_growing_needs_alter_on_the_topic(cluster: ClusterState) -> None:
+def test_create_partitions_requires_alter_on_the_topic(cluster: ClusterState) -> None:
     cluster.permits = permit_only()
     assert grow(cluster, "t", 3) is ErrorCode.topic_authorization_failed
     assert grow(cluster, "unknown", 3) is ErrorCode.topic_authorization_failed
@@ -132,14 +132,16 @@ def test_growing_needs_alter_on_the_topic(cluster: ClusterState) -> None:
     assert grow(cluster, "t", 3) is ErrorCode.none
 
 
-def test_validate_only(cluster: ClusterState) -> None:
+def test_create_partitions_with_validate_only_writes_nothing(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
     assert grow(cluster, "t", 3, validate_only=True) is ErrorCode.none
     assert cluster.next_offset == before
 
 
-def test_the_factor_is_that_after_a_reassignment_under_way(cluster: ClusterState) -> None:
+def test_create_partitions_uses_the_target_replication_factor_of_a_reassignment(
+    cluster: ClusterState,
+) -> None:
     # From (1, 2) to (3): for a while there are three replicas, and there will be one.
     change = PartitionChangeRecord(
         version=1,
@@ -156,7 +158,7 @@ def test_the_factor_is_that_after_a_reassignment_under_way(cluster: ClusterState
     assert len(cluster.partition("t", 2).replicas) == 1
 
 
-def test_too_many_at_once(cluster: ClusterState) -> None:
+def test_create_partitions_over_the_record_limit_is_rejected(cluster: ClusterState) -> None:
     request = CreatePartitionsRequest(topics=(_topic("t", 10_003),), timeout_ms=1)
 
     assert rejection_code(cluster, create_partitions, request) is ErrorCode.policy_violation

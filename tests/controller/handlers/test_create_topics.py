@@ -66,7 +66,7 @@ def code_of(cluster: ClusterState, wanted: CreatableTopic) -> ErrorCode:
 # --- names
 
 
-def test_a_name_that_comes_twice_is_refused_once(cluster: ClusterState) -> None:
+def test_create_topics_rejects_a_duplicate_name_with_one_result(cluster: ClusterState) -> None:
     results = create(cluster, topic("a"), topic("b"), topic("a"))
 
     assert [(r.name, r.error_code) for r in results] == [
@@ -76,21 +76,21 @@ def test_a_name_that_comes_twice_is_refused_once(cluster: ClusterState) -> None:
     assert cluster.image.topics.names() == ["b"]
 
 
-def test_the_metadata_log_is_not_a_topic(cluster: ClusterState) -> None:
+def test_create_topics_rejects_the_name_of_the_metadata_log(cluster: ClusterState) -> None:
     assert code_of(cluster, topic("__cluster_metadata")) is ErrorCode.invalid_request
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a" * 250, "a b", "ä", "a/b", "a\n"])
-def test_illegal_names(cluster: ClusterState, name: str) -> None:
+def test_create_topics_rejects_illegal_names(cluster: ClusterState, name: str) -> None:
     assert code_of(cluster, topic(name)) is ErrorCode.invalid_topic_exception
 
 
 @pytest.mark.parametrize("name", ["a" * 249, "A-z_0.9", "-", "_", "..."])
-def test_legal_names(cluster: ClusterState, name: str) -> None:
+def test_create_topics_accepts_legal_names(cluster: ClusterState, name: str) -> None:
     assert code_of(cluster, topic(name)) is ErrorCode.none
 
 
-def test_a_topic_that_exists(cluster: ClusterState) -> None:
+def test_create_topics_rejects_an_existing_topic(cluster: ClusterState) -> None:
     cluster.add_topic("a_b", (1,))
 
     assert code_of(cluster, topic("a_b")) is ErrorCode.topic_already_exists
@@ -108,7 +108,7 @@ def test_names_that_differ_only_in_dots_and_underscores_collide(cluster: Cluster
     assert code_of(cluster, topic("a-b_c")) is ErrorCode.none
 
 
-def test_names_collide_within_a_request_too(cluster: ClusterState) -> None:
+def test_names_collide_within_one_request(cluster: ClusterState) -> None:
     results = create(cluster, topic("x.y"), topic("x_y"))
 
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_topic_exception]
@@ -117,7 +117,7 @@ def test_names_collide_within_a_request_too(cluster: ClusterState) -> None:
 # --- rights
 
 
-def test_creation_needs_create_on_the_cluster_or_on_the_topic(cluster: ClusterState) -> None:
+def test_create_topics_requires_create_on_the_cluster_or_the_topic(cluster: ClusterState) -> None:
     cluster.permits = permit_only((Operation.CREATE, Resource.TOPIC, "mine"))
 
     results = create(cluster, topic("mine"), topic("yours"))
@@ -128,7 +128,7 @@ def test_creation_needs_create_on_the_cluster_or_on_the_topic(cluster: ClusterSt
     assert results[0].num_partitions == -1
 
 
-def test_rights_are_judged_before_names(cluster: ClusterState) -> None:
+def test_authorization_is_checked_before_the_topic_name(cluster: ClusterState) -> None:
     cluster.permits = permit_only()
     cluster.add_topic("secret", (1,))
 
@@ -136,7 +136,7 @@ def test_rights_are_judged_before_names(cluster: ClusterState) -> None:
     assert code_of(cluster, topic("not legal")) is ErrorCode.topic_authorization_failed
 
 
-def test_create_on_the_cluster_is_enough(cluster: ClusterState) -> None:
+def test_create_on_the_cluster_permits_any_topic(cluster: ClusterState) -> None:
     cluster.permits = permit_only((Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME))
 
     assert code_of(cluster, topic("any")) is ErrorCode.none
@@ -155,11 +155,11 @@ def test_create_on_the_cluster_is_enough(cluster: ClusterState) -> None:
         {"min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"},
     ],
 )
-def test_bad_configs(cluster: ClusterState, configs: dict[str, str | None]) -> None:
+def test_create_topics_rejects_invalid_configs(cluster: ClusterState, configs: dict[str, str | None]) -> None:
     assert code_of(cluster, topic(configs=configs)) is ErrorCode.invalid_config
 
 
-def test_a_check_between_configs_looks_at_what_the_topic_inherits() -> None:
+def test_topic_configs_are_validated_together_with_inherited_values() -> None:
     cluster = ClusterState(config=config(static={"log.cleaner.max.compaction.lag.ms": "10"}))
     cluster.add_broker(1)
 
@@ -167,7 +167,7 @@ def test_a_check_between_configs_looks_at_what_the_topic_inherits() -> None:
     assert code_of(cluster, topic(configs={"min.compaction.lag.ms": "10"})) is ErrorCode.none
 
 
-def test_existence_is_judged_before_configs(cluster: ClusterState) -> None:
+def test_existing_topic_is_reported_before_invalid_configs(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1,))
 
     assert code_of(cluster, topic(configs={"nonsense": "1"})) is ErrorCode.topic_already_exists
@@ -193,7 +193,7 @@ def test_configs_are_written_between_topic_and_partitions(cluster: ClusterState)
     assert dict(cluster.image.configs.of(ResourceType.TOPIC, "t")) == {"retention.ms": "5", "flush.ms": "7"}
 
 
-def test_the_answer_lists_every_effective_config() -> None:
+def test_create_topics_response_lists_every_effective_config() -> None:
     cluster = ClusterState(config=config(static={"log.retention.hours": "2"}))
     cluster.add_broker(1)
 
@@ -209,7 +209,7 @@ def test_the_answer_lists_every_effective_config() -> None:
     assert not any(entry.read_only or entry.is_sensitive for entry in result.configs)
 
 
-def test_versions_below_5_answer_no_details(cluster: ClusterState) -> None:
+def test_create_topics_response_below_version_5_has_no_configs_or_counts(cluster: ClusterState) -> None:
     cluster.api_version = 4
 
     result = create(cluster, topic())[0]
@@ -221,46 +221,46 @@ def test_versions_below_5_answer_no_details(cluster: ClusterState) -> None:
 
 
 @pytest.mark.parametrize("factor", [0, -2])
-def test_impossible_replication_factors(cluster: ClusterState, factor: int) -> None:
+def test_create_topics_rejects_an_invalid_replication_factor(cluster: ClusterState, factor: int) -> None:
     wanted = topic(replication_factor=factor)
 
     assert code_of(cluster, wanted) is ErrorCode.invalid_replication_factor
 
 
 @pytest.mark.parametrize("partitions", [0, -2])
-def test_impossible_partition_counts(cluster: ClusterState, partitions: int) -> None:
+def test_create_topics_rejects_an_invalid_partition_count(cluster: ClusterState, partitions: int) -> None:
     assert code_of(cluster, topic(num_partitions=partitions)) is ErrorCode.invalid_partitions
 
 
-def test_the_factor_is_judged_before_the_count(cluster: ClusterState) -> None:
+def test_replication_factor_is_checked_before_the_partition_count(cluster: ClusterState) -> None:
     wanted = topic(num_partitions=0, replication_factor=0)
 
     assert code_of(cluster, wanted) is ErrorCode.invalid_replication_factor
 
 
-def test_more_replicas_than_brokers(cluster: ClusterState) -> None:
+def test_create_topics_rejects_more_replicas_than_brokers(cluster: ClusterState) -> None:
     assert code_of(cluster, topic(replication_factor=4)) is ErrorCode.invalid_replication_factor
 
 
-def test_brokers_in_controlled_shutdown_do_not_count(cluster: ClusterState) -> None:
+def test_brokers_in_controlled_shutdown_get_no_new_replicas(cluster: ClusterState) -> None:
     cluster.set_broker(3, in_controlled_shutdown=True)
 
     assert code_of(cluster, topic("a", replication_factor=3)) is ErrorCode.invalid_replication_factor
     assert code_of(cluster, topic("b", replication_factor=2)) is ErrorCode.none
 
 
-def test_all_brokers_fenced(cluster: ClusterState) -> None:
+def test_create_topics_is_rejected_when_all_brokers_are_fenced(cluster: ClusterState) -> None:
     for broker_id in (1, 2, 3):
         cluster.set_broker(broker_id, fenced=True)
 
     assert code_of(cluster, topic()) is ErrorCode.invalid_replication_factor
 
 
-def test_no_brokers_at_all() -> None:
+def test_create_topics_is_rejected_without_brokers() -> None:
     assert code_of(ClusterState(), topic()) is ErrorCode.invalid_replication_factor
 
 
-def test_a_fenced_broker_counts_but_is_not_in_sync(cluster: ClusterState) -> None:
+def test_fenced_broker_gets_replicas_but_is_not_in_the_isr(cluster: ClusterState) -> None:
     cluster.set_broker(2, fenced=True)
 
     create(cluster, topic(num_partitions=6, replication_factor=3))
@@ -271,7 +271,7 @@ def test_a_fenced_broker_counts_but_is_not_in_sync(cluster: ClusterState) -> Non
         assert partition.leader == partition.isr[0] == partition.replicas[0]
 
 
-def test_brokers_without_data_step_back_for_those_with(cluster: ClusterState) -> None:
+def test_lightweight_brokers_get_no_replicas_beside_brokers_with_data(cluster: ClusterState) -> None:
     for broker_id in (4, 5, 6):
         cluster.add_broker(broker_id, lightweight=True)
 
@@ -281,7 +281,7 @@ def test_brokers_without_data_step_back_for_those_with(cluster: ClusterState) ->
     assert code_of(cluster, topic("c", manual=[(0, (1, 4))])) is ErrorCode.invalid_replica_assignment
 
 
-def test_brokers_without_data_are_enough_among_themselves() -> None:
+def test_lightweight_brokers_get_replicas_in_a_cluster_without_other_brokers() -> None:
     cluster = ClusterState()
     for broker_id in (4, 5):
         cluster.add_broker(broker_id, lightweight=True)
@@ -290,7 +290,7 @@ def test_brokers_without_data_are_enough_among_themselves() -> None:
     assert code_of(cluster, topic("b", manual=[(0, (5, 4))])) is ErrorCode.none
 
 
-def test_minus_one_asks_for_the_controllers_defaults() -> None:
+def test_minus_one_selects_the_default_partition_count_and_replication_factor() -> None:
     cluster = ClusterState(config=config(num_partitions=4, default_replication_factor=2))
     for broker_id in (1, 2):
         cluster.add_broker(broker_id)
@@ -301,7 +301,7 @@ def test_minus_one_asks_for_the_controllers_defaults() -> None:
     assert cluster.topic("t").partition_count == 4
 
 
-def test_a_new_partition_is_whole(cluster: ClusterState) -> None:
+def test_new_partition_has_a_full_isr_and_zero_epochs(cluster: ClusterState) -> None:
     result = create(cluster, topic(replication_factor=3))[0]
 
     partition = cluster.partition("t")
@@ -311,7 +311,7 @@ def test_a_new_partition_is_whole(cluster: ClusterState) -> None:
     assert partition.directories == tuple(directory(r) for r in partition.replicas)
 
 
-def test_the_directory_of_a_new_replica() -> None:
+def test_directory_of_a_new_replica_depends_on_the_brokers_directory_count() -> None:
     cluster = ClusterState()
     for broker_id, directories in ((1, 1), (2, 2), (3, 0)):
         cluster.add_broker(broker_id, directories=directories)
@@ -325,7 +325,9 @@ def test_the_directory_of_a_new_replica() -> None:
 
 
 @pytest.mark.parametrize("field", ["num_partitions", "replication_factor"])
-def test_a_manual_assignment_says_it_all(cluster: ClusterState, field: str) -> None:
+def test_create_topics_rejects_counts_together_with_a_manual_assignment(
+    cluster: ClusterState, field: str
+) -> None:
     fields: dict[str, Any] = {"manual": [(0, (1,))], field: 1}
     wanted = topic(**fields)
 
@@ -345,7 +347,9 @@ def test_a_manual_assignment_says_it_all(cluster: ClusterState, field: str) -> N
         [(0, (1, 2)), (1, (1,))],
     ],
 )
-def test_bad_manual_assignments(cluster: ClusterState, manual: list[tuple[int, tuple[int, ...]]]) -> None:
+def test_create_topics_rejects_invalid_manual_assignments(
+    cluster: ClusterState, manual: list[tuple[int, tuple[int, ...]]]
+) -> None:
     assert code_of(cluster, topic(manual=manual)) is ErrorCode.invalid_replica_assignment
 
 
@@ -358,7 +362,7 @@ def test_one_active_broker_is_enough_for_a_manual_assignment(cluster: ClusterSta
     assert cluster.partition("b").leader == 2
 
 
-def test_a_manual_assignment_may_come_in_any_order(cluster: ClusterState) -> None:
+def test_manual_assignment_may_list_partitions_in_any_order(cluster: ClusterState) -> None:
     result = create(cluster, topic(manual=[(1, (2, 3)), (0, (1, 2))]))[0]
 
     assert (result.num_partitions, result.replication_factor) == (2, 2)
@@ -369,7 +373,7 @@ def test_a_manual_assignment_may_come_in_any_order(cluster: ClusterState) -> Non
 # --- the request as a whole
 
 
-def test_validate_only_changes_nothing_and_answers_the_same(cluster: ClusterState) -> None:
+def test_create_topics_with_validate_only_returns_results_and_writes_nothing(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
     results = create(cluster, topic("a", num_partitions=3), topic("a b"), validate_only=True)
@@ -379,7 +383,7 @@ def test_validate_only_changes_nothing_and_answers_the_same(cluster: ClusterStat
     assert results[0].num_partitions == 3
 
 
-def test_a_topic_that_is_refused_does_not_keep_the_others_from_being_created(cluster: ClusterState) -> None:
+def test_rejected_topic_does_not_block_the_others(cluster: ClusterState) -> None:
     results = create(cluster, topic("a"), topic("no good"), topic("c", replication_factor=9), topic("d"))
 
     assert [r.name for r in results if r.error_code is ErrorCode.none] == ["a", "d"]
@@ -394,7 +398,7 @@ def test_a_topic_that_is_refused_does_not_keep_the_others_from_being_created(clu
         (topic("a", num_partitions=2**31 - 1),),
     ],
 )
-def test_too_many_records_refuse_the_whole_request(
+def test_create_topics_over_the_record_limit_is_rejected_as_a_whole(
     cluster: ClusterState, topics: tuple[CreatableTopic, ...]
 ) -> None:
     code = rejection_code(cluster, create_topics, CreateTopicsRequest(topics=topics))
@@ -402,11 +406,11 @@ def test_too_many_records_refuse_the_whole_request(
     assert code is ErrorCode.policy_violation
 
 
-def test_the_largest_request(cluster: ClusterState) -> None:
+def test_create_topics_at_the_record_limit_is_accepted(cluster: ClusterState) -> None:
     assert create(cluster, topic("a", num_partitions=9_999))[0].error_code is ErrorCode.none
 
 
-def test_ids_come_from_the_given_randomness() -> None:
+def test_topic_ids_are_reproducible_from_the_seed() -> None:
     clusters = [ClusterState(), ClusterState()]
     for cluster in clusters:
         cluster.add_broker(1)

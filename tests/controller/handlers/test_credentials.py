@@ -46,7 +46,7 @@ def cluster() -> ClusterState:
     return ClusterState()
 
 
-def test_what_is_kept_is_what_rfc_7677_computes(cluster: ClusterState) -> None:
+def test_stored_keys_match_the_example_of_rfc_7677(cluster: ClusterState) -> None:
     """Its example: user `user`, password `pencil`."""
     salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
     salted = hashlib.pbkdf2_hmac("sha256", b"pencil", salt, 4096)
@@ -86,33 +86,35 @@ def test_a_user_has_a_credential_for_each_mechanism(cluster: ClusterState) -> No
         (delete("a"), ErrorCode.resource_not_found),
     ],
 )
-def test_what_is_refused(cluster: ClusterState, change: Any, code: ErrorCode) -> None:
+def test_invalid_credential_changes_are_rejected_without_a_record(
+    cluster: ClusterState, change: Any, code: ErrorCode
+) -> None:
     before = cluster.next_offset
 
     assert alter(cluster, change) == {change.name: code}
     assert cluster.next_offset == before
 
 
-def test_a_user_twice_is_refused_and_other_users_are_not(cluster: ClusterState) -> None:
+def test_duplicate_user_is_rejected_and_other_users_are_changed(cluster: ClusterState) -> None:
     codes = alter(cluster, upsert("a"), upsert("a"), upsert("a"), upsert("b"))
 
     assert codes == {"a": ErrorCode.duplicate_resource, "b": ErrorCode.none}
     assert cluster.image.credentials.users() == ["b"]
 
 
-def test_a_user_twice_is_refused_whatever_the_mechanism(cluster: ClusterState) -> None:
+def test_duplicate_user_is_rejected_even_with_different_mechanisms(cluster: ClusterState) -> None:
     """As kafka-configs asks, when it is given both; Kafka's controllers refuse it too."""
     assert alter(cluster, upsert("a"), upsert("a", SCRAM_SHA_512)) == {"a": ErrorCode.duplicate_resource}
     assert cluster.image.credentials.users() == []
 
 
-def test_what_is_wrong_with_the_first_change_is_reported_rather_than_that_there_is_a_second(
+def test_error_of_the_first_change_is_reported_before_the_duplicate(
     cluster: ClusterState,
 ) -> None:
     assert alter(cluster, delete("a"), upsert("a")) == {"a": ErrorCode.resource_not_found}
 
 
-def test_the_bounds_of_the_iterations_are_allowed(cluster: ClusterState) -> None:
+def test_minimum_and_maximum_iterations_are_accepted(cluster: ClusterState) -> None:
     assert alter(cluster, upsert("a", iterations=4096), upsert("b", iterations=16384)) == {
         "a": ErrorCode.none,
         "b": ErrorCode.none,

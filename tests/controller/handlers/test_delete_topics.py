@@ -37,7 +37,7 @@ def by_id(topic_id: uuid.UUID) -> DeleteTopicState:
     return DeleteTopicState(topic_id=topic_id)
 
 
-def test_by_name_and_by_id(cluster: ClusterState) -> None:
+def test_delete_topics_deletes_by_name_and_by_id(cluster: ClusterState) -> None:
     ids = {name: cluster.topic(name).id for name in "ab"}
 
     results = delete(cluster, by_name("a"), by_id(ids["b"]))
@@ -49,7 +49,7 @@ def test_by_name_and_by_id(cluster: ClusterState) -> None:
     assert cluster.image.topics.topic_count == 0
 
 
-def test_configs_go_with_the_topic(cluster: ClusterState) -> None:
+def test_delete_topics_removes_the_topics_configs(cluster: ClusterState) -> None:
     record = ConfigRecord(resource_type=2, resource_name="a", name="retention.ms", value="1")
     cluster.replay([record])
 
@@ -62,7 +62,7 @@ def test_configs_go_with_the_topic(cluster: ClusterState) -> None:
     ("version", "code"),
     [(2, ErrorCode.invalid_request), (3, ErrorCode.topic_deletion_disabled)],
 )
-def test_a_cluster_that_forbids_deletion(version: int, code: ErrorCode) -> None:
+def test_delete_topics_is_rejected_when_deletion_is_disabled(version: int, code: ErrorCode) -> None:
     cluster = ClusterState(config=config(delete_topic_enable=False), api_version=version)
 
     assert (
@@ -82,7 +82,7 @@ def test_a_cluster_that_forbids_deletion(version: int, code: ErrorCode) -> None:
         ([by_name("c")], [ErrorCode.unknown_topic_or_partition]),
     ],
 )
-def test_what_is_refused(
+def test_delete_topics_rejects_invalid_duplicate_and_unknown_topics(
     cluster: ClusterState, states: list[DeleteTopicState], codes: list[ErrorCode]
 ) -> None:
     before = cluster.next_offset
@@ -101,7 +101,7 @@ def test_one_topic_by_name_and_by_id_is_deleted_once(cluster: ClusterState) -> N
     assert cluster.image.topics.names() == ["b"]
 
 
-def test_existence_is_hidden_from_those_who_may_not_see_it(cluster: ClusterState) -> None:
+def test_delete_topics_hides_existence_from_an_unauthorized_client(cluster: ClusterState) -> None:
     cluster.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "b"))
 
     results = delete(cluster, by_name("a"), by_name("nowhere"), by_name("b"), by_id(cluster.topic("a").id))
@@ -109,7 +109,7 @@ def test_existence_is_hidden_from_those_who_may_not_see_it(cluster: ClusterState
     assert [r.error_code for r in results] == [ErrorCode.topic_authorization_failed] * 4
 
 
-def test_who_may_see_learns_that_there_is_nothing(cluster: ClusterState) -> None:
+def test_delete_topics_reports_an_unknown_topic_to_a_client_with_describe(cluster: ClusterState) -> None:
     cluster.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "c"))
 
     assert delete(cluster, by_name("c"))[0].error_code is ErrorCode.unknown_topic_or_partition
@@ -122,7 +122,7 @@ def test_who_may_see_learns_that_there_is_nothing(cluster: ClusterState) -> None
         [(Operation.DELETE, Resource.TOPIC, "a"), (Operation.DESCRIBE, Resource.TOPIC, "a")],
     ],
 )
-def test_delete_on_the_cluster_or_on_the_topic(
+def test_delete_on_the_cluster_or_the_topic_permits_deletion(
     cluster: ClusterState, right: list[tuple[Operation, Resource, str]]
 ) -> None:
     cluster.permits = permit_only(*right)
@@ -130,7 +130,7 @@ def test_delete_on_the_cluster_or_on_the_topic(
     assert delete(cluster, by_name("a"))[0].error_code is ErrorCode.none
 
 
-def test_who_may_delete_and_not_see_deletes_by_id_alone(cluster: ClusterState) -> None:
+def test_client_with_delete_but_not_describe_can_delete_only_by_id(cluster: ClusterState) -> None:
     """DENY of DESCRIBE hides the topic from whoever names it; an id is nothing to hide."""
     cluster.permits = permit_only((Operation.DELETE, Resource.TOPIC, "a"))
 
@@ -139,7 +139,7 @@ def test_who_may_delete_and_not_see_deletes_by_id_alone(cluster: ClusterState) -
     assert delete(cluster, by_id(cluster.topic("a").id))[0].error_code is ErrorCode.none
 
 
-def test_too_many_at_once() -> None:
+def test_delete_topics_over_the_record_limit_is_rejected() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=1))
     cluster.add_topic("a", (1,))
     cluster.add_topic("b", (1,))

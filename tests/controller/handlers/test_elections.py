@@ -46,7 +46,7 @@ def elect(cluster: ClusterState, type_: int, *wanted: tuple[str, tuple[int, ...]
     }
 
 
-def test_the_preferred_replica_takes_over(cluster: ClusterState) -> None:
+def test_preferred_election_makes_the_first_replica_leader(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2), leader=2)
 
     assert elect(cluster, PREFERRED, ("t", (0,))) == {"t-0": ErrorCode.none}
@@ -54,14 +54,14 @@ def test_the_preferred_replica_takes_over(cluster: ClusterState) -> None:
     assert cluster.partition("t").leader_epoch == 1
 
 
-def test_what_is_not_needed(cluster: ClusterState) -> None:
+def test_elect_leaders_returns_election_not_needed_for_a_preferred_leader(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
 
     assert elect(cluster, PREFERRED, ("t", (0,))) == {"t-0": ErrorCode.election_not_needed}
     assert elect(cluster, UNCLEAN, ("t", (0,))) == {"t-0": ErrorCode.election_not_needed}
 
 
-def test_what_does_not_exist(cluster: ClusterState) -> None:
+def test_elect_leaders_rejects_unknown_partitions(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
 
     assert elect(cluster, PREFERRED, ("t", (1,)), ("u", (0,))) == {
@@ -71,7 +71,9 @@ def test_what_does_not_exist(cluster: ClusterState) -> None:
 
 
 @pytest.mark.parametrize("state", [{"isr": (2,)}, {}], ids=["not in sync", "fenced"])
-def test_a_preferred_replica_that_cannot_lead(cluster: ClusterState, state: dict[str, Any]) -> None:
+def test_preferred_election_fails_for_a_fenced_or_out_of_sync_replica(
+    cluster: ClusterState, state: dict[str, Any]
+) -> None:
     cluster.add_topic("t", (1, 2), leader=2, **state)
     if not state:
         cluster.set_broker(1, fenced=True)
@@ -81,7 +83,7 @@ def test_a_preferred_replica_that_cannot_lead(cluster: ClusterState, state: dict
     assert cluster.next_offset == before
 
 
-def test_a_preferred_election_elects_nobody_else(cluster: ClusterState) -> None:
+def test_preferred_election_elects_no_other_replica(cluster: ClusterState) -> None:
     # The present leader is gone as well; that is for another kind of election.
     cluster.add_topic("t", (1, 2, 3), leader=2, isr=(2, 3))
     cluster.set_broker(2, fenced=True)
@@ -89,7 +91,7 @@ def test_a_preferred_election_elects_nobody_else(cluster: ClusterState) -> None:
     assert elect(cluster, PREFERRED, ("t", (0,))) == {"t-0": ErrorCode.preferred_leader_not_available}
 
 
-def test_unclean_ignores_the_topics_config(cluster: ClusterState) -> None:
+def test_requested_unclean_election_ignores_the_topics_config(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2), isr=(1,), leader=NO_LEADER)
     cluster.set_broker(1, fenced=True)
 
@@ -99,14 +101,14 @@ def test_unclean_ignores_the_topics_config(cluster: ClusterState) -> None:
     assert (partition.leader, partition.isr, partition.leader_recovery_state) == (2, (2,), RECOVERING)
 
 
-def test_unclean_without_an_active_replica(cluster: ClusterState) -> None:
+def test_unclean_election_fails_without_an_active_replica(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1,), leader=NO_LEADER)
     cluster.set_broker(1, fenced=True)
 
     assert elect(cluster, UNCLEAN, ("t", (0,))) == {"t-0": ErrorCode.eligible_leaders_not_available}
 
 
-def test_every_partition(cluster: ClusterState) -> None:
+def test_election_of_all_partitions_reports_only_those_that_needed_one(cluster: ClusterState) -> None:
     cluster.add_topic("good", (1, 2))
     cluster.add_topic("moved", (1, 2), (2, 1), leader=1)
     cluster.add_topic("stuck", (3, 1), leader=1, isr=(1,))
@@ -117,7 +119,7 @@ def test_every_partition(cluster: ClusterState) -> None:
     }
 
 
-def test_a_partition_that_comes_twice_is_elected_once(cluster: ClusterState) -> None:
+def test_duplicate_partition_is_elected_once(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2), leader=2)
 
     elect(cluster, PREFERRED, ("t", (0, 0)), ("t", (0,)))
@@ -125,21 +127,23 @@ def test_a_partition_that_comes_twice_is_elected_once(cluster: ClusterState) -> 
     assert cluster.partition("t").partition_epoch == 1
 
 
-def test_an_unknown_type(cluster: ClusterState) -> None:
+def test_elect_leaders_rejects_an_unknown_election_type(cluster: ClusterState) -> None:
     assert (
         rejection_code(cluster, elect_leaders, ElectLeadersRequest(election_type=2))
         is ErrorCode.invalid_request
     )
 
 
-def test_too_many_partitions_to_look_at_all(cluster: ClusterState, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_election_of_all_partitions_is_rejected_above_the_partition_limit(
+    cluster: ClusterState, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(elections, "MAX_PARTITIONS_ELECTED_AT_ONCE", 2)
     cluster.add_topic("t", (1,), (1,), (1,))
 
     assert rejection_code(cluster, elect_leaders, ElectLeadersRequest()) is ErrorCode.policy_violation
 
 
-def test_too_many_elections() -> None:
+def test_elect_leaders_over_the_record_limit_is_rejected() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=1))
     cluster.add_broker(1)
     cluster.add_broker(2)
@@ -164,7 +168,7 @@ def test_imbalanced_partitions_are_found_and_balanced(cluster: ClusterState) -> 
     assert cluster.partition("moved").leader == 1
 
 
-def test_a_candidate_is_judged_again_when_its_turn_comes(cluster: ClusterState) -> None:
+def test_periodic_elections_check_candidates_again_on_the_latest_image(cluster: ClusterState) -> None:
     topic = cluster.add_topic("t", (1, 2), leader=2)
     gone = cluster.add_topic("gone", (1, 2))
     found = [(topic.id, 0), (topic.id, 5), (gone.id, 0)]
@@ -177,7 +181,9 @@ def test_a_candidate_is_judged_again_when_its_turn_comes(cluster: ClusterState) 
     assert cluster.next_offset == before
 
 
-def test_leaderless_partitions_are_elected_as_far_as_the_topic_allows(cluster: ClusterState) -> None:
+def test_leaderless_partitions_are_elected_uncleanly_only_if_the_topic_allows_it(
+    cluster: ClusterState,
+) -> None:
     cluster.add_topic("clean", (1, 2), leader=NO_LEADER, isr=(2,))
     cluster.add_topic("unclean", (1, 2), leader=NO_LEADER, isr=(1,))
     cluster.add_topic("stuck", (1, 2), leader=NO_LEADER, isr=(1,))
@@ -197,7 +203,7 @@ def test_leaderless_partitions_are_elected_as_far_as_the_topic_allows(cluster: C
 
 
 @pytest.mark.parametrize("where", ["topic", "node", "cluster", "file"])
-def test_where_unclean_elections_are_allowed(where: str) -> None:
+def test_unclean_elections_can_be_enabled_at_each_config_level(where: str) -> None:
     key = "unclean.leader.election.enable"
     cluster = ClusterState(config=config(static={key: "true"} if where == "file" else {}))
     topic = cluster.add_topic("t", (1, 2), leader=NO_LEADER, isr=(1,))
@@ -214,7 +220,9 @@ def test_where_unclean_elections_are_allowed(where: str) -> None:
     assert topic.partition_count == 1
 
 
-def test_a_walk_comes_in_slices(cluster: ClusterState, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_imbalanced_partitions_are_returned_in_slices(
+    cluster: ClusterState, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 3)
     cluster.add_topic("a", *[(1, 2)] * 4)
     cluster.add_topic("b", *[(1, 2)] * 4, leader=2)

@@ -132,7 +132,7 @@ def in_sync(cluster: ClusterState, *members: int) -> ErrorCode:
 # --- the ISR shrinks, and grows again
 
 
-def test_nobody_is_eligible_while_enough_are_in_sync() -> None:
+def test_elr_is_empty_while_the_isr_has_min_isr_replicas() -> None:
     cluster = cluster_with(2)
 
     fence(cluster, 3)
@@ -140,21 +140,21 @@ def test_nobody_is_eligible_while_enough_are_in_sync() -> None:
     assert state(cluster) == (1, (1, 2), (), ())
 
 
-def test_who_makes_the_isr_too_small_is_eligible() -> None:
+def test_replica_that_takes_the_isr_below_min_isr_becomes_eligible() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2)
 
     assert state(cluster) == (1, (1,), (2,), ())
 
 
-def test_the_isr_may_be_empty_and_the_last_leader_is_known() -> None:
+def test_fencing_every_replica_empties_the_isr_and_records_the_last_leader() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
 
     assert state(cluster) == (NO_LEADER, (), (1, 2), (1,))
 
 
-def test_who_was_neither_in_sync_nor_eligible_does_not_lead() -> None:
+def test_replica_outside_isr_and_elr_is_not_elected() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
 
@@ -163,7 +163,7 @@ def test_who_was_neither_in_sync_nor_eligible_does_not_lead() -> None:
     assert state(cluster) == (NO_LEADER, (), (1, 2), (1,))
 
 
-def test_an_eligible_replica_leads_alone_and_without_loss() -> None:
+def test_eligible_replica_is_elected_cleanly_and_forms_the_isr() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
 
@@ -199,7 +199,7 @@ def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
     assert record.isr is UNCHANGED
 
 
-def test_nobody_is_eligible_any_more_once_enough_are_in_sync() -> None:
+def test_elr_is_cleared_when_the_isr_reaches_min_isr() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
     unfence(cluster, 2, 1)
@@ -210,7 +210,7 @@ def test_nobody_is_eligible_any_more_once_enough_are_in_sync() -> None:
     assert state(cluster) == (2, (2, 1), (), ())
 
 
-def test_an_isr_that_grows_but_is_too_small_keeps_who_is_eligible() -> None:
+def test_elr_is_kept_while_a_growing_isr_is_below_min_isr() -> None:
     cluster = cluster_with(3)
     fence(cluster, 3, 2, 1)
     unfence(cluster, 2, 3)
@@ -221,7 +221,7 @@ def test_an_isr_that_grows_but_is_too_small_keeps_who_is_eligible() -> None:
     assert state(cluster) == (2, (2, 3), (1,), ())
 
 
-def test_a_write_needs_no_more_replicas_than_there_are() -> None:
+def test_min_isr_is_capped_at_the_replication_factor() -> None:
     cluster = cluster_with(3, (1, 2))
 
     fence(cluster, 2)
@@ -231,7 +231,7 @@ def test_a_write_needs_no_more_replicas_than_there_are() -> None:
     assert state(cluster) == (1, (1, 2), (), ())
 
 
-def test_without_the_feature_the_last_member_stays_in_the_isr() -> None:
+def test_last_member_stays_in_the_isr_when_elr_is_disabled() -> None:
     cluster = cluster_with(2)
     cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=0)])
 
@@ -240,7 +240,7 @@ def test_without_the_feature_the_last_member_stays_in_the_isr() -> None:
     assert state(cluster) == (NO_LEADER, (1,), (), ())
 
 
-def test_when_the_feature_ends_a_partition_that_needs_its_eligible_replicas_keeps_them() -> None:
+def test_disabling_elr_keeps_the_eligible_replicas_of_a_leaderless_partition() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
     cluster.run(
@@ -263,7 +263,7 @@ def test_when_the_feature_ends_a_partition_that_needs_its_eligible_replicas_keep
 # --- nobody is eligible
 
 
-def test_the_last_leader_comes_back_uncleanly_when_nobody_is_left() -> None:
+def test_last_known_leader_is_elected_uncleanly_when_the_elr_is_empty() -> None:
     cluster = cluster_with(1)
     fence(cluster, 3, 2, 1)
     assert state(cluster) == (NO_LEADER, (), (1,), (1,))
@@ -278,7 +278,7 @@ def test_the_last_leader_comes_back_uncleanly_when_nobody_is_left() -> None:
     assert cluster.partition("t").leader_recovery_state == RECOVERING
 
 
-def test_where_unclean_elections_are_allowed_anybody_leads() -> None:
+def test_unclean_election_elects_a_replica_outside_an_empty_elr() -> None:
     cluster = cluster_with(1)
     cluster.replay([
         ConfigRecord(resource_type=2, resource_name="t", name="unclean.leader.election.enable", value="true")
@@ -292,7 +292,7 @@ def test_where_unclean_elections_are_allowed_anybody_leads() -> None:
     assert cluster.partition("t").leader_recovery_state == RECOVERING
 
 
-def test_an_unclean_election_on_demand_takes_an_eligible_replica_first() -> None:
+def test_requested_unclean_election_prefers_an_eligible_replica() -> None:
     cluster = cluster_with(2, (3, 2, 1))
     fence(cluster, 3, 2, 1)
     assert state(cluster) == (NO_LEADER, (), (1, 2), (1,))
@@ -306,7 +306,7 @@ def test_an_unclean_election_on_demand_takes_an_eligible_replica_first() -> None
     assert cluster.partition("t").leader_recovery_state == RECOVERED
 
 
-def test_a_preferred_replica_leads_out_of_the_eligible_ones() -> None:
+def test_preferred_election_elects_an_eligible_preferred_replica() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
     cluster.set_broker(1, fenced=False)
@@ -345,7 +345,7 @@ def test_a_broker_that_stopped_uncleanly_is_neither_in_sync_nor_eligible() -> No
     assert [state(cluster, i)[1:3] for i in range(3)] == [((1,), ()), ((1,), ()), ((1,), (3,))]
 
 
-def test_a_leader_that_stopped_uncleanly_and_was_not_fenced_yet_loses_everything() -> None:
+def test_unfenced_leader_that_restarts_uncleanly_leaves_isr_and_elr() -> None:
     cluster = cluster_with(2, (1, 2))
     cluster.sessions.clear()
 
@@ -354,7 +354,7 @@ def test_a_leader_that_stopped_uncleanly_and_was_not_fenced_yet_loses_everything
     assert state(cluster) == (2, (2,), (), ())
 
 
-def test_of_a_broker_that_was_unregistered_nobody_knows_how_it_stopped() -> None:
+def test_unregistered_broker_that_returns_counts_as_stopped_uncleanly() -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2)
     cluster.replay(isr.unregister(cluster.context(), cluster.broker(2)).records)
@@ -365,7 +365,7 @@ def test_of_a_broker_that_was_unregistered_nobody_knows_how_it_stopped() -> None
     assert state(cluster) == (1, (1,), (), ())
 
 
-def test_a_broker_without_data_has_nothing_to_lose() -> None:
+def test_restarted_lightweight_broker_stays_eligible() -> None:
     cluster = cluster_with(2)
     for broker_id in (1, 2, 3):
         cluster.add_broker(broker_id, lightweight=True)
@@ -389,7 +389,9 @@ def test_a_broker_without_data_has_nothing_to_lose() -> None:
     assert state(cluster) == (2, (2,), (1,), ())
 
 
-def test_a_broker_is_registered_only_when_no_list_names_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uncleanly_stopped_broker_registers_only_after_leaving_every_isr_and_elr(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Afterwards nobody could tell that what is left of its former life is not to be trusted."""
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 2)
     cluster = cluster_with(2, (1, 2), (2, 1), (2, 3), (3, 2), (2,))
@@ -404,7 +406,7 @@ def test_a_broker_is_registered_only_when_no_list_names_it(monkeypatch: pytest.M
     assert not any(2 in {*state(cluster, i)[1], *state(cluster, i)[2]} for i in range(5))
 
 
-def test_a_broker_that_comes_back_without_one_of_its_directories_has_lost_something() -> None:
+def test_broker_that_returns_without_a_directory_leaves_the_elr() -> None:
     cluster = cluster_with(2)
     cluster.add_broker(2, directories=2)
     fence(cluster, 3, 2)
@@ -432,7 +434,7 @@ def test_a_replica_whose_directory_went_offline_is_not_eligible() -> None:
 # --- reassignments
 
 
-def test_who_is_taken_out_of_the_assignment_is_not_eligible() -> None:
+def test_replica_removed_by_a_reassignment_leaves_the_elr() -> None:
     cluster = cluster_with(3)
     fence(cluster, 3, 2)
     assert state(cluster) == (1, (1,), (2, 3), ())
@@ -461,7 +463,7 @@ def setting(type_: int, name: str, value: str | None) -> IncrementalAlterConfigs
 @pytest.mark.parametrize(
     ("type_", "name", "forgotten"), [(ResourceType.TOPIC, "t", "t"), (ResourceType.BROKER, "", "")]
 )
-def test_another_number_of_replicas_forgets_who_was_eligible(type_: int, name: str, forgotten: str) -> None:
+def test_changing_min_isr_clears_the_elr(type_: int, name: str, forgotten: str) -> None:
     cluster = cluster_with(2)
     fence(cluster, 3, 2, 1)
 
@@ -475,7 +477,7 @@ def test_another_number_of_replicas_forgets_who_was_eligible(type_: int, name: s
     assert state(cluster) == (NO_LEADER, (), (), ())
 
 
-def test_the_older_call_forgets_too() -> None:
+def test_deleting_min_isr_by_legacy_alter_configs_clears_the_elr() -> None:
     cluster = cluster_with(2)
     resource = AlterConfigsResource(
         resource_type=ResourceType.TOPIC,
@@ -488,7 +490,7 @@ def test_the_older_call_forgets_too() -> None:
     assert ClearElrRecord(topic_name="t") in records, "min.insync.replicas was not named, so it is deleted"
 
 
-def test_other_configs_forget_nothing() -> None:
+def test_changing_other_configs_keeps_the_elr() -> None:
     cluster = cluster_with(2)
     change = IncrementalAlterableConfig(name="retention.ms", config_operation=0, value="1")
     resource = IncrementalAlterConfigsResource(
@@ -502,7 +504,7 @@ def test_other_configs_forget_nothing() -> None:
     assert [type(record) for record in records] == [ConfigRecord]
 
 
-def test_the_cluster_has_one_number() -> None:
+def test_elr_forbids_a_per_broker_min_isr_and_deleting_the_cluster_default() -> None:
     cluster = cluster_with(2)
     cluster.replay([ConfigRecord(resource_type=4, resource_name="", name=MIN_ISR, value="1")])
 
@@ -525,7 +527,7 @@ def enabling(validate_only: bool = False) -> UpdateFeaturesRequest:
     return UpdateFeaturesRequest(feature_updates=(update,), validate_only=validate_only)
 
 
-def test_when_it_begins_the_cluster_gets_its_number_and_brokers_lose_theirs() -> None:
+def test_enabling_elr_sets_the_cluster_min_isr_and_removes_those_of_brokers() -> None:
     cluster = ClusterState(config=config(static={MIN_ISR: "2"}))
     cluster.replay([FeatureLevelRecord(name=METADATA_VERSION, feature_level=23)])
     cluster.add_broker(1, features={ELR_VERSION: (0, 1)})
@@ -539,7 +541,7 @@ def test_when_it_begins_the_cluster_gets_its_number_and_brokers_lose_theirs() ->
     assert cluster.decide(update_features, enabling(validate_only=True)).records == ()
 
 
-def test_a_number_that_the_cluster_has_already_stays() -> None:
+def test_enabling_elr_keeps_an_existing_cluster_min_isr() -> None:
     cluster = ClusterState()
     cluster.replay([
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=23),
@@ -551,7 +553,7 @@ def test_a_number_that_the_cluster_has_already_stays() -> None:
     ]
 
 
-def test_it_needs_its_metadata_version() -> None:
+def test_enabling_elr_requires_metadata_version_23() -> None:
     cluster = ClusterState()
     cluster.replay([FeatureLevelRecord(name=METADATA_VERSION, feature_level=22)])
 
@@ -561,7 +563,7 @@ def test_it_needs_its_metadata_version() -> None:
     assert "depends on metadata.version 23 (4.0-IV1)" in answer.error_message
 
 
-def test_a_cluster_that_is_formatted_with_it_has_its_number_from_the_first_moment() -> None:
+def test_cluster_formatted_with_elr_gets_a_min_isr_in_its_first_records() -> None:
     cluster = ClusterState()
     empty = cluster.context(image=MetadataImage.EMPTY)
     first: list[AnyDataRecord] = [*format_records(25, {ELR_VERSION: 1})]

@@ -98,19 +98,19 @@ def cluster() -> ClusterState:
 # --- up
 
 
-def test_an_upgrade(cluster: ClusterState) -> None:
+def test_upgrade_writes_a_feature_level_record(cluster: ClusterState) -> None:
     assert decide(cluster, updating(METADATA_VERSION, 25)) == [
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=25)
     ]
 
 
-def test_what_follows_is_written_in_the_versions_of_the_new_level(cluster: ClusterState) -> None:
+def test_upgrade_changes_the_metadata_version_of_later_requests(cluster: ClusterState) -> None:
     cluster.run(update_features, request(updating(METADATA_VERSION, 25)))
 
     assert cluster.context().metadata_version == 25
 
 
-def test_a_level_that_is_final_already_needs_no_record(cluster: ClusterState) -> None:
+def test_update_to_the_current_level_writes_no_record(cluster: ClusterState) -> None:
     assert decide(cluster, updating(METADATA_VERSION, 21)) == []
     assert decide(cluster, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == []
     assert decide(cluster) == []
@@ -127,7 +127,7 @@ def test_validate_only_checks_everything_and_writes_nothing(cluster: ClusterStat
 @pytest.mark.parametrize(
     ("api_version", "named"), [(0, [METADATA_VERSION]), (1, [METADATA_VERSION]), (2, [])]
 )
-def test_results_feature_by_feature_are_of_old_versions(
+def test_only_old_api_versions_have_a_result_for_each_feature(
     cluster: ClusterState, api_version: int, named: list[str]
 ) -> None:
     result = update_features(
@@ -141,7 +141,7 @@ def test_results_feature_by_feature_are_of_old_versions(
 # --- down
 
 
-def test_a_downgrade_that_loses_nothing(cluster: ClusterState) -> None:
+def test_lossless_downgrade_is_accepted_with_a_downgrade_type(cluster: ClusterState) -> None:
     cluster.run(update_features, request(updating(METADATA_VERSION, 22)))
 
     assert "without setting the upgrade type" in why_not(cluster, updating(METADATA_VERSION, 21))
@@ -152,7 +152,7 @@ def test_a_downgrade_that_loses_nothing(cluster: ClusterState) -> None:
 
 
 @pytest.mark.parametrize("target", [21, 22])
-def test_a_downgrade_that_could_lose_something(cluster: ClusterState, target: int) -> None:
+def test_lossy_downgrade_is_rejected_even_if_unsafe(cluster: ClusterState, target: int) -> None:
     cluster.run(update_features, request(updating(METADATA_VERSION, 25)))
 
     safe = why_not(cluster, updating(METADATA_VERSION, target, SAFE_DOWNGRADE))
@@ -167,11 +167,11 @@ def test_a_downgrade_that_could_lose_something(cluster: ClusterState, target: in
 
 
 @pytest.mark.parametrize("how", [0, 4, -1])
-def test_an_unknown_type_of_change(cluster: ClusterState, how: int) -> None:
+def test_update_features_rejects_an_unknown_upgrade_type(cluster: ClusterState, how: int) -> None:
     assert "does not support the given upgrade type" in why_not(cluster, updating(METADATA_VERSION, 22, how))
 
 
-def test_levels_that_cannot_be(cluster: ClusterState) -> None:
+def test_update_features_rejects_negative_and_unsupported_levels(cluster: ClusterState) -> None:
     assert "cannot be less than 0" in why_not(cluster, updating(METADATA_VERSION, -1))
     assert "Local controller 3000 only supports versions 21-33" in why_not(
         cluster, updating(METADATA_VERSION, 34)
@@ -183,21 +183,21 @@ def test_levels_that_cannot_be(cluster: ClusterState) -> None:
     assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 0, UNSAFE_DOWNGRADE))
 
 
-def test_down_to_a_newer_level(cluster: ClusterState) -> None:
+def test_downgrade_to_a_newer_level_is_rejected(cluster: ClusterState) -> None:
     assert "Can't downgrade to a newer version" in why_not(
         cluster, updating(METADATA_VERSION, 22, SAFE_DOWNGRADE)
     )
 
 
 @pytest.mark.parametrize("fenced", [False, True])
-def test_every_registered_broker_must_support_it(cluster: ClusterState, fenced: bool) -> None:
+def test_upgrade_requires_support_by_every_registered_broker(cluster: ClusterState, fenced: bool) -> None:
     cluster.add_broker(7, fenced=fenced, features={METADATA_VERSION: (1, 22)})
 
     assert "Broker 7 only supports versions 1-22" in why_not(cluster, updating(METADATA_VERSION, 23))
     assert decide(cluster, updating(METADATA_VERSION, 22)) != []
 
 
-def test_a_controller_that_blocks_the_level_of_unregistration_is_unregistered_below_it(
+def test_unregistering_an_old_controller_unblocks_an_upgrade_to_level_33(
     cluster: ClusterState,
 ) -> None:
     for broker_id in [*cluster.image.cluster.brokers]:
@@ -216,7 +216,7 @@ def test_a_controller_that_blocks_the_level_of_unregistration_is_unregistered_be
     assert "Controller 3001 only supports" in why_not(cluster, updating(METADATA_VERSION, 33))
 
 
-def test_every_registered_controller_must_support_it(cluster: ClusterState) -> None:
+def test_upgrade_requires_support_by_every_registered_controller(cluster: ClusterState) -> None:
     controller(cluster, 3001, highest=22)
     controller(cluster, OWN_NODE, highest=21)  # of a former life: what runs now is judged by itself
 
@@ -246,7 +246,7 @@ def test_the_levels_of_4_4_need_every_broker_and_controller(level: int) -> None:
     ]
 
 
-def test_dead_letters_of_share_groups_depend_on_no_metadata_version() -> None:
+def test_share_version_2_requires_no_metadata_version() -> None:
     """Kafka's `ShareVersion` 2 goes with 4.4 by default, and works at any level."""
     cluster = ClusterState()
     cluster.add_broker(1, features={SHARE_VERSION: (0, 1)})
@@ -258,7 +258,7 @@ def test_dead_letters_of_share_groups_depend_on_no_metadata_version() -> None:
     ]
 
 
-def test_a_voter_that_is_not_registered_may_be_anything(cluster: ClusterState) -> None:
+def test_unregistered_voter_blocks_an_upgrade(cluster: ClusterState) -> None:
     controller(cluster, 3001)
     quorum = voters(OWN_NODE, 3001, 3002)
 
@@ -271,13 +271,13 @@ def test_a_voter_that_is_not_registered_may_be_anything(cluster: ClusterState) -
 
 @pytest.mark.parametrize("name", ["nonsense", "", LIGHTWEIGHT])
 @pytest.mark.parametrize("level", [0, 1])
-def test_features_that_are_not_known(cluster: ClusterState, name: str, level: int) -> None:
+def test_update_features_rejects_unknown_features(cluster: ClusterState, name: str, level: int) -> None:
     cluster.add_broker(3, lightweight=True)
 
     assert "Local controller 3000 does not support this feature" in why_not(cluster, updating(name, level))
 
 
-def test_a_feature_that_a_log_brought_along_can_only_be_given_up(cluster: ClusterState) -> None:
+def test_finalized_feature_that_a_broker_lacks_can_only_be_disabled(cluster: ClusterState) -> None:
     cluster.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
 
     assert "does not support this feature" in why_not(cluster, updating("group.version", 1))
@@ -286,21 +286,21 @@ def test_a_feature_that_a_log_brought_along_can_only_be_given_up(cluster: Cluste
     ]
 
 
-def test_one_that_fails_stops_all(cluster: ClusterState) -> None:
+def test_one_invalid_update_rejects_the_whole_request(cluster: ClusterState) -> None:
     good, bad = updating(METADATA_VERSION, 22), updating("nonsense", 1)
 
     for pair in ((good, bad), (bad, good)):
         assert "for feature nonsense" in why_not(cluster, *pair)
 
 
-def test_a_feature_named_twice(cluster: ClusterState) -> None:
+def test_update_features_rejects_a_duplicate_feature(cluster: ClusterState) -> None:
     twice = request(updating(METADATA_VERSION, 22), updating(METADATA_VERSION, 23))
 
     result = update_features(cluster.context(), twice)
     assert (result.records, result.response.error_code) == ((), ErrorCode.invalid_request)
 
 
-def test_old_versions_are_reported_feature_by_feature(cluster: ClusterState) -> None:
+def test_old_api_versions_report_an_error_for_each_feature(cluster: ClusterState) -> None:
     asked = request(updating(METADATA_VERSION, 22), updating("nonsense", 1))
     result = update_features(cluster.context(api_version=1), asked)
 
@@ -322,7 +322,7 @@ def quorum_features(cluster: ClusterState) -> None:
         cluster.add_broker(broker_id, features={KRAFT_VERSION: (0, 1)})
 
 
-def test_kraft_version_is_the_quorums_and_stays(cluster: ClusterState) -> None:
+def test_kraft_version_cannot_be_changed(cluster: ClusterState) -> None:
     quorum_features(cluster)
     quorum = voters(OWN_NODE)
 
@@ -331,7 +331,7 @@ def test_kraft_version_is_the_quorums_and_stays(cluster: ClusterState) -> None:
     assert "The quorum is at 0" in why_not(cluster, updating(KRAFT_VERSION, 1))
 
 
-def test_features_of_brokers_need_no_metadata_version(cluster: ClusterState) -> None:
+def test_group_and_transaction_versions_require_no_metadata_version(cluster: ClusterState) -> None:
     """That new clusters have them from a level on is no dependency, in Kafka neither."""
     for broker_id in (1, 2):
         cluster.add_broker(broker_id, features={"group.version": (0, 1), "transaction.version": (0, 2)})

@@ -58,7 +58,7 @@ def rows_for(situation: tuple[Any, ...]) -> list[ControlState]:
 
 @pytest.mark.parametrize("now", [*ControlState])
 @pytest.mark.parametrize("flags", [*itertools.product((False, True), repeat=5)])
-def test_every_situation_is_in_the_table_once_and_as_the_table_says(
+def test_next_state_matches_the_transition_table_for_every_input(
     now: ControlState, flags: tuple[bool, ...]
 ) -> None:
     want_fence, want_shut_down, caught_up, leads, leave = flags
@@ -82,7 +82,7 @@ def never() -> bool:
     raise AssertionError("asked although it does not matter")
 
 
-def test_costly_questions_are_asked_only_where_they_matter() -> None:
+def test_ordinary_heartbeat_does_not_inspect_partitions() -> None:
     ordinary = Beat(
         want_fence=False, want_shut_down=False, caught_up=True, leads_something=never, may_leave=never
     )
@@ -132,11 +132,13 @@ def changes(cluster: ClusterState, since: int) -> list[type]:
 
 
 @pytest.mark.parametrize("change", [{"broker_epoch": 99}, {"broker_epoch": -1}])
-def test_an_old_registration(cluster: ClusterState, change: dict[str, int]) -> None:
+def test_heartbeat_with_a_stale_broker_epoch_is_rejected(
+    cluster: ClusterState, change: dict[str, int]
+) -> None:
     assert rejection_code(cluster, broker_heartbeat, beat(cluster, **change)) is ErrorCode.stale_broker_epoch
 
 
-def test_an_unknown_broker(cluster: ClusterState) -> None:
+def test_heartbeat_of_an_unknown_broker_is_rejected(cluster: ClusterState) -> None:
     request = BrokerHeartbeatRequest(broker_id=9, broker_epoch=1, current_metadata_offset=1)
 
     assert rejection_code(cluster, broker_heartbeat, request) is ErrorCode.stale_broker_epoch
@@ -151,7 +153,7 @@ def test_an_ordinary_heartbeat_writes_nothing(cluster: ClusterState) -> None:
     assert cluster.next_offset == before
 
 
-def test_from_fenced_to_running() -> None:
+def test_fenced_broker_is_unfenced_once_it_has_caught_up() -> None:
     cluster = ClusterState()
     epoch = cluster.add_broker(1, fenced=True).epoch
     cluster.add_topic("t", (1,), leader=NO_LEADER)
@@ -168,7 +170,7 @@ def test_from_fenced_to_running() -> None:
     assert cluster.partition("t").leader == 1
 
 
-def test_a_broker_asks_to_be_fenced(cluster: ClusterState) -> None:
+def test_want_fence_fences_the_broker_and_moves_its_leaderships(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
     assert send(cluster, want_fence=True) == (True, True, False)
@@ -177,7 +179,7 @@ def test_a_broker_asks_to_be_fenced(cluster: ClusterState) -> None:
     assert cluster.partition("t").leader == 2
 
 
-def test_controlled_shutdown(cluster: ClusterState) -> None:
+def test_controlled_shutdown_ends_when_other_brokers_have_seen_the_new_leaders(cluster: ClusterState) -> None:
     before = cluster.next_offset
     assert send(cluster, want_shut_down=True) == (True, False, False)
     assert changes(cluster, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
@@ -197,14 +199,14 @@ def test_controlled_shutdown(cluster: ClusterState) -> None:
     assert cluster.next_offset == before
 
 
-def test_controlled_shutdown_cannot_be_called_off(cluster: ClusterState) -> None:
+def test_controlled_shutdown_cannot_be_cancelled(cluster: ClusterState) -> None:
     send(cluster, want_shut_down=True)
 
     assert send(cluster, want_shut_down=False) == (True, False, False)
     assert cluster.broker(1).in_controlled_shutdown
 
 
-def test_who_leads_nothing_may_stop_at_once(cluster: ClusterState) -> None:
+def test_broker_that_leads_no_partition_may_stop_at_once(cluster: ClusterState) -> None:
     assert send(cluster, 2, want_shut_down=True) == (True, True, True)
     assert cluster.broker(2).fenced
     assert cluster.partition("t").isr == (1,)
@@ -219,7 +221,7 @@ def test_a_fenced_broker_may_stop_at_once() -> None:
     assert cluster.next_offset == before
 
 
-def test_a_broker_is_not_unfenced_before_its_partitions_are_settled() -> None:
+def test_broker_is_not_unfenced_while_its_partition_changes_are_pending() -> None:
     cluster = ClusterState()
     cluster.add_broker(1, fenced=True)
     cluster.sessions.partitions_pending(1)
@@ -231,7 +233,7 @@ def test_a_broker_is_not_unfenced_before_its_partitions_are_settled() -> None:
     assert assess(cluster.context(), beat(cluster)).writes
 
 
-def test_a_directory_goes_offline() -> None:
+def test_offline_directory_is_unregistered_and_its_leaderships_move() -> None:
     cluster = ClusterState()
     cluster.add_broker(1, directories=2)
     cluster.add_broker(2)
@@ -246,7 +248,7 @@ def test_a_directory_goes_offline() -> None:
     assert cluster.next_offset == before
 
 
-def test_a_broker_without_a_directory_is_fenced_and_stays_so(cluster: ClusterState) -> None:
+def test_broker_stays_fenced_while_all_its_directories_are_offline(cluster: ClusterState) -> None:
     gone = (directory(1),)
 
     assert send(cluster, offline_log_dirs=gone) == (True, True, False)
@@ -269,7 +271,7 @@ def test_a_broker_without_a_directory_is_fenced_and_stays_so(cluster: ClusterSta
         (lambda w: None, {"offline_log_dirs": (directory(5),)}, False),
     ],
 )
-def test_what_writes(
+def test_heartbeat_writes_records_only_for_a_change_of_state(
     cluster: ClusterState,
     prepare: Callable[[ClusterState], None],
     request_fields: dict[str, Any],
@@ -282,7 +284,7 @@ def test_what_writes(
     assert bool(cluster.decide(broker_heartbeat, request).records) is writes
 
 
-def test_states_of_the_image(cluster: ClusterState) -> None:
+def test_control_state_follows_the_registration_flags(cluster: ClusterState) -> None:
     assert control_state(cluster.broker(1)) is UNFENCED
     cluster.set_broker(1, in_controlled_shutdown=True)
     assert control_state(cluster.broker(1)) is SHUTTING_DOWN
@@ -290,7 +292,7 @@ def test_states_of_the_image(cluster: ClusterState) -> None:
     assert control_state(cluster.broker(1)) is STOP
 
 
-def test_a_broker_that_was_let_go_is_not_unfenced_by_a_heartbeat_that_crossed_the_news() -> None:
+def test_delayed_heartbeat_does_not_unfence_a_broker_that_is_shutting_down() -> None:
     """It would be made the leader of what only it has, and end in the next moment."""
     node = SteppedController().lead()
     node.broker(1)
@@ -323,7 +325,7 @@ def newest() -> ClusterState:
     return made
 
 
-def test_what_a_broker_says_of_its_directories_is_kept(newest: ClusterState) -> None:
+def test_heartbeat_stores_changed_cordoned_directories(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=())
     assert newest.broker(1).cordoned_log_dirs == ()
     send(newest, cordoned_log_dirs=(directory(1, 1),))
@@ -335,13 +337,13 @@ def test_what_a_broker_says_of_its_directories_is_kept(newest: ClusterState) -> 
     assert newest.next_offset == before
 
 
-def test_before_that_level_nothing_is_written_of_it(cluster: ClusterState) -> None:
+def test_cordoned_directories_are_ignored_below_metadata_version_30(cluster: ClusterState) -> None:
     before = cluster.next_offset
     send(cluster, cordoned_log_dirs=(directory(1),))
     assert cluster.next_offset == before
 
 
-def test_a_transition_comes_first_and_the_next_heartbeat_says_it_again(newest: ClusterState) -> None:
+def test_cordoned_directories_are_stored_by_the_heartbeat_after_a_transition(newest: ClusterState) -> None:
     newest.replay([
         BrokerRegistrationChangeRecord(
             version=3, broker_id=NodeId(1), broker_epoch=newest.broker(1).epoch, fenced=True
@@ -353,7 +355,7 @@ def test_a_transition_comes_first_and_the_next_heartbeat_says_it_again(newest: C
     assert newest.broker(1).cordoned_log_dirs == ()
 
 
-def test_a_broker_takes_nothing_new_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
+def test_broker_gets_no_new_replicas_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=(directory(1, 1),))
     assert {r for replicas in place_partitions(newest.context(), 8, 1) for r in replicas} == {1, 2}
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))

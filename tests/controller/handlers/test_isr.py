@@ -41,7 +41,7 @@ def unfence(cluster: ClusterState, broker_id: int) -> None:
     cluster.replay(isr.unfence(cluster.context(), cluster.broker(broker_id)).records)
 
 
-def test_fencing_takes_everything_and_comes_last(cluster: ClusterState) -> None:
+def test_fencing_changes_the_partitions_before_the_registration(cluster: ClusterState) -> None:
     records = isr.fence(cluster.context(), cluster.broker(1)).records
 
     assert [type(r) for r in records] == [PartitionChangeRecord] * 3 + [BrokerRegistrationChangeRecord]
@@ -51,13 +51,13 @@ def test_fencing_takes_everything_and_comes_last(cluster: ClusterState) -> None:
     assert isrs(cluster) == [(2, 3), (2, 3), (1,)]
 
 
-def test_fencing_the_fenced_is_nothing(cluster: ClusterState) -> None:
+def test_fencing_a_fenced_broker_writes_no_record(cluster: ClusterState) -> None:
     fence(cluster, 1)
 
     assert isr.fence(cluster.context(), cluster.broker(1)).records == []
 
 
-def test_a_broker_that_returns_leads_what_nobody_leads(cluster: ClusterState) -> None:
+def test_unfenced_broker_leads_its_leaderless_partitions(cluster: ClusterState) -> None:
     fence(cluster, 1)
 
     records = isr.unfence(cluster.context(), cluster.broker(1)).records
@@ -68,7 +68,7 @@ def test_a_broker_that_returns_leads_what_nobody_leads(cluster: ClusterState) ->
     assert isrs(cluster) == [(2, 3), (2, 3), (1,)], "the rest comes back through AlterPartition"
 
 
-def test_a_lightweight_broker_rejoins_when_it_returns() -> None:
+def test_lightweight_broker_rejoins_its_isrs_when_unfenced() -> None:
     cluster = ClusterState()
     for broker_id in (1, 2, 3):
         cluster.add_broker(broker_id, lightweight=True)
@@ -81,7 +81,7 @@ def test_a_lightweight_broker_rejoins_when_it_returns() -> None:
     assert leaders(cluster) == [2, 2, 1], "whoever leads goes on leading"
 
 
-def test_a_lightweight_broker_revives_a_partition_whose_isr_is_gone() -> None:
+def test_unfenced_lightweight_broker_leads_a_leaderless_partition() -> None:
     cluster = ClusterState()
     for broker_id in (1, 2):
         cluster.add_broker(broker_id, lightweight=True)
@@ -95,7 +95,7 @@ def test_a_lightweight_broker_revives_a_partition_whose_isr_is_gone() -> None:
     assert (leaders(cluster), isrs(cluster)) == ([1], [(1, 2)])
 
 
-def test_the_last_isr_of_data_brokers_is_waited_for(cluster: ClusterState) -> None:
+def test_leaderless_partition_waits_for_its_last_isr_member(cluster: ClusterState) -> None:
     cluster.add_topic("u", (1, 2))
     fence(cluster, 1)
     fence(cluster, 2)
@@ -107,7 +107,7 @@ def test_the_last_isr_of_data_brokers_is_waited_for(cluster: ClusterState) -> No
     assert (leaders(cluster, "u"), isrs(cluster, "u")) == ([2], [(2,)])
 
 
-def test_where_unclean_election_is_allowed_data_may_be_lost(cluster: ClusterState) -> None:
+def test_unfenced_out_of_sync_replica_leads_if_unclean_elections_are_allowed(cluster: ClusterState) -> None:
     cluster.add_topic("u", (1, 2))
     cluster.replay([
         ConfigRecord(
@@ -123,7 +123,7 @@ def test_where_unclean_election_is_allowed_data_may_be_lost(cluster: ClusterStat
     assert (partition.leader, partition.isr, partition.leader_recovery_state) == (1, (1,), RECOVERING)
 
 
-def test_controlled_shutdown_is_marked_before_the_moves(cluster: ClusterState) -> None:
+def test_controlled_shutdown_is_recorded_before_leaderships_move(cluster: ClusterState) -> None:
     records = isr.begin_controlled_shutdown(cluster.context(), cluster.broker(1)).records
 
     assert [type(r) for r in records] == [BrokerRegistrationChangeRecord] + [PartitionChangeRecord] * 3
@@ -150,7 +150,7 @@ def continue_change(cluster: ClusterState, broker_id: int) -> int:
 
 
 @pytest.mark.usefixtures("small_slices")
-def test_one_operation_looks_at_a_few_partitions_and_says_that_there_are_more(cluster: ClusterState) -> None:
+def test_fencing_changes_a_limited_number_of_partitions_and_reports_more(cluster: ClusterState) -> None:
     change = isr.fence(cluster.context(), cluster.broker(1))
 
     assert change.more_partitions_of == 1
@@ -162,7 +162,7 @@ def test_one_operation_looks_at_a_few_partitions_and_says_that_there_are_more(cl
 
 
 @pytest.mark.usefixtures("small_slices")
-def test_exactly_one_slice_leaves_nothing_to_settle(cluster: ClusterState) -> None:
+def test_exactly_one_slice_of_partitions_needs_no_continuation(cluster: ClusterState) -> None:
     cluster.add_topic("u", (3, 2))
 
     assert isr.fence(cluster.context(), cluster.broker(3)).more_partitions_of == 3
@@ -173,7 +173,7 @@ def test_exactly_one_slice_leaves_nothing_to_settle(cluster: ClusterState) -> No
 
 
 @pytest.mark.usefixtures("small_slices")
-def test_settling_a_broker_that_is_back_brings_it_back_everywhere() -> None:
+def test_continue_change_returns_a_lightweight_broker_to_all_its_isrs() -> None:
     cluster = ClusterState()
     cluster.add_broker(1, lightweight=True)
     cluster.add_broker(2)
@@ -187,7 +187,7 @@ def test_settling_a_broker_that_is_back_brings_it_back_everywhere() -> None:
     assert isrs(cluster) == [(1, 2)] * 5
 
 
-def test_settling_what_is_settled_changes_nothing(cluster: ClusterState) -> None:
+def test_continue_change_writes_nothing_for_a_completed_change(cluster: ClusterState) -> None:
     fence(cluster, 1)
     before = cluster.next_offset
 
@@ -197,7 +197,7 @@ def test_settling_what_is_settled_changes_nothing(cluster: ClusterState) -> None
     assert cluster.next_offset == before
 
 
-def test_who_has_to_be_settled_after_a_failover() -> None:
+def test_brokers_with_unfinished_partition_changes_are_found_after_a_failover() -> None:
     cluster = ClusterState()
     for broker_id in range(1, 6):
         cluster.add_broker(broker_id, lightweight=broker_id == 5)
@@ -211,7 +211,7 @@ def test_who_has_to_be_settled_after_a_failover() -> None:
 
 
 @pytest.mark.usefixtures("small_slices")
-def test_finding_out_who_leads_something_does_not_take_long(cluster: ClusterState) -> None:
+def test_broker_with_too_many_partitions_to_check_counts_as_a_leader(cluster: ClusterState) -> None:
     assert not isr.leads_something(cluster.context(), 3)
     cluster.add_topic("u", (2, 3))
 
@@ -221,7 +221,7 @@ def test_finding_out_who_leads_something_does_not_take_long(cluster: ClusterStat
 # --- leaving for good
 
 
-def test_unregistering_takes_everything_and_comes_last(cluster: ClusterState) -> None:
+def test_unregistering_changes_the_partitions_before_the_registration(cluster: ClusterState) -> None:
     records = isr.unregister(cluster.context(), cluster.broker(1)).records
 
     assert isinstance(records[-1], UnregisterBrokerRecord)
@@ -231,7 +231,7 @@ def test_unregistering_takes_everything_and_comes_last(cluster: ClusterState) ->
     assert cluster.partition("t").replicas == (1, 2, 3)
 
 
-def test_partitions_of_others_are_left_alone(cluster: ClusterState) -> None:
+def test_fencing_leaves_partitions_of_other_brokers_unchanged(cluster: ClusterState) -> None:
     cluster.add_topic("u", (2, 3), (1, 2))
     fence(cluster, 1)
 
@@ -239,7 +239,7 @@ def test_partitions_of_others_are_left_alone(cluster: ClusterState) -> None:
     assert cluster.partition("u", 1).partition_epoch == 1
 
 
-def test_a_lost_directory_takes_only_its_replicas() -> None:
+def test_lost_directory_affects_only_its_own_replicas() -> None:
     cluster = ClusterState()
     cluster.add_broker(1, directories=2)
     cluster.add_broker(2)
@@ -253,7 +253,7 @@ def test_a_lost_directory_takes_only_its_replicas() -> None:
     assert isr.lose_directories(cluster.context(), cluster.broker(1), [directory(1, 1)]).records == []
 
 
-def test_the_last_directory_is_never_taken_away() -> None:
+def test_last_directory_is_never_removed_from_a_registration() -> None:
     cluster = ClusterState()
     cluster.add_broker(1)
 
@@ -281,7 +281,7 @@ def test_a_replica_leads_only_from_a_directory_that_is_online(where: object, lea
     assert leaders(cluster) == [1 if leads else NO_LEADER]
 
 
-def test_who_leads_something(cluster: ClusterState) -> None:
+def test_only_a_partition_leader_counts_as_leading(cluster: ClusterState) -> None:
     assert isr.leads_something(cluster.context(), 1)
     assert not isr.leads_something(cluster.context(), 3)
     assert not isr.leads_something(cluster.context(), 99)

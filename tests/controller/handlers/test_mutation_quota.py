@@ -64,13 +64,13 @@ ORDER = [
 
 
 @pytest.mark.parametrize("first", range(len(ORDER)))
-def test_the_most_specific_quota_counts(first: int) -> None:
+def test_most_specific_quota_applies(first: int) -> None:
     rates = {entity: float(number + 1) for number, (entity, _) in enumerate(ORDER) if number >= first}
 
     assert quota_of(quotas(rates), "u", "c") == (ORDER[first][1], first + 1)
 
 
-def test_another_quota_and_another_client_are_no_limit() -> None:
+def test_quotas_of_other_users_and_clients_do_not_apply() -> None:
     found = quotas({(("user", "v"),): 1.0, (("client-id", "d"),): 1.0})
 
     assert quota_of(found, "u", "c") is None
@@ -91,7 +91,7 @@ def take(buckets: MutationQuotas, permits: int, now_ms: int, *, strict: bool = T
     return budget
 
 
-def test_a_full_bucket_may_be_overdrawn_once_and_then_nothing_is_taken() -> None:
+def test_strict_quota_allows_one_overdraft_and_then_rejects() -> None:
     buckets = MutationQuotas(config())
     assert take(buckets, BURST_S * 10, 1_000).throttle_ms == 0
     assert take(buckets, 90, 1_000).throttle_ms == 0  # it was empty, and not in debt
@@ -109,7 +109,7 @@ def test_a_full_bucket_may_be_overdrawn_once_and_then_nothing_is_taken() -> None
     assert take(buckets, 1, 10_000).throttle_ms == 0
 
 
-def test_old_clients_get_what_they_ask_for_and_are_throttled() -> None:
+def test_non_strict_quota_allows_overdrafts_and_returns_a_throttle_time() -> None:
     buckets = MutationQuotas(config())
     take(buckets, BURST_S * 10, 0, strict=False)
 
@@ -119,14 +119,14 @@ def test_old_clients_get_what_they_ask_for_and_are_throttled() -> None:
 
 
 @pytest.mark.parametrize("rate", [5e-324, 1e-9])
-def test_with_the_smallest_rates_the_answer_can_still_be_said(rate: float) -> None:
+def test_throttle_time_is_capped_at_int32_for_tiny_rates(rate: float) -> None:
     node = limited(rate)
     response = node.call(creating("a", "b", partitions=1000), principal="User:alice", api_version=5)
 
     assert response.throttle_time_ms == 2**31 - 1
 
 
-def test_it_never_holds_more_than_the_burst_and_a_clock_that_stands_gives_nothing() -> None:
+def test_bucket_never_fills_beyond_the_burst() -> None:
     buckets = MutationQuotas(config(quota_window_num=3, quota_window_size_ms=2_000))
     take(buckets, 0, 0)
     budget = allowed(buckets, 10**9)
@@ -135,7 +135,7 @@ def test_it_never_holds_more_than_the_burst_and_a_clock_that_stands_gives_nothin
     assert allowed(buckets, 10**9).bucket == budget.bucket
 
 
-def test_buckets_that_are_full_again_are_forgotten() -> None:
+def test_full_buckets_are_dropped_at_the_bucket_limit() -> None:
     every = quotas({(ANY_USER, ANY_CLIENT): 10.0})
     buckets = MutationQuotas(config())
     for number in range(MAX_BUCKETS + 50):
@@ -226,7 +226,7 @@ def codes(items: object) -> list[ErrorCode]:
 EXCEEDED = ErrorCode.throttling_quota_exceeded
 
 
-def test_topics_beyond_the_quota_are_refused_one_by_one() -> None:
+def test_topics_beyond_the_quota_are_rejected_individually() -> None:
     node = limited()
 
     response = node.call(creating("a", "b", "c", partitions=BURST_S), principal="User:alice")
@@ -241,7 +241,7 @@ def test_topics_beyond_the_quota_are_refused_one_by_one() -> None:
     assert (codes(response.topics), response.throttle_time_ms) == ([ErrorCode.none], 0)
 
 
-def test_before_version_6_they_are_created_and_the_client_shall_wait() -> None:
+def test_create_topics_below_version_6_is_throttled_instead_of_rejected() -> None:
     node = limited()
 
     response = node.call(creating("a", "b", "c", partitions=BURST_S), principal="User:alice", api_version=5)
@@ -250,7 +250,7 @@ def test_before_version_6_they_are_created_and_the_client_shall_wait() -> None:
     assert response.throttle_time_ms == 2 * BURST_S * 1_000
 
 
-def test_growing_and_deleting_count_as_well() -> None:
+def test_create_partitions_and_delete_topics_use_the_quota() -> None:
     node = limited()
     node.call(creating("a", "b", partitions=BURST_S), principal="User:root")
     node.call(creating("c", partitions=BURST_S + 1), principal="User:alice")
@@ -271,7 +271,7 @@ def test_growing_and_deleting_count_as_well() -> None:
     assert old.throttle_time_ms == (2 + BURST_S) * 1_000
 
 
-def test_what_is_refused_for_another_reason_takes_nothing() -> None:
+def test_topic_rejected_for_another_reason_uses_no_quota() -> None:
     node = limited()
     node.call(creating("a", partitions=BURST_S), principal="User:alice")
 

@@ -74,7 +74,7 @@ def feature(name: str) -> Any:
 @pytest.mark.parametrize(
     "asking", [create, quota, acl, user, config_of_group, config_key, feature], ids=lambda f: f.__name__
 )
-def test_every_name_is_answered_and_what_is_written_can_be_read(asking: Callable[[str], Any]) -> None:
+def test_any_name_gets_a_response_and_its_records_can_be_replayed(asking: Callable[[str], Any]) -> None:
     node = controller_with_broker()
     version = {create: 7, user: 0}.get(asking, 1)
     for name in NAMES:
@@ -90,7 +90,7 @@ def test_every_name_is_answered_and_what_is_written_can_be_read(asking: Callable
     assert list(tree(browse(image, lambda kind, key: False)))
 
 
-def test_of_topics_only_kafkas_names_are_made() -> None:
+def test_create_topics_accepts_only_kafkas_legal_characters() -> None:
     node = controller_with_broker()
     made = {name for name in NAMES if node.call(create(name)).topics[0].error_code is ErrorCode.none}
 

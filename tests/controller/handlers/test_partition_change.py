@@ -68,7 +68,7 @@ def said(record: PartitionChangeRecord | None) -> dict[str, Any]:
     return {name: getattr(record, name) for name in names if getattr(record, name) is not UNCHANGED}
 
 
-def test_nothing_to_change_is_no_record() -> None:
+def test_unchanged_partition_gives_no_record() -> None:
     assert change(partition()) is None
     assert change(partition(), Target(isr=(1, 2, 3), leader_recovery_state=RECOVERED)) is None
 
@@ -79,21 +79,21 @@ def test_an_isr_that_shrinks_keeps_leader_and_leader_epoch() -> None:
     assert said(record) == {"isr": (1, 2)}
 
 
-def test_the_leader_stays_while_it_can() -> None:
+def test_leader_stays_while_it_is_active_and_in_the_isr() -> None:
     assert change(partition(leader=3)) is None
 
 
-def test_a_leader_that_left_the_isr_is_followed_by_the_first_replica_in_sync() -> None:
+def test_leader_that_leaves_the_isr_is_replaced_by_the_first_in_sync_replica() -> None:
     record = change(partition(isr=(3, 2, 1)), Target(isr=(3, 2)))
 
     assert said(record) == {"isr": (3, 2), "leader": 2}
 
 
-def test_a_replica_that_may_not_lead_is_passed_over() -> None:
+def test_election_skips_inactive_replicas() -> None:
     assert said(change(partition(), active=(3,))) == {"leader": 3}
 
 
-def test_nobody_can_lead() -> None:
+def test_partition_without_an_active_isr_member_becomes_leaderless() -> None:
     assert said(change(partition(isr=(1,)), active=(2, 3))) == {"leader": NO_LEADER}
 
 
@@ -103,34 +103,34 @@ def test_the_last_member_stays_in_the_isr() -> None:
     assert said(record) == {"leader": NO_LEADER}
 
 
-def test_who_is_back_leads_again_if_it_is_in_the_isr() -> None:
+def test_returning_replica_is_elected_only_if_it_is_in_the_isr() -> None:
     before = partition(isr=(2,), leader=NO_LEADER)
 
     assert change(before, active=(1, 3)) is None
     assert said(change(before, active=(2,))) == {"leader": 2}
 
 
-def test_preferred_takes_the_first_replica_only_from_the_isr() -> None:
+def test_preferred_election_requires_an_active_in_sync_first_replica() -> None:
     assert said(change(partition(leader=2), election=Election.PREFERRED)) == {"leader": 1}
     assert change(partition(leader=2, isr=(2, 3)), election=Election.PREFERRED) is None
     assert change(partition(leader=2), election=Election.PREFERRED, active=(2, 3)) is None
 
 
-def test_unclean_makes_the_new_leader_the_whole_isr_in_recovery() -> None:
+def test_unclean_election_makes_the_leader_the_only_isr_member_and_recovering() -> None:
     record = change(partition(isr=(1,)), election=Election.UNCLEAN, active=(3, 2))
 
     assert said(record) == {"isr": (2,), "leader": 2, "leader_recovery_state": RECOVERING}
 
 
-def test_unclean_prefers_a_clean_election() -> None:
+def test_unclean_election_prefers_an_in_sync_replica() -> None:
     assert said(change(partition(), election=Election.UNCLEAN, active=(3,))) == {"leader": 3}
 
 
-def test_unclean_with_nobody_active_leaves_it_leaderless() -> None:
+def test_unclean_election_without_an_active_replica_leaves_no_leader() -> None:
     assert said(change(partition(), election=Election.UNCLEAN, active=())) == {"leader": NO_LEADER}
 
 
-def test_a_recovered_leader_says_so() -> None:
+def test_recovery_changes_only_the_leader_recovery_state() -> None:
     before = partition(isr=(1,), leader_recovery_state=RECOVERING)
 
     record = change(before, Target(leader_recovery_state=RECOVERED))
@@ -175,7 +175,7 @@ def test_a_completed_reassignment_raises_the_leader_epoch_even_if_the_leader_sta
     assert merge(before, record).leader_epoch == 6 if record else False
 
 
-def test_the_last_member_that_goes_is_still_in_sync_with_itself() -> None:
+def test_reassignment_completes_when_its_last_isr_member_becomes_inactive() -> None:
     """It stays in the ISR without leading; a reassignment that only waited for it is over in the same change."""
     before = partition((1, 2), isr=(2,), leader=2, removing_replicas=(1,))
 
@@ -212,7 +212,7 @@ def partitions(draw: st.DrawFn) -> PartitionRegistration:
     )
 
 
-def test_a_reassignment_that_an_unclean_election_ends_is_completed_by_the_next_change() -> None:
+def test_reassignment_is_completed_by_the_change_after_an_unclean_election() -> None:
     """As in Kafka, which looks at the reassignment first: what was to be removed was all that was in sync."""
     before = partition((3, 1), isr=(3,), removing_replicas=(3,), leader=NO_LEADER)
     record = change(before, active=(1,), election=Election.UNCLEAN)
@@ -233,7 +233,7 @@ def test_a_reassignment_that_an_unclean_election_ends_is_completed_by_the_next_c
     st.sampled_from(Election),
     st.data(),
 )
-def test_laws(
+def test_any_change_keeps_the_partition_invariants(
     before: PartitionRegistration, active: set[int], election: Election, data: st.DataObject
 ) -> None:
     gone = data.draw(st.none() | st.sampled_from(before.replicas))
@@ -268,7 +268,7 @@ def test_laws(
 
 
 @pytest.mark.parametrize("election", Election)
-def test_the_version_is_the_callers(election: Election) -> None:
+def test_record_has_the_given_version_and_partition(election: Election) -> None:
     record = change_partition(
         partition(),
         topic_id=TOPIC,

@@ -90,7 +90,7 @@ def test_a_fenced_broker_comes_after_the_unfenced_ones_of_its_rack(
             assert fences == sorted(fences)
 
 
-def test_the_same_seed_places_the_same() -> None:
+def test_same_seed_gives_the_same_placement() -> None:
     brokers = [Candidate(id=i, rack=str(i % 3), fenced=False) for i in range(7)]
 
     first, again = (
@@ -109,7 +109,9 @@ def test_the_same_seed_places_the_same() -> None:
         ([Candidate(id=1, rack=None, fenced=True)], 1, "All brokers are currently fenced"),
     ],
 )
-def test_too_few_brokers(brokers: list[Candidate], factor: int, words: str) -> None:
+def test_placement_is_rejected_with_too_few_or_only_fenced_brokers(
+    brokers: list[Candidate], factor: int, words: str
+) -> None:
     with pytest.raises(RequestRejected, match="Unable to replicate") as refusal:
         place(brokers, partition_count=1, replication_factor=factor, rng=random.Random(1))
 

@@ -64,13 +64,13 @@ def test_quotas_are_set_changed_and_removed(cluster: ClusterState, who: tuple[En
     assert quotas_of(cluster, *key) == {"request_percentage": 12.5, "controller_mutation_rate": 0.5}
 
 
-def test_addresses_have_a_quota_of_their_own(cluster: ClusterState) -> None:
+def test_connection_creation_rate_is_set_for_ip_addresses(cluster: ClusterState) -> None:
     assert alter(cluster, entry(entity(ip="10.0.0.1"), connection_creation_rate=5.0)) == [ErrorCode.none]
     assert alter(cluster, entry(entity(ip="::1"), connection_creation_rate=5.0)) == [ErrorCode.none]
     assert quotas_of(cluster, ("ip", "10.0.0.1")) == {"connection_creation_rate": 5.0}
 
 
-def test_nothing_is_written_for_what_is_so_already(cluster: ClusterState) -> None:
+def test_unchanged_quota_writes_no_record(cluster: ClusterState) -> None:
     alter(cluster, entry(entity(user="alice"), producer_byte_rate=1000.0))
     before = cluster.next_offset
 
@@ -79,7 +79,7 @@ def test_nothing_is_written_for_what_is_so_already(cluster: ClusterState) -> Non
     assert (codes, cluster.next_offset) == ([ErrorCode.none], before)
 
 
-def test_one_entity_that_is_refused_does_not_keep_the_others(cluster: ClusterState) -> None:
+def test_rejected_entity_does_not_block_the_others(cluster: ClusterState) -> None:
     codes = alter(
         cluster,
         entry(entity(user="alice"), producer_byte_rate=-1.0, consumer_byte_rate=1.0),
@@ -91,7 +91,7 @@ def test_one_entity_that_is_refused_does_not_keep_the_others(cluster: ClusterSta
     assert quotas_of(cluster, ("user", "bob"))
 
 
-def test_validate_only_writes_nothing(cluster: ClusterState) -> None:
+def test_alter_client_quotas_with_validate_only_writes_nothing(cluster: ClusterState) -> None:
     assert alter(cluster, entry(entity(user="a"), producer_byte_rate=1.0), validate_only=True) == [
         ErrorCode.none
     ]
@@ -120,14 +120,16 @@ def test_validate_only_writes_nothing(cluster: ClusterState) -> None:
         AlteredEntry(entity=entity(user="a"), ops=(OpData(key="producer_byte_rate", value=1.0),) * 2),
     ],
 )
-def test_what_is_refused(cluster: ClusterState, wrong: Any) -> None:
+def test_alter_client_quotas_rejects_invalid_entities_keys_and_values(
+    cluster: ClusterState, wrong: Any
+) -> None:
     before = cluster.next_offset
 
     assert alter(cluster, wrong) == [ErrorCode.invalid_request]
     assert cluster.next_offset == before
 
 
-def test_an_entity_that_is_named_twice_is_refused_each_time_in_whatever_order(cluster: ClusterState) -> None:
+def test_duplicate_entity_is_rejected_in_any_order_of_its_parts(cluster: ClusterState) -> None:
     codes = alter(
         cluster,
         entry(entity(user="a", client_id="c"), producer_byte_rate=1.0),

@@ -88,7 +88,7 @@ def say_in_sync(cluster: ClusterState, *members: int) -> ErrorCode:
 # --- brokers with data
 
 
-def test_it_begins_with_both_lists_and_ends_with_the_isr_change(cluster: ClusterState) -> None:
+def test_reassignment_completes_when_the_added_replicas_join_the_isr(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2, 3))
 
     assert reassign(cluster, ("t", 0, (6, 5, 1))) == [ErrorCode.none]
@@ -103,7 +103,7 @@ def test_it_begins_with_both_lists_and_ends_with_the_isr_change(cluster: Cluster
     assert cluster.partition("t").leader_epoch == 1
 
 
-def test_a_dead_replica_that_stays_does_not_hold_it_up(cluster: ClusterState) -> None:
+def test_dead_replica_that_stays_does_not_delay_a_reassignment(cluster: ClusterState) -> None:
     # Kafka since 4.3 (KAFKA-19975).
     cluster.add_topic("t", (1, 2, 3), isr=(1, 3))
     cluster.set_broker(2, fenced=True)
@@ -114,7 +114,7 @@ def test_a_dead_replica_that_stays_does_not_hold_it_up(cluster: ClusterState) ->
     assert lists(cluster) == ((1, 2, 4), (1, 4), (), ())
 
 
-def test_one_that_takes_more_away_than_it_adds_waits_for_all_that_stay(cluster: ClusterState) -> None:
+def test_shrinking_reassignment_waits_for_every_target_replica(cluster: ClusterState) -> None:
     # Kafka's own example: ended early, the ISR would shrink from (5, 1, 6) to (6,).
     cluster.add_topic("t", (5, 1, 2, 3, 4), isr=(5, 1))
 
@@ -125,7 +125,7 @@ def test_one_that_takes_more_away_than_it_adds_waits_for_all_that_stay(cluster: 
     assert lists(cluster) == ((2, 3, 4, 6), (2, 3, 4, 6), (), ())
 
 
-def test_one_that_goes_back_to_where_the_former_began_ends_at_once(cluster: ClusterState) -> None:
+def test_reassignment_back_to_the_original_replicas_completes_at_once(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     reassign(cluster, ("t", 0, (3, 4)))
 
@@ -133,7 +133,7 @@ def test_one_that_goes_back_to_where_the_former_began_ends_at_once(cluster: Clus
     assert lists(cluster) == ((1, 2), (1, 2), (), ())
 
 
-def test_one_that_only_removes_ends_at_once(cluster: ClusterState) -> None:
+def test_reassignment_that_only_removes_replicas_completes_at_once(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2, 3))
 
     assert reassign(cluster, ("t", 0, (2, 3))) == [ErrorCode.none]
@@ -149,7 +149,7 @@ def test_an_identical_target_writes_nothing(cluster: ClusterState) -> None:
     assert cluster.next_offset == before
 
 
-def test_another_order_makes_another_preferred_replica(cluster: ClusterState) -> None:
+def test_reordering_replicas_changes_the_preferred_replica_but_not_the_leader(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
 
     assert reassign(cluster, ("t", 0, (2, 1))) == [ErrorCode.none]
@@ -157,7 +157,7 @@ def test_another_order_makes_another_preferred_replica(cluster: ClusterState) ->
     assert cluster.partition("t").leader == 1
 
 
-def test_a_second_one_is_judged_by_the_whole_present_list(cluster: ClusterState) -> None:
+def test_second_reassignment_is_computed_from_all_current_replicas(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     reassign(cluster, ("t", 0, (3, 4)))
 
@@ -165,7 +165,7 @@ def test_a_second_one_is_judged_by_the_whole_present_list(cluster: ClusterState)
     assert lists(cluster) == ((3, 5, 1, 2, 4), (1, 2), (5,), (1, 2, 4))
 
 
-def test_a_second_one_takes_nothing_away_that_it_asks_for(cluster: ClusterState) -> None:
+def test_second_reassignment_removes_no_replica_of_its_target(cluster: ClusterState) -> None:
     # Kafka would go on removing 1 and 2.
     cluster.add_topic("t", (1, 2))
     reassign(cluster, ("t", 0, (3, 4)))
@@ -179,7 +179,7 @@ def test_a_second_one_takes_nothing_away_that_it_asks_for(cluster: ClusterState)
 # --- cancelling
 
 
-def test_a_cancellation_restores_what_was(cluster: ClusterState) -> None:
+def test_cancellation_restores_the_original_replicas(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     reassign(cluster, ("t", 0, (3, 2)))
     say_in_sync(cluster, 1, 2)
@@ -189,13 +189,15 @@ def test_a_cancellation_restores_what_was(cluster: ClusterState) -> None:
     assert (sorted(replicas), members, adding, removing) == ([1, 2], (1, 2), (), ())
 
 
-def test_there_is_nothing_to_cancel(cluster: ClusterState) -> None:
+def test_cancellation_without_a_reassignment_is_rejected(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     assert reassign(cluster, ("t", 0, None)) == [ErrorCode.no_reassignment_in_progress]
 
 
 @pytest.mark.parametrize("unclean", [False, True])
-def test_a_cancellation_that_would_lose_every_member_of_the_isr(cluster: ClusterState, unclean: bool) -> None:
+def test_cancellation_that_empties_the_isr_requires_unclean_elections(
+    cluster: ClusterState, unclean: bool
+) -> None:
     cluster.add_topic("t", (1, 3), isr=(3,), leader=3, adding_replicas=(3,))
     if unclean:
         cluster.replay([
@@ -214,7 +216,9 @@ def test_a_cancellation_that_would_lose_every_member_of_the_isr(cluster: Cluster
 
 
 @pytest.mark.parametrize("replicas", [(), (1, 1), (-1,), (1, 77)], ids=str)
-def test_assignments_that_cannot_be(cluster: ClusterState, replicas: tuple[int, ...]) -> None:
+def test_reassignment_rejects_empty_duplicate_and_unknown_replicas(
+    cluster: ClusterState, replicas: tuple[int, ...]
+) -> None:
     cluster.add_topic("t", (1, 2))
     before = cluster.next_offset
 
@@ -222,7 +226,7 @@ def test_assignments_that_cannot_be(cluster: ClusterState, replicas: tuple[int, 
     assert cluster.next_offset == before
 
 
-def test_what_does_not_exist_does_not_hinder_the_others(cluster: ClusterState) -> None:
+def test_unknown_partition_does_not_block_other_reassignments(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
 
     assert reassign(cluster, ("u", 0, (1,)), ("t", 1, None), ("t", 0, (1,))) == [
@@ -233,14 +237,14 @@ def test_what_does_not_exist_does_not_hinder_the_others(cluster: ClusterState) -
     assert lists(cluster) == ((1,), (1,), (), ())
 
 
-def test_a_partition_that_is_named_twice_is_judged_once(cluster: ClusterState) -> None:
+def test_reassignment_rejects_the_second_entry_for_a_partition(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
 
     assert reassign(cluster, ("t", 0, (1,)), ("t", 0, (2,))) == [ErrorCode.none, ErrorCode.invalid_request]
     assert lists(cluster) == ((1,), (1,), (), ())
 
 
-def test_a_factor_that_must_not_change_is_the_one_that_a_reassignment_leads_to(cluster: ClusterState) -> None:
+def test_fixed_replication_factor_is_compared_with_the_current_target(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     assert reassign(cluster, ("t", 0, (1,)), resize=False) == [ErrorCode.invalid_replication_factor]
     assert reassign(cluster, ("t", 0, (3, 4, 5))) == [ErrorCode.none]
@@ -248,7 +252,7 @@ def test_a_factor_that_must_not_change_is_the_one_that_a_reassignment_leads_to(c
     assert reassign(cluster, ("t", 0, (3, 4, 6)), resize=False) == [ErrorCode.none]
 
 
-def test_more_than_one_request_may_change() -> None:
+def test_reassignment_over_the_record_limit_is_rejected() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=1))
     for broker_id in (1, 2):
         cluster.add_broker(broker_id)
@@ -258,7 +262,9 @@ def test_more_than_one_request_may_change() -> None:
     assert rejection_code(cluster, alter_partition_reassignments, asked) is ErrorCode.policy_violation
 
 
-def test_no_data_goes_to_brokers_that_store_none(cluster: ClusterState) -> None:
+def test_reassignment_to_a_lightweight_broker_is_rejected_beside_brokers_with_data(
+    cluster: ClusterState,
+) -> None:
     cluster.add_topic("t", (1, 2))
     cluster.add_broker(9, lightweight=True)
     assert reassign(cluster, ("t", 0, (1, 9))) == [ErrorCode.invalid_replica_assignment]
@@ -267,7 +273,7 @@ def test_no_data_goes_to_brokers_that_store_none(cluster: ClusterState) -> None:
 # --- brokers without data
 
 
-def test_brokers_without_data_are_in_sync_at_once() -> None:
+def test_reassignment_between_lightweight_brokers_completes_at_once() -> None:
     cluster = a_cluster(lightweight=True)
     cluster.add_topic("t", (1, 2))
 
@@ -276,7 +282,7 @@ def test_brokers_without_data_are_in_sync_at_once() -> None:
     assert (cluster.partition("t").leader, cluster.partition("t").leader_epoch) == (4, 1)
 
 
-def test_a_fenced_broker_without_data_ends_the_reassignment_when_it_is_back() -> None:
+def test_reassignment_to_a_fenced_lightweight_broker_completes_when_it_is_unfenced() -> None:
     cluster = a_cluster(lightweight=True)
     cluster.add_topic("t", (1, 2))
     cluster.set_broker(3, fenced=True)

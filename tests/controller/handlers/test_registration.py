@@ -83,7 +83,7 @@ def test_a_new_broker_is_fenced_and_its_epoch_is_its_records_offset(cluster: Clu
     assert broker.listeners[0].port == 9092
 
 
-def test_the_same_process_keeps_epoch_and_flags(cluster: ClusterState) -> None:
+def test_repeated_registration_of_one_process_keeps_epoch_and_flags(cluster: ClusterState) -> None:
     epoch = cluster.run(register_broker, registration()).broker_epoch
     cluster.set_broker(1, fenced=False)
 
@@ -96,14 +96,14 @@ def test_the_same_process_keeps_epoch_and_flags(cluster: ClusterState) -> None:
 # --- checks, in order
 
 
-def test_another_cluster(cluster: ClusterState) -> None:
+def test_registration_with_another_cluster_id_is_rejected(cluster: ClusterState) -> None:
     cluster.add_broker(1)
     wrong = registration(cluster_id="other", incarnation_id=incarnation(1, 1), log_dirs=())
 
     assert rejection_code(cluster, register_broker, wrong) is ErrorCode.inconsistent_cluster_id
 
 
-def test_another_process_while_the_first_is_alive(cluster: ClusterState) -> None:
+def test_second_process_is_rejected_while_the_first_is_alive(cluster: ClusterState) -> None:
     cluster.add_broker(1)
     second = registration(incarnation_id=incarnation(1, 1), log_dirs=())
 
@@ -114,7 +114,7 @@ def test_another_process_while_the_first_is_alive(cluster: ClusterState) -> None
     ("same_directories", "connected", "waits"),
     [(True, False, False), (True, True, True), (False, False, True)],
 )
-def test_who_must_wait_for_the_end_of_a_session(
+def test_only_a_disconnected_broker_with_the_same_directories_is_replaced_at_once(
     cluster: ClusterState, same_directories: bool, connected: bool, waits: bool
 ) -> None:
     """Not a killed broker that is started again; Kafka lets it wait too (KAFKA-19047)."""
@@ -160,7 +160,7 @@ def controller(controller_id: int) -> ControllerRegistrationRequest:
     ],
 )
 @pytest.mark.parametrize("known", [None, "lightweight", "with data"])
-def test_a_broker_with_the_id_of_a_controller(
+def test_broker_with_a_controllers_id_is_rejected_unless_it_is_registered_with_data(
     cluster: ClusterState,
     votes: bool,
     registered: bool,
@@ -184,7 +184,9 @@ def test_a_broker_with_the_id_of_a_controller(
     assert warning is None or "give the controller another one" in warning
 
 
-def test_a_lightweight_broker_that_is_registered_may_say_so_again(cluster: ClusterState) -> None:
+def test_registered_lightweight_broker_with_a_voters_id_registers_again_with_a_warning(
+    cluster: ClusterState,
+) -> None:
     cluster.add_broker(1, lightweight=True)
     cluster.voters = VOTERS
 
@@ -194,7 +196,7 @@ def test_a_lightweight_broker_that_is_registered_may_say_so_again(cluster: Clust
 @pytest.mark.parametrize(
     ("votes", "fenced", "ok"), [(False, False, False), (True, False, True), (False, True, True)]
 )
-def test_a_controller_with_the_id_of_a_broker(
+def test_controller_with_a_live_brokers_id_is_rejected_unless_it_is_a_voter(
     cluster: ClusterState, votes: bool, fenced: bool, ok: bool
 ) -> None:
     """One that votes is never refused, and a broker that is gone is in nobody's way."""
@@ -211,7 +213,7 @@ def test_a_controller_with_the_id_of_a_broker(
         )
 
 
-def test_a_migrating_broker(cluster: ClusterState) -> None:
+def test_zookeeper_mode_broker_is_rejected_outside_a_migration(cluster: ClusterState) -> None:
     wrong = registration(is_migrating_zk_broker=True, log_dirs=())
 
     assert rejection_code(cluster, register_broker, wrong) is ErrorCode.broker_id_not_registered
@@ -221,7 +223,9 @@ def test_a_migrating_broker(cluster: ClusterState) -> None:
     "directories",
     [(), (uuid.UUID(int=0),), (uuid.UUID(int=99),), (directory(1), directory(1)), (directory(2),)],
 )
-def test_directories(cluster: ClusterState, directories: tuple[uuid.UUID, ...]) -> None:
+def test_registration_rejects_missing_reserved_and_duplicate_directories(
+    cluster: ClusterState, directories: tuple[uuid.UUID, ...]
+) -> None:
     cluster.add_broker(2)
     wrong = registration(log_dirs=directories, features={})
 
@@ -229,7 +233,7 @@ def test_directories(cluster: ClusterState, directories: tuple[uuid.UUID, ...]) 
 
 
 @pytest.mark.parametrize("features", [{}, {"x": (1, 99)}])
-def test_a_broker_that_names_no_metadata_version(
+def test_registration_without_a_metadata_version_is_rejected(
     cluster: ClusterState, features: dict[str, tuple[int, int]]
 ) -> None:
     wrong = registration(features=features)
@@ -238,13 +242,15 @@ def test_a_broker_that_names_no_metadata_version(
 
 
 @pytest.mark.parametrize("features", [{"metadata.version": (1, 20)}, {"metadata.version": (22, 25)}])
-def test_features_that_do_not_fit(cluster: ClusterState, features: dict[str, tuple[int, int]]) -> None:
+def test_registration_is_rejected_if_the_metadata_version_is_unsupported(
+    cluster: ClusterState, features: dict[str, tuple[int, int]]
+) -> None:
     wrong = registration(features=features)
 
     assert rejection_code(cluster, register_broker, wrong) is ErrorCode.unsupported_version
 
 
-def test_a_finalized_feature_that_the_broker_does_not_list(cluster: ClusterState) -> None:
+def test_registration_is_rejected_if_a_finalized_feature_is_missing(cluster: ClusterState) -> None:
     cluster.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
 
     assert rejection_code(cluster, register_broker, registration()) is ErrorCode.unsupported_version
@@ -266,9 +272,7 @@ def test_a_new_process_takes_over_when_the_session_is_over(cluster: ClusterState
 
 
 @pytest.mark.parametrize("state", [{"fenced": True}, {"in_controlled_shutdown": True}])
-def test_who_was_fenced_or_shutting_down_may_come_back_at_once(
-    cluster: ClusterState, state: dict[str, bool]
-) -> None:
+def test_fenced_or_stopping_broker_is_replaced_at_once(cluster: ClusterState, state: dict[str, bool]) -> None:
     cluster.add_broker(1)
     cluster.set_broker(1, **state)
 
@@ -279,7 +283,7 @@ def test_who_was_fenced_or_shutting_down_may_come_back_at_once(
 
 
 @pytest.mark.parametrize("state", [{}, {"in_controlled_shutdown": True}])
-def test_what_the_old_process_still_led_goes_to_others_first(
+def test_registration_moves_the_leaderships_of_the_previous_process_first(
     cluster: ClusterState, state: dict[str, bool]
 ) -> None:
     # Its session is over, and the task that would have fenced it has not had its turn.
@@ -307,7 +311,7 @@ def at_level(level: int) -> ClusterState:
     ("level", "clean", "removed"),
     [(22, False, False), (23, True, False), (23, False, True)],
 )
-def test_a_broker_that_cannot_say_that_it_stopped_cleanly_leaves_its_isrs(
+def test_broker_without_proof_of_a_clean_shutdown_leaves_its_isrs(
     level: int, clean: bool, removed: bool
 ) -> None:
     cluster = at_level(level)
@@ -326,7 +330,7 @@ def test_a_broker_that_cannot_say_that_it_stopped_cleanly_leaves_its_isrs(
     assert [r.isr for r in changes] == ([(2,)] if removed else [])
 
 
-def test_a_lightweight_broker_has_nothing_to_lose() -> None:
+def test_restarted_lightweight_broker_causes_no_partition_changes() -> None:
     cluster = at_level(23)
     cluster.add_broker(1, fenced=True, lightweight=True)
     cluster.add_topic("t", (1, 2))
@@ -339,7 +343,7 @@ def test_a_lightweight_broker_has_nothing_to_lose() -> None:
 # --- unregistering
 
 
-def test_unregistering(cluster: ClusterState) -> None:
+def test_unregister_broker_removes_it_and_moves_its_leaderships(cluster: ClusterState) -> None:
     cluster.add_broker(1)
     cluster.add_broker(2)
     cluster.add_topic("t", (1, 2))
@@ -350,7 +354,7 @@ def test_unregistering(cluster: ClusterState) -> None:
     assert (cluster.partition("t").leader, cluster.partition("t").isr) == (2, (2,))
 
 
-def test_unregistering_who_is_not_registered(cluster: ClusterState) -> None:
+def test_unregister_broker_rejects_an_unknown_broker(cluster: ClusterState) -> None:
     wrong = UnregisterBrokerRequest(broker_id=1)
 
     assert rejection_code(cluster, unregister_broker, wrong) is ErrorCode.broker_id_not_registered
@@ -359,7 +363,7 @@ def test_unregistering_who_is_not_registered(cluster: ClusterState) -> None:
 # --- controllers
 
 
-def test_a_controller_registers_and_registers_again(cluster: ClusterState) -> None:
+def test_every_controller_registration_writes_a_record(cluster: ClusterState) -> None:
     request = ControllerRegistrationRequest(
         controller_id=3001,
         incarnation_id=incarnation(3001),
@@ -409,7 +413,9 @@ def test_a_controller_is_unregistered_by_one_record() -> None:
         (33, 3002, ErrorCode.controller_id_not_registered),
     ],
 )
-def test_who_is_not_unregistered_in_kafkas_order(level: int, controller_id: int, code: ErrorCode) -> None:
+def test_unregister_controller_rejects_the_active_and_unknown_controllers(
+    level: int, controller_id: int, code: ErrorCode
+) -> None:
     """The active controller itself, then one that is not registered, whose code depends on the level."""
     request = UnregisterControllerRequest(controller_id=controller_id)
 
@@ -419,7 +425,7 @@ def test_who_is_not_unregistered_in_kafkas_order(level: int, controller_id: int,
 # --- producer ids
 
 
-def test_blocks_follow_each_other(cluster: ClusterState) -> None:
+def test_producer_id_blocks_are_consecutive(cluster: ClusterState) -> None:
     epoch = cluster.add_broker(1).epoch
     request = AllocateProducerIdsRequest(broker_id=1, broker_epoch=epoch)
 
@@ -433,14 +439,14 @@ def test_blocks_follow_each_other(cluster: ClusterState) -> None:
 
 
 @pytest.mark.parametrize(("broker_id", "epoch"), [(2, 1), (1, 10_000)])
-def test_only_registered_brokers_get_ids(cluster: ClusterState, broker_id: int, epoch: int) -> None:
+def test_only_registered_brokers_get_producer_ids(cluster: ClusterState, broker_id: int, epoch: int) -> None:
     cluster.add_broker(1)
     request = AllocateProducerIdsRequest(broker_id=broker_id, broker_epoch=epoch)
 
     assert rejection_code(cluster, allocate_producer_ids, request) is ErrorCode.stale_broker_epoch
 
 
-def test_the_last_ids(cluster: ClusterState) -> None:
+def test_allocation_is_rejected_when_producer_ids_are_exhausted(cluster: ClusterState) -> None:
     epoch = cluster.add_broker(1).epoch
     request = AllocateProducerIdsRequest(broker_id=1, broker_epoch=epoch)
     last = 2**63 - 1 - BLOCK_SIZE
@@ -452,7 +458,7 @@ def test_the_last_ids(cluster: ClusterState) -> None:
     assert rejection_code(cluster, allocate_producer_ids, request) is ErrorCode.unknown_server_error
 
 
-def test_a_single_id_comes_between_blocks_and_is_never_given_again(cluster: ClusterState) -> None:
+def test_single_producer_ids_do_not_overlap_blocks(cluster: ClusterState) -> None:
     block = AllocateProducerIdsRequest(broker_id=1, broker_epoch=cluster.add_broker(1).epoch)
     had_one = InitProducerIdRequest(producer_id=5, producer_epoch=3)
 
@@ -466,7 +472,7 @@ def test_a_single_id_comes_between_blocks_and_is_never_given_again(cluster: Clus
     assert cluster.run(init_producer_id, had_one).producer_epoch == 0
 
 
-def test_a_transactional_producer_is_sent_to_its_coordinator(cluster: ClusterState) -> None:
+def test_init_producer_id_rejects_a_transactional_producer(cluster: ClusterState) -> None:
     request = InitProducerIdRequest(transactional_id="t")
 
     assert rejection_code(cluster, init_producer_id, request) is ErrorCode.not_coordinator

@@ -62,7 +62,7 @@ def assign(
     return [p.error_code for d in response.directories for t in d.topics for p in t.partitions]
 
 
-def test_a_broker_says_where_it_keeps_its_replicas(cluster: ClusterState) -> None:
+def test_assign_replicas_to_dirs_stores_the_directories(cluster: ClusterState) -> None:
     topic = cluster.topic("t").id
     assert assign(cluster, (directory(1, 0), topic, 0), (directory(1, 1), topic, 1)) == [ErrorCode.none] * 2
 
@@ -71,7 +71,7 @@ def test_a_broker_says_where_it_keeps_its_replicas(cluster: ClusterState) -> Non
     assert (cluster.partition("t", 0).leader, cluster.partition("t", 0).leader_epoch) == (1, 0)
 
 
-def test_what_is_so_already_is_written_no_more(cluster: ClusterState) -> None:
+def test_unchanged_directory_writes_no_record(cluster: ClusterState) -> None:
     said = (directory(1, 0), cluster.topic("t").id, 0)
     assign(cluster, said)
     before = cluster.next_offset
@@ -80,7 +80,7 @@ def test_what_is_so_already_is_written_no_more(cluster: ClusterState) -> None:
 
 
 @pytest.mark.parametrize("where", [LOST_DIRECTORY, UNKNOWN])
-def test_a_replica_in_a_directory_that_is_not_online_leads_no_more(
+def test_replica_in_an_offline_directory_loses_leadership_and_leaves_the_isr(
     cluster: ClusterState, where: uuid.UUID
 ) -> None:
     assert assign(cluster, (where, cluster.topic("t").id, 0)) == [ErrorCode.none]
@@ -90,14 +90,14 @@ def test_a_replica_in_a_directory_that_is_not_online_leads_no_more(
     assert after.leader_epoch == 1
 
 
-def test_who_leads_nothing_there_changes_the_directory_only(cluster: ClusterState) -> None:
+def test_online_directory_changes_neither_leader_nor_isr(cluster: ClusterState) -> None:
     assign(cluster, (directory(2), cluster.topic("t").id, 0), sender=2)
     assign(cluster, (directory(1, 1), cluster.topic("t").id, 0))
     (record,) = [r for r in cluster.records if isinstance(r, PartitionChangeRecord)][-1:]
     assert (record.isr, record.leader, record.replicas) == (UNCHANGED, UNCHANGED, UNCHANGED)
 
 
-def test_what_is_refused_partition_by_partition(cluster: ClusterState) -> None:
+def test_assign_replicas_to_dirs_rejects_invalid_partitions_individually(cluster: ClusterState) -> None:
     topic = cluster.topic("t").id
     here = directory(1, 0)
     assert assign(
@@ -117,7 +117,7 @@ def test_what_is_refused_partition_by_partition(cluster: ClusterState) -> None:
     assert cluster.partition("t", 0).directories[0] == here
 
 
-def test_a_broker_of_another_life_is_refused(cluster: ClusterState) -> None:
+def test_assign_replicas_to_dirs_rejects_a_stale_broker_epoch(cluster: ClusterState) -> None:
     asked = attrs.evolve(request(cluster), broker_epoch=cluster.broker(1).epoch - 1)
     assert rejection_code(cluster, assign_replicas_to_dirs, asked) is ErrorCode.stale_broker_epoch
     assert (
@@ -126,6 +126,6 @@ def test_a_broker_of_another_life_is_refused(cluster: ClusterState) -> None:
     )
 
 
-def test_before_there_were_directories(cluster: ClusterState) -> None:
+def test_assign_replicas_to_dirs_is_rejected_below_its_metadata_version(cluster: ClusterState) -> None:
     cluster.replay([FeatureLevelRecord(name="metadata.version", feature_level=16)])
     assert rejection_code(cluster, assign_replicas_to_dirs, request(cluster)) is ErrorCode.unsupported_version

@@ -31,9 +31,7 @@ REGISTER = brokers.BrokerRegistrationRequest(broker_id=1, cluster_id=CLUSTER, in
 @pytest.mark.parametrize(
     ("leading", "fenced", "added"), [(True, False, False), (True, True, True), (False, False, True)]
 )
-def test_a_controller_with_a_living_brokers_id_does_not_become_a_voter(
-    leading: bool, fenced: bool, added: bool
-) -> None:
+def test_add_voter_rejects_the_id_of_a_live_broker(leading: bool, fenced: bool, added: bool) -> None:
     """Where this node does not lead, the core says who does."""
     behind, cluster = Behind(), ClusterState()
     cluster.add_broker(CANDIDATE, fenced=fenced)
@@ -50,7 +48,7 @@ def test_a_controller_with_a_living_brokers_id_does_not_become_a_voter(
         assert "has the node.id of broker 7 at PLAINTEXT://h:9092" in sent.answer.error_message
 
 
-def test_a_voter_comes_back_with_another_disk_whatever_brokers_there_are() -> None:
+def test_former_voter_is_added_again_although_a_broker_has_its_id() -> None:
     """`replace-controller` removes it first."""
     behind, cluster = Behind(), ClusterState()
     cluster.add_broker(2)
@@ -64,7 +62,7 @@ def test_a_voter_comes_back_with_another_disk_whatever_brokers_there_are() -> No
     assert len(behind.received) == 1
 
 
-def test_who_follows_the_quorum_and_may_be_a_spare_controller() -> None:
+def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
     """Kafka's brokers ask in another form. Who is silent for a fetch timeout is gone."""
     behind, registration = Behind(), Sent(REGISTER)
     rig = leads(behind)
@@ -86,7 +84,7 @@ def test_who_follows_the_quorum_and_may_be_a_spare_controller() -> None:
 
 
 @pytest.mark.parametrize("leading", [True, False])
-def test_the_active_controller_tells_who_shares_an_id_and_whom_it_refuses(leading: bool) -> None:
+def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool) -> None:
     behind, cluster = Behind(), ClusterState()
     cluster.add_broker(2)
     cluster.add_broker(9)

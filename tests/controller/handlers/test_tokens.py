@@ -73,7 +73,7 @@ def requests(hmac: bytes = b"x") -> list[Any]:
 # --- create
 
 
-def test_a_token_for_oneself(cluster: ClusterState) -> None:
+def test_created_token_belongs_to_the_requester_and_its_hmac_is_not_logged(cluster: ClusterState) -> None:
     response = made(cluster, renewers=(renewer("bob"),))
 
     assert (response.principal_type, response.principal_name) == ("User", "alice")
@@ -105,14 +105,16 @@ def test_a_token_for_oneself(cluster: ClusterState) -> None:
         (2**63 - 1, 7 * DAY_MS, DAY_MS),
     ],
 )
-def test_how_long_it_lives(cluster: ClusterState, asked_ms: int, lives_ms: int, expires_ms: int) -> None:
+def test_token_lifetime_is_capped_by_the_configuration(
+    cluster: ClusterState, asked_ms: int, lives_ms: int, expires_ms: int
+) -> None:
     response = made(cluster, max_lifetime_ms=asked_ms)
 
     assert response.max_timestamp_ms == NOW_MS + lives_ms
     assert response.expiry_timestamp_ms == NOW_MS + expires_ms
 
 
-def test_a_life_that_is_as_long_as_can_be_said() -> None:
+def test_token_timestamps_are_capped_at_int64() -> None:
     longest = 2**63 - 1
     for_ever = ClusterState(
         config=config(
@@ -129,7 +131,7 @@ def test_a_life_that_is_as_long_as_can_be_said() -> None:
     )
 
 
-def test_a_token_for_somebody_else_needs_a_right_on_that_user(cluster: ClusterState) -> None:
+def test_token_for_another_user_requires_create_tokens(cluster: ClusterState) -> None:
     request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name="bob")
     on_bob = permit_only((Operation.CREATE_TOKENS, Resource.USER, BOB))
     on_carol = permit_only((Operation.CREATE_TOKENS, Resource.USER, CAROL))
@@ -140,7 +142,7 @@ def test_a_token_for_somebody_else_needs_a_right_on_that_user(cluster: ClusterSt
     assert (token(cluster).owner, token(cluster).requester) == (BOB, ALICE)
 
 
-def test_for_oneself_by_name_no_right_is_needed(cluster: ClusterState) -> None:
+def test_token_for_the_requesters_own_name_requires_no_permission(cluster: ClusterState) -> None:
     request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name="alice")
 
     assert ask(cluster, request, permits=permit_only()).error_code is ErrorCode.none
@@ -154,7 +156,7 @@ def test_for_oneself_by_name_no_right_is_needed(cluster: ClusterState) -> None:
         {"owner_principal_name": "bob"},
     ],
 )
-def test_principals_have_a_type(cluster: ClusterState, fields: dict[str, Any]) -> None:
+def test_create_token_rejects_invalid_principal_types(cluster: ClusterState, fields: dict[str, Any]) -> None:
     assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_principal_type
 
 
@@ -166,7 +168,9 @@ def test_principals_have_a_type(cluster: ClusterState, fields: dict[str, Any]) -
         {"owner_principal_type": "T" * 16_384, "owner_principal_name": "n" * 16_384},
     ],
 )
-def test_what_no_record_can_hold_is_refused(cluster: ClusterState, fields: dict[str, Any]) -> None:
+def test_create_token_rejects_long_principals_and_too_many_renewers(
+    cluster: ClusterState, fields: dict[str, Any]
+) -> None:
     assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_request
 
 
@@ -174,7 +178,9 @@ def test_what_no_record_can_hold_is_refused(cluster: ClusterState, fields: dict[
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_a_token_gets_no_token_and_nobody_neither(cluster: ClusterState, number: int) -> None:
+def test_token_requests_are_rejected_for_anonymous_and_token_authenticated_clients(
+    cluster: ClusterState, number: int
+) -> None:
     request = requests(made(cluster).hmac)[number]
 
     not_allowed = ErrorCode.delegation_token_request_not_allowed
@@ -183,7 +189,7 @@ def test_a_token_gets_no_token_and_nobody_neither(cluster: ClusterState, number:
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_without_a_secret_there_are_none(number: int) -> None:
+def test_token_requests_are_rejected_without_a_secret_key(number: int) -> None:
     assert refusal(ClusterState(), requests()[number]) is ErrorCode.delegation_token_auth_disabled
 
 
@@ -191,7 +197,9 @@ def test_without_a_secret_there_are_none(number: int) -> None:
 
 
 @pytest.mark.parametrize("number", [1, 2])
-def test_a_token_that_is_unknown_or_somebody_elses_or_over(cluster: ClusterState, number: int) -> None:
+def test_renew_and_expire_reject_unknown_foreign_and_expired_tokens(
+    cluster: ClusterState, number: int
+) -> None:
     hmac = made(cluster, renewers=(renewer("bob"),)).hmac
 
     assert refusal(cluster, requests(hmac[:-1])[number]) is ErrorCode.delegation_token_not_found
@@ -225,7 +233,9 @@ def test_an_expired_token_can_be_removed(cluster: ClusterState) -> None:
     ("asked_ms", "expires_ms"),
     [(-1, DAY_MS), (0, DAY_MS), (5, 5), (3 * DAY_MS, DAY_MS), (2**63 - 1, DAY_MS)],
 )
-def test_renewing(cluster: ClusterState, asked_ms: int, expires_ms: int) -> None:
+def test_renewal_extends_the_expiry_by_at_most_the_configured_period(
+    cluster: ClusterState, asked_ms: int, expires_ms: int
+) -> None:
     hmac = made(cluster, max_lifetime_ms=2 * DAY_MS).hmac
     later_ms = NOW_MS + DAY_MS // 2
     before = token(cluster)
@@ -238,7 +248,7 @@ def test_renewing(cluster: ClusterState, asked_ms: int, expires_ms: int) -> None
     assert token(cluster) == attrs.evolve(before, expiration_timestamp=later_ms + expires_ms)
 
 
-def test_renewing_does_not_go_beyond_its_end(cluster: ClusterState) -> None:
+def test_renewal_does_not_exceed_the_maximum_lifetime(cluster: ClusterState) -> None:
     hmac = made(cluster, max_lifetime_ms=DAY_MS + 5).hmac
 
     response = ask(cluster, RenewDelegationTokenRequest(hmac=hmac), wall_ms=NOW_MS + 10)
@@ -246,7 +256,7 @@ def test_renewing_does_not_go_beyond_its_end(cluster: ClusterState) -> None:
     assert response.expiry_timestamp_ms == NOW_MS + DAY_MS + 5
 
 
-def test_expiring_at_once_removes_it(cluster: ClusterState) -> None:
+def test_negative_expiry_period_removes_the_token(cluster: ClusterState) -> None:
     hmac = made(cluster).hmac
 
     response = ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1))
@@ -258,7 +268,9 @@ def test_expiring_at_once_removes_it(cluster: ClusterState) -> None:
 @pytest.mark.parametrize(
     ("period_ms", "expires_ms"), [(0, 0), (7, 7), (3 * DAY_MS, 3 * DAY_MS), (2**63 - 1, 7 * DAY_MS)]
 )
-def test_expiring_later(cluster: ClusterState, period_ms: int, expires_ms: int) -> None:
+def test_expiry_period_sets_the_expiry_up_to_the_maximum_lifetime(
+    cluster: ClusterState, period_ms: int, expires_ms: int
+) -> None:
     hmac = made(cluster).hmac
 
     response = ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=period_ms))
@@ -281,7 +293,7 @@ def _record(number: int, expires_ms: int, ends_ms: int = NOW_MS + DAY_MS) -> Del
     )
 
 
-def test_only_what_has_expired_is_removed(cluster: ClusterState) -> None:
+def test_sweep_removes_only_expired_tokens(cluster: ClusterState) -> None:
     cluster.replay(
         [_record(1, NOW_MS - 1), _record(2, NOW_MS), _record(3, NOW_MS + 1), _record(4, NOW_MS, NOW_MS - 1)]
     )
@@ -291,7 +303,7 @@ def test_only_what_has_expired_is_removed(cluster: ClusterState) -> None:
     assert result.records == [RemoveDelegationTokenRecord(token_id=f"t0000{number}") for number in (1, 4)]
 
 
-def test_very_many_are_removed_in_parts(cluster: ClusterState) -> None:
+def test_sweep_removes_a_limited_number_of_tokens_at_a_time(cluster: ClusterState) -> None:
     cluster.replay([_record(number, 0) for number in range(MAX_REMOVED_AT_ONCE + 1)])
 
     cluster.replay(remove_expired_tokens(context(cluster)).records)

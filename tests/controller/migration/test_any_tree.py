@@ -107,7 +107,9 @@ def _tree(different: dict[str, bytes | str | None]) -> dict[str, Znode]:
 
 @settings(max_examples=size(20, full=60))
 @given(differences())
-def test_any_content_is_reported_and_blocks_nothing(different: dict[str, bytes | str | None]) -> None:
+def test_plan_and_verify_report_any_corrupt_znode_without_raising(
+    different: dict[str, bytes | str | None],
+) -> None:
     tree = _tree(different)
     reading = read(tree, ReadOptions(secrets=(SECRET,)))
     plan = planned(tree, reading, PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy()))

@@ -41,7 +41,7 @@ async def text(zk: FaultyZooKeeper, path: str) -> str:
     return data.decode()
 
 
-async def test_a_claim_takes_the_seat_for_good_and_raises_the_epoch() -> None:
+async def test_claim_writes_a_persistent_controller_znode_and_raises_the_epoch() -> None:
     zk = await cluster()
     got = await held(zk)
 
@@ -52,18 +52,18 @@ async def test_a_claim_takes_the_seat_for_good_and_raises_the_epoch() -> None:
     assert node.stat.ephemeral_owner == 0
 
 
-async def test_the_epoch_is_above_the_quorums_too() -> None:
+async def test_claimed_epoch_is_above_the_raft_epoch() -> None:
     """Else states written later would look older to nobody, and after a way back newer than any controller."""
     zk = await cluster(b"3")
     assert (await held(zk, epoch=Epoch(40))).epoch == 41
 
 
-async def test_the_epoch_is_above_those_of_partitions() -> None:
+async def test_claimed_epoch_is_above_the_epochs_of_partition_states() -> None:
     zk = await cluster(b"3")
     assert (await claim(zk, OURS, await look(zk), 9, above=70)).epoch == 71
 
 
-async def test_a_replaced_controller_writes_nothing_more() -> None:
+async def test_replaced_controller_cannot_write() -> None:
     zk = await cluster()
     old = await held(zk)
     new = await held(zk, node_id=3001, epoch=Epoch(5))
@@ -79,7 +79,7 @@ async def test_a_replaced_controller_writes_nothing_more() -> None:
     await new.write([Create("/x")])
 
 
-async def test_a_broker_that_takes_the_seat_fences_too() -> None:
+async def test_changed_controller_epoch_fences_the_claim() -> None:
     zk = await cluster()
     got = await held(zk)
     await zk.set("/controller_epoch", b"59")
@@ -87,7 +87,7 @@ async def test_a_broker_that_takes_the_seat_fences_too() -> None:
         await got.write([Create("/x")])
 
 
-async def test_an_older_leader_of_the_quorum_is_refused_and_so_is_another_one_of_the_same_epoch() -> None:
+async def test_claim_fails_for_an_older_leader_or_another_node_in_the_same_epoch() -> None:
     zk = await cluster()
     await held(zk, epoch=Epoch(6))
     with pytest.raises(ClaimRefused, match="epoch 6"):
@@ -98,7 +98,7 @@ async def test_an_older_leader_of_the_quorum_is_refused_and_so_is_another_one_of
 
 
 @pytest.mark.parametrize("fault", [Fault.LOSS_BEFORE, Fault.LOSS_AFTER])
-async def test_a_claim_whose_outcome_nobody_knows_is_made_again(fault: Fault) -> None:
+async def test_claim_can_be_repeated_after_a_lost_connection(fault: Fault) -> None:
     server = FaultyServer()
     zk = await cluster(server=server)
     faults = [fault]
@@ -112,7 +112,7 @@ async def test_a_claim_whose_outcome_nobody_knows_is_made_again(fault: Fault) ->
     assert got.epoch == (58 if fault is Fault.LOSS_BEFORE else 59)
 
 
-async def test_migration_is_signed_and_keeps_how_far_the_copy_was() -> None:
+async def test_claim_signs_the_migration_znode_and_keeps_its_offset() -> None:
     zk = await cluster()
     await zk.create("/migration", encode_migration(MigrationZnode(offset=812, epoch=3)))
     got = await held(zk)
@@ -124,14 +124,14 @@ async def test_migration_is_signed_and_keeps_how_far_the_copy_was() -> None:
     assert written.extra["cluster_id"] == "cluster"
 
 
-async def test_an_empty_migration_of_kafkas_security_tool_is_no_migration() -> None:
+async def test_empty_migration_znode_does_not_block_a_claim() -> None:
     zk = await cluster()
     await zk.create("/migration", None)
     assert (await look(zk)).note is None
     await held(zk)
 
 
-async def test_offsets_move_on_and_each_check_counts_from_the_last() -> None:
+async def test_claim_stays_valid_after_advancing_the_offset() -> None:
     zk = await cluster()
     got = await held(zk)
     await got.advance(10, 4)
@@ -142,14 +142,14 @@ async def test_offsets_move_on_and_each_check_counts_from_the_last() -> None:
     assert written.offset == 12
 
 
-async def test_what_fails_counts_without_the_fence() -> None:
+async def test_index_of_a_failed_op_excludes_the_fence_checks() -> None:
     got = await held(await cluster())
     with pytest.raises(MultiFailed) as failed:
         await got.write([Create("/a"), SetData("/nowhere", b"")])
     assert (failed.value.index, failed.value.path, failed.value.code) == (1, "/nowhere", ErrorCode.NO_NODE)
 
 
-async def test_letting_go_leaves_an_epoch_above_every_state() -> None:
+async def test_release_leaves_an_epoch_above_every_partition_state() -> None:
     """A controller in ZooKeeper mode touches no partition whose state carries a larger epoch than its (KAFKA-20488)."""
     zk = await cluster()
     got = await held(zk)
@@ -160,7 +160,7 @@ async def test_letting_go_leaves_an_epoch_above_every_state() -> None:
     assert await zk.exists("/migration") is None
 
 
-async def test_an_epoch_that_cannot_be_read_is_not_written_over() -> None:
+async def test_claim_does_not_overwrite_an_unreadable_controller_epoch() -> None:
     zk = await cluster()
     await zk.set("/controller_epoch", b"{")
     with pytest.raises(ClaimRefused, match="/controller_epoch"):
@@ -169,7 +169,7 @@ async def test_an_epoch_that_cannot_be_read_is_not_written_over() -> None:
 
 
 @pytest.mark.parametrize("path", ["/controller_epoch", "/controller", "/migration"])
-async def test_what_changed_since_it_was_judged_is_not_claimed(path: str) -> None:
+async def test_claim_fails_if_a_znode_changed_since_it_was_read(path: str) -> None:
     zk = await cluster()
     found = await look(zk)
     if path == "/migration":
@@ -182,6 +182,6 @@ async def test_what_changed_since_it_was_judged_is_not_claimed(path: str) -> Non
     assert [await zk.get(one) for one in ("/controller_epoch", "/controller")] == before
 
 
-async def test_without_an_epoch_no_controller_ever_ran() -> None:
+async def test_claim_fails_without_a_controller_epoch_znode() -> None:
     with pytest.raises(ClaimRefused, match="chroot"):
         await held(FaultyServer().connect())

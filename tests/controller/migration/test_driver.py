@@ -65,7 +65,7 @@ def topics_there(made: Migration) -> set[str]:
 # --- waiting
 
 
-async def test_it_waits_for_brokers_then_for_an_order_and_says_so(autojump_clock: object) -> None:
+async def test_driver_reports_waiting_for_brokers_and_then_for_an_order(autojump_clock: object) -> None:
     made = Migration(tree=SMALL)
     made.quorum.register(1, 3)
     await made.until(S.WAIT_FOR_BROKERS)
@@ -82,14 +82,14 @@ async def test_it_waits_for_brokers_then_for_an_order_and_says_so(autojump_clock
     assert decode_controller(made.znodes()["/controller"].data).kraft_epoch == -1
 
 
-async def test_force_does_not_wait_for_brokers(autojump_clock: object) -> None:
+async def test_forced_run_does_not_wait_for_brokers(autojump_clock: object) -> None:
     made = Migration(tree=SMALL)
     made.quorum.order(MigrationOrder.RUN, forced=True)
     await made.until(S.DUAL_WRITE)
     both_sides_are_equal(made)
 
 
-async def test_a_controller_without_the_flag_is_waited_for(autojump_clock: object) -> None:
+async def test_driver_waits_for_a_controller_without_the_migration_flag(autojump_clock: object) -> None:
     made = migration()
     made.quorum.order(MigrationOrder.RUN)
     made.quorum.lacks_flag()
@@ -103,7 +103,7 @@ async def test_a_controller_without_the_flag_is_waited_for(autojump_clock: objec
 
 
 @pytest.mark.parametrize("name", ["small.jsonl", "before-copy.jsonl.gz"])
-async def test_the_image_is_what_zookeeper_said(name: str, autojump_clock: object) -> None:
+async def test_copy_makes_the_image_equal_to_zookeeper(name: str, autojump_clock: object) -> None:
     tree = real_tree(name)
     made = Migration(tree=tree)
     made.quorum.order(MigrationOrder.RUN, forced=True)
@@ -119,7 +119,7 @@ async def test_the_image_is_what_zookeeper_said(name: str, autojump_clock: objec
     assert said["records"] == len(records)
 
 
-async def test_the_epoch_is_above_every_states(autojump_clock: object) -> None:
+async def test_driver_claims_an_epoch_above_every_partition_state(autojump_clock: object) -> None:
     """Brokers and their own controllers take nothing from one with a smaller epoch; `plan` has promised as much."""
     path = f"/brokers/topics/{some_topic()}/partitions/0/state"
     state = {**json.loads(SMALL[path].data or b""), "controller_epoch": 99}
@@ -129,7 +129,7 @@ async def test_the_epoch_is_above_every_states(autojump_clock: object) -> None:
     assert made.driver.status.controller_epoch == 100
 
 
-async def test_equal_things_are_not_written_again(autojump_clock: object) -> None:
+async def test_first_sync_does_not_rewrite_equal_znodes(autojump_clock: object) -> None:
     """Kafka's first reconcile rewrote quotas, credentials and tokens, and told every broker of each."""
     made = await copied()
     before = {path: node.stat.mzxid for path, node in SMALL.items()}
@@ -140,7 +140,7 @@ async def test_equal_things_are_not_written_again(autojump_clock: object) -> Non
 # --- both sides
 
 
-async def test_what_the_quorum_does_appears_in_zookeeper(autojump_clock: object) -> None:
+async def test_dual_write_copies_changes_to_zookeeper(autojump_clock: object) -> None:
     made = await copied()
     made.quorum.ask(create("later", partitions=3))
     made.quorum.ask(set_config("later", "retention.ms", "1000"))
@@ -155,7 +155,7 @@ async def test_what_the_quorum_does_appears_in_zookeeper(autojump_clock: object)
     assert (lag["lag_records"], lag["lag_ms"]) == (0, 0)
 
 
-async def test_what_no_broker_heeds_stays_in_zookeeper_through_changes_and_failovers(
+async def test_unknown_quota_keys_stay_in_zookeeper_through_changes_and_failovers(
     autojump_clock: object,
 ) -> None:
     path = "/config/users/alice"
@@ -178,7 +178,7 @@ async def test_what_no_broker_heeds_stays_in_zookeeper_through_changes_and_failo
     both_sides_are_equal(made)
 
 
-async def test_a_change_is_readable_when_its_notification_arrives(autojump_clock: object) -> None:
+async def test_config_and_its_notification_share_a_transaction(autojump_clock: object) -> None:
     """However much is written at once: a transaction that ended between a config and its notification would have
     brokers read the old one, and keep it."""
     made = await copied()
@@ -201,7 +201,7 @@ async def test_a_change_is_readable_when_its_notification_arrives(autojump_clock
     assert any(len(multi) > 200 for multi in sent), "nothing was gathered"
 
 
-async def test_records_that_zookeeper_has_no_place_for_are_not_written(autojump_clock: object) -> None:
+async def test_no_op_records_cause_no_zookeeper_writes(autojump_clock: object) -> None:
     """Kafka rewrites /migration twice a second while nothing happens."""
     made = await copied()
     async with made.running():
@@ -215,7 +215,7 @@ async def test_records_that_zookeeper_has_no_place_for_are_not_written(autojump_
         assert (made.driver.status.writes, made.znodes()["/migration"].stat.version) == before
 
 
-async def test_a_new_leader_claims_again_and_the_old_one_writes_nothing_more(autojump_clock: object) -> None:
+async def test_new_leader_claims_a_higher_epoch_and_synchronizes(autojump_clock: object) -> None:
     made = await copied()
     old_epoch = made.driver.status.controller_epoch
     made.quorum.fail_over()
@@ -227,7 +227,7 @@ async def test_a_new_leader_claims_again_and_the_old_one_writes_nothing_more(aut
     both_sides_are_equal(made)
 
 
-async def test_what_somebody_changed_behind_its_back_is_set_right(autojump_clock: object) -> None:
+async def test_new_leader_restores_znodes_that_were_deleted_by_hand(autojump_clock: object) -> None:
     """A topic deleted in ZooKeeper by hand comes back with the next leader."""
     made = await copied()
     session = made.server.connect()
@@ -240,7 +240,7 @@ async def test_what_somebody_changed_behind_its_back_is_set_right(autojump_clock
     both_sides_are_equal(made)
 
 
-async def test_metadata_version_stays_while_both_sides_are_written(autojump_clock: object) -> None:
+async def test_metadata_version_cannot_change_during_dual_write(autojump_clock: object) -> None:
     made = await copied()
     update = FeatureUpdateKey(feature="metadata.version", max_version_level=22, upgrade_type=1)
     answer = made.quorum.ask(UpdateFeaturesRequest(feature_updates=(update,), timeout_ms=1_000))
@@ -250,7 +250,7 @@ async def test_metadata_version_stays_while_both_sides_are_written(autojump_cloc
 # --- what stops it
 
 
-async def test_a_log_without_most_topics_empties_nothing(autojump_clock: object) -> None:
+async def test_sync_stops_if_it_would_delete_most_topics(autojump_clock: object) -> None:
     """The second attempt after a way back, with the first one's /migration: Kafka deleted everything (Strimzi
     #11262)."""
     tree = real_tree("rich.jsonl.gz")
@@ -268,7 +268,7 @@ async def test_a_log_without_most_topics_empties_nothing(autojump_clock: object)
     assert "would delete" in made.driver.document()["last_error"]["text"]
 
 
-async def test_the_migration_of_another_attempt_forbids_a_copy(autojump_clock: object) -> None:
+async def test_migration_znode_of_another_attempt_blocks_the_copy(autojump_clock: object) -> None:
     made = migration()
     session = made.server.connect()
     await session.create("/migration", encode_migration(MigrationZnode(controller_id=9, offset=812, epoch=3)))
@@ -282,7 +282,7 @@ async def test_the_migration_of_another_attempt_forbids_a_copy(autojump_clock: o
     assert made.quorum.image.migration_order.order == MigrationOrder.WAIT  # type: ignore[union-attr]
 
 
-async def test_a_topic_without_an_id_is_named_and_the_cluster_is_left_in_peace(
+async def test_topic_without_an_id_blocks_the_copy_before_the_claim(
     autojump_clock: object,
 ) -> None:
     """Kafka's driver stays in WAIT_FOR_BROKERS for ever, or halts (zookeeper.md 3.6)."""
@@ -298,7 +298,7 @@ async def test_a_topic_without_an_id_is_named_and_the_cluster_is_left_in_peace(
     assert decode_controller(made.znodes()["/controller"].data).kraft_epoch == -1
 
 
-async def test_what_the_log_would_not_take_is_not_begun(autojump_clock: object) -> None:
+async def test_value_too_long_for_a_record_blocks_the_copy_before_the_claim(autojump_clock: object) -> None:
     """Begun, it would end with the leader's resignation, and so the next one's, while the cluster is held."""
     path = f"/config/topics/{some_topic()}"
     huge = {"version": 1, "config": {"cleanup.policy": "x" * 40_000}}
@@ -312,7 +312,9 @@ async def test_what_the_log_would_not_take_is_not_begun(autojump_clock: object) 
     assert decode_controller(made.znodes()["/controller"].data).kraft_epoch == -1
 
 
-async def test_what_comes_just_before_the_claim_may_block_still(autojump_clock: object) -> None:
+async def test_blocker_written_just_before_the_claim_makes_the_driver_release_it(
+    autojump_clock: object,
+) -> None:
     """Then the seat is let go again: nobody would lead the brokers."""
     made = migration()
     path, data = f"/config/topics/{some_topic()}", b"{"
@@ -333,7 +335,7 @@ async def test_what_comes_just_before_the_claim_may_block_still(autojump_clock: 
     assert "/migration" not in made.znodes()
 
 
-async def test_the_wrong_cluster_is_not_copied(autojump_clock: object) -> None:
+async def test_different_cluster_id_blocks_the_copy(autojump_clock: object) -> None:
     made = migration(formatted_for="another-cluster-id-000")
     made.quorum.order(MigrationOrder.RUN)
     await made.until_blocked()
@@ -343,7 +345,7 @@ async def test_the_wrong_cluster_is_not_copied(autojump_clock: object) -> None:
 # --- the end
 
 
-async def test_it_ends_only_when_no_broker_is_left_in_zookeeper(autojump_clock: object) -> None:
+async def test_finalize_succeeds_only_without_brokers_in_zookeeper_mode(autojump_clock: object) -> None:
     made = await copied()
     assert made.driver.reasons_against_end() == (
         "broker 1 runs in ZooKeeper mode",
@@ -363,7 +365,7 @@ async def test_it_ends_only_when_no_broker_is_left_in_zookeeper(autojump_clock: 
     assert b"finished" in made.znodes()["/migration"].data
 
 
-async def test_it_does_not_end_while_both_sides_differ(autojump_clock: object) -> None:
+async def test_finalize_fails_while_zookeeper_and_the_log_differ(autojump_clock: object) -> None:
     made = await copied()
     await made.move_brokers_to_the_quorum()
     session = made.server.connect()
@@ -380,7 +382,7 @@ async def test_it_does_not_end_while_both_sides_differ(autojump_clock: object) -
 # --- the way back
 
 
-async def test_zookeeper_gets_the_cluster_back_with_all_that_happened_since(autojump_clock: object) -> None:
+async def test_rollback_writes_all_changes_and_releases_the_claim(autojump_clock: object) -> None:
     made = await copied()
     made.quorum.ask(create("since", partitions=2))
     made.quorum.order(MigrationOrder.ROLL_BACK)
@@ -396,7 +398,7 @@ async def test_zookeeper_gets_the_cluster_back_with_all_that_happened_since(auto
     assert made.quorum.ask(create("too-late")).topics[0].error_code.name == "not_controller"
 
 
-async def test_brokers_that_need_the_quorum_are_waited_for(autojump_clock: object) -> None:
+async def test_rollback_waits_for_brokers_in_kraft_mode(autojump_clock: object) -> None:
     made = await copied()
     made.quorum.register(2, migrating=False)
     made.quorum.order(MigrationOrder.ROLL_BACK)
@@ -412,7 +414,7 @@ async def test_brokers_that_need_the_quorum_are_waited_for(autojump_clock: objec
     await made.until(S.ROLLED_BACK)
 
 
-async def test_back_before_anything_was_copied(autojump_clock: object) -> None:
+async def test_rollback_before_the_copy_leaves_zookeeper_unchanged(autojump_clock: object) -> None:
     made = migration()
     await made.until(S.WAIT_FOR_ORDER)
     made.quorum.order(MigrationOrder.ROLL_BACK)
@@ -453,7 +455,7 @@ def nothing_is_lost(made: Migration) -> None:
     assert before <= topics_there(made)
 
 
-async def test_killed_at_every_moment_of_the_way_there(autojump_clock: object) -> None:
+async def test_migration_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
     """Between each pair of writes, to the log and to ZooKeeper, the next leader finds its way."""
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
@@ -466,7 +468,7 @@ async def test_killed_at_every_moment_of_the_way_there(autojump_clock: object) -
     assert moment > 20
 
 
-async def test_killed_at_every_moment_of_the_way_back(autojump_clock: object) -> None:
+async def test_rollback_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
     ready = await copied()
     ready.quorum.ask(create("since", partitions=2))
     for moment in itertools.count(1):
@@ -484,7 +486,9 @@ async def test_killed_at_every_moment_of_the_way_back(autojump_clock: object) ->
 
 
 @pytest.mark.parametrize("fault", list(Fault))
-async def test_every_write_may_fail_once_applied_or_not(fault: Fault, autojump_clock: object) -> None:
+async def test_migration_and_rollback_survive_a_failure_of_any_zookeeper_write(
+    fault: Fault, autojump_clock: object
+) -> None:
     for number in itertools.count(1):
         made = migration()
         made.fail(number, fault)
@@ -499,7 +503,7 @@ async def test_every_write_may_fail_once_applied_or_not(fault: Fault, autojump_c
     assert number >= 10
 
 
-async def test_a_paused_leader_that_wakes_up_writes_nothing(autojump_clock: object) -> None:
+async def test_paused_former_leader_writes_nothing_after_it_resumes(autojump_clock: object) -> None:
     """Two drivers race: the older leader stood still before its write, and a newer one claimed meanwhile."""
     made = await copied()
     async with made.paused_while_writing(lambda: made.quorum.ask(create("from-the-old-log"))) as wake:

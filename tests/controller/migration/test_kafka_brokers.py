@@ -29,7 +29,7 @@ async def start_kafka_broker(made, broker_id):
 
 @pytest.mark.parametrize("forced", [False, True])
 @pytest.mark.parametrize("registered", [(), (1, 2, 3)])
-async def test_run_gives_no_order_and_the_status_names_the_brokers(registered, forced, autojump_clock):
+async def test_run_gives_no_order_and_reports_kafka_brokers(registered, forced, autojump_clock):
     made = Migration(tree=KAFKA)
     made.quorum.register(*registered, lightweight=False)
     async with driven(made) as until:

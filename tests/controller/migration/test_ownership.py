@@ -70,7 +70,7 @@ CLAIMED = LoggedClaims(own=frozenset({OURS}), has_claimed=True)
         ("unreadable", found(b"{", b"{"), S.HELD, "is lost"),
     ],
 )
-def test_each_former_attempt_has_one_way_on_with_its_cost(
+def test_each_leftover_claim_is_reported_with_its_remedy_and_cost(
     what: str, there: ClaimZnodes, standing: OwnershipState, cost: str
 ) -> None:
     """For a quorum that has claimed nothing yet, and where none is asked."""
@@ -95,7 +95,7 @@ def test_each_former_attempt_has_one_way_on_with_its_cost(
         (found(QUORUM, note(812)), COPIED, S.HELD),
     ],
 )
-def test_a_quorum_goes_on_only_where_its_signature_is(
+def test_quorum_may_renew_only_a_claim_that_it_signed(
     there: ClaimZnodes, known: LoggedClaims, standing: OwnershipState
 ) -> None:
     ownership = ownership_of(there, known)
@@ -105,7 +105,7 @@ def test_a_quorum_goes_on_only_where_its_signature_is(
         assert "equal to this quorum's log" in ownership.way_on
 
 
-def test_an_order_to_replace_is_good_for_what_was_seen_and_for_nothing_later() -> None:
+def test_order_to_replace_is_valid_only_for_the_named_claim() -> None:
     there = found(QUORUM, note(812, THEIRS))
     allowed = attrs.evolve(COPIED, own=frozenset({OURS, there.name}))
     assert ownership_of(there, allowed).may_claim
@@ -118,7 +118,7 @@ def test_an_order_to_replace_is_good_for_what_was_seen_and_for_nothing_later() -
         assert not ownership_of(later, allowed).may_claim
 
 
-def test_a_seat_that_an_earlier_release_took_and_had_not_signed_yet_is_ours() -> None:
+def test_unsigned_claim_of_an_earlier_release_is_recognized() -> None:
     """It signed in a second step, and noted nothing in the log."""
     known = LoggedClaims(own=frozenset({OURS}), voters=frozenset({3000}), unnoted_since_ms=40)
     assert ownership_of(found(QUORUM, None), known).standing is S.OURS
@@ -129,7 +129,7 @@ def test_a_seat_that_an_earlier_release_took_and_had_not_signed_yet_is_ours() ->
     assert ownership_of(found(QUORUM, note(-1, THEIRS)), known).standing is S.HALF_DONE
 
 
-def test_a_name_can_be_given_on_a_command_line() -> None:
+def test_claim_name_never_starts_with_a_dash() -> None:
     for number in range(200):
         text = uuid_to_text(found(BROKER, None, str(number).encode()).name)
         assert not text.startswith("-")

@@ -5,7 +5,7 @@ from quorate.controller.migration.status import WHAT_TO_DO
 from tests.controller.migration.page import PAGE, diagram, made_of_the_code, states
 
 
-def test_the_page_is_made_of_the_tables() -> None:
+def test_migration_page_matches_the_generated_text() -> None:
     text = PAGE.read_text()
     assert text == made_of_the_code(text), "python -m tests.controller.migration.page --rewrite"
 

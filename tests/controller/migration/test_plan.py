@@ -36,7 +36,7 @@ def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_a_real_tree_can_be_migrated(name: str) -> None:
+def test_plan_of_a_real_tree_has_no_blockers_or_warnings(name: str) -> None:
     found = plan(with_lightweight_brokers(real(name)), OPTIONS)
 
     assert found.can_run
@@ -45,7 +45,7 @@ def test_a_real_tree_can_be_migrated(name: str) -> None:
     assert found.claimed_epoch == (found.reading.controller_epoch or 0) + 1
 
 
-def test_the_counts_are_those_of_kafkas_own_copy() -> None:
+def test_plan_counts_match_kafkas_own_copy() -> None:
     found = plan(real("before-copy"), OPTIONS)
 
     theirs = Counter(
@@ -57,7 +57,7 @@ def test_the_counts_are_those_of_kafkas_own_copy() -> None:
     assert found.total == 404
 
 
-def test_batches_are_put_together_as_the_copy_does() -> None:
+def test_plan_groups_batches_by_the_configured_size() -> None:
     large = plan(real("large"), OPTIONS)
 
     assert 60 < large.batches < large.total / 200
@@ -65,7 +65,7 @@ def test_batches_are_put_together_as_the_copy_does() -> None:
     assert plan(real("large"), attrs.evolve(OPTIONS, batch_records=1)).batches == len(large.reading.batches)
 
 
-def test_everything_in_the_way_is_named() -> None:
+def test_plan_lists_every_blocker_warning_and_note() -> None:
     secret = encode_secret("geheim", "another", EncoderSettings(iterations=10), entropy())
     more: Content = {
         "/admin/delete_topics/doomed": None,
@@ -120,7 +120,7 @@ def test_everything_in_the_way_is_named() -> None:
     assert found.claimed_epoch == 61
 
 
-def test_what_is_left_out_on_purpose_does_not_block() -> None:
+def test_lenient_category_does_not_block_the_plan() -> None:
     tree = healthy_and({"/brokers/topics/broken": "{"})
 
     strict = plan(tree, OPTIONS)
@@ -131,7 +131,7 @@ def test_what_is_left_out_on_purpose_does_not_block() -> None:
     assert lenient.sync_removes == ("/brokers/topics/broken", "/config/topics/broken")
 
 
-def test_records_that_contradict_each_other_block() -> None:
+def test_contradictory_records_are_a_blocker() -> None:
     """A partition whose number the log cannot hold: each znode is well-formed, the whole is not."""
     tree = healthy_and(
         {"/brokers/topics/wide": '{"partitions":{"1000000":[1]},"topic_id":"AAAAAAAAAAAAAAAAAAABAA"}'}
@@ -140,7 +140,7 @@ def test_records_that_contradict_each_other_block() -> None:
     assert ("blocker", "contradiction") in _codes(tree)
 
 
-def test_what_no_record_can_hold_blocks() -> None:
+def test_value_too_long_for_a_record_is_a_blocker() -> None:
     """ZooKeeper takes a text of a megabyte, Kafka's records one of 32,767 bytes."""
     tree = healthy_and(
         {"/config/topics/orders": json.dumps({"version": 1, "config": {"cleanup.policy": "x" * 32_768}})}
@@ -153,7 +153,7 @@ def test_what_no_record_can_hold_blocks() -> None:
     assert plan(healthy_and({"/config/topics/orders": '{"version":1,"config":{}}'}), OPTIONS).can_run
 
 
-def test_the_first_sync_is_foreseen() -> None:
+def test_plan_predicts_the_writes_of_the_first_sync() -> None:
     more: Content = {
         "/admin/delete_topics/orders": None,
         "/config/topics/ghost": '{"version":1,"config":{"cleanup.policy":"compact"}}',
@@ -166,7 +166,7 @@ def test_the_first_sync_is_foreseen() -> None:
     assert found.sync_removes[-1] == "/config/topics/ghost"
 
 
-def test_the_epoch_that_is_claimed_is_above_all_that_is_known() -> None:
+def test_planned_epoch_is_above_partition_and_quorum_epochs() -> None:
     later = STATE.replace('"controller_epoch":57', '"controller_epoch":99')
     tree = healthy_and({"/brokers/topics/orders/partitions/0/state": later})
 
@@ -175,7 +175,7 @@ def test_the_epoch_that_is_claimed_is_above_all_that_is_known() -> None:
     assert ("warning", "future-controller-epoch") in _codes(tree)
 
 
-def test_seconds_come_from_what_was_measured() -> None:
+def test_estimate_is_computed_from_measured_times() -> None:
     found = plan(healthy_and({"/config/topics/ghost": '{"version":1,"config":{"a":"1"}}'}), OPTIONS)
 
     live = found.estimate(Sample(read_seconds=2.0, decode_seconds=3.0))
@@ -190,7 +190,7 @@ def test_seconds_come_from_what_was_measured() -> None:
     assert "assumed" in live.basis
 
 
-def test_the_document_is_json_without_secrets() -> None:
+def test_plan_document_is_json_without_secrets() -> None:
     found = plan(real("rich"), OPTIONS)
 
     text = json.dumps(found.document(found.estimate(Sample(read_seconds=1.0, decode_seconds=1.0))))
@@ -205,6 +205,6 @@ def test_the_document_is_json_without_secrets() -> None:
     assert "r0tated" not in text
 
 
-def test_an_empty_tree_is_no_kafka_cluster() -> None:
+def test_empty_tree_is_a_blocker() -> None:
     assert _codes(made({})) == [("blocker", "no-znode"), ("blocker", "no-znode")]
     assert "/cluster/id" in HEALTHY

@@ -64,7 +64,7 @@ def outcome(decision: Decision) -> object:
         (POST, GO, None, False, False),
     ],
 )
-def test_every_step_in_every_situation(
+def test_decision_matches_the_table_for_every_step_and_state(
     state: MigrationState, order: MigrationOrder | None, run: object, rollback: object, withdraw: object
 ) -> None:
     now = image(state, order)
@@ -73,22 +73,22 @@ def test_every_step_in_every_situation(
     assert outcome(decided(WITHDRAW, now)) == withdraw
 
 
-def test_a_new_run_is_a_new_attempt_and_the_way_back_belongs_to_the_one_under_way() -> None:
+def test_run_starts_a_new_attempt_and_rollback_keeps_the_current_one() -> None:
     """/migration of an earlier attempt must never be taken for this one's."""
     assert decided(RUN, image(PRE, WAIT)) == Give(GO, SECOND, False, WAIT)
     assert decided(ROLL_BACK, image(MIGRATION, GO)) == Give(BACK, FIRST, False, GO)
 
 
-def test_force_is_added_to_an_order_that_waits() -> None:
+def test_force_is_added_to_a_pending_order() -> None:
     assert decided(RUN, image(PRE, GO), forced=True) == Give(GO, FIRST, True, GO)
     assert isinstance(decided(RUN, image(PRE, GO, forced=True), forced=True), Already)
     assert decided(ROLL_BACK, image(MIGRATION, BACK), forced=True) == Give(BACK, FIRST, True, BACK)
 
 
-def test_who_means_another_attempt_is_refused() -> None:
+def test_step_for_another_attempt_is_rejected() -> None:
     assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=SECOND), Refuse)
     assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=FIRST), Give)
 
 
-def test_an_unknown_step() -> None:
+def test_unknown_step_is_rejected() -> None:
     assert isinstance(decided("dance", image(PRE, WAIT)), Refuse)

@@ -84,7 +84,7 @@ async def driven(made: Migration) -> AsyncIterator[Callable[[S], Any]]:
         nursery.cancel_scope.cancel()
 
 
-async def test_the_status_is_one_document_with_keys_that_stay(autojump_clock: object) -> None:
+async def test_status_has_the_documented_keys(autojump_clock: object) -> None:
     made = await copied()
     told = await steer(made, STATUS)
 
@@ -100,9 +100,7 @@ async def test_the_status_is_one_document_with_keys_that_stay(autojump_clock: ob
 
 
 @pytest.mark.parametrize("step", [STATUS, RUN, ROLL_BACK, WITHDRAW, FINALIZE])
-async def test_a_standby_answers_nothing_so_that_the_client_asks_another(
-    step: str, autojump_clock: object
-) -> None:
+async def test_standby_rejects_every_step_with_not_controller(step: str, autojump_clock: object) -> None:
     made = ready()
     made.seat.frozen = None, made.quorum.image
 
@@ -111,7 +109,7 @@ async def test_a_standby_answers_nothing_so_that_the_client_asks_another(
     assert refusal.code is ErrorCode.not_controller
 
 
-async def test_run_puts_an_order_into_the_log_with_a_new_attempt_and_who_gave_it(
+async def test_run_writes_an_order_with_a_new_attempt_and_its_operator(
     autojump_clock: object,
 ) -> None:
     made = ready()
@@ -144,7 +142,7 @@ async def test_validate_only_changes_nothing(step: str, autojump_clock: object) 
     assert made.quorum.image is before
 
 
-async def test_an_order_to_run_is_withdrawn_before_the_copy_and_not_after_it(autojump_clock: object) -> None:
+async def test_run_can_be_withdrawn_only_before_the_copy(autojump_clock: object) -> None:
     made = ready()
     await steer(made, RUN)
     assert (await steer(made, WITHDRAW))["log"]["order"] == "WAIT"
@@ -154,13 +152,13 @@ async def test_an_order_to_run_is_withdrawn_before_the_copy_and_not_after_it(aut
     assert "quorate migrate rollback" in refusal.message
 
 
-async def test_another_attempt_than_the_one_under_way_is_refused(autojump_clock: object) -> None:
+async def test_rollback_of_another_attempt_is_rejected(autojump_clock: object) -> None:
     refusal = await refused(await copied(), ROLL_BACK, attempt=NEW)
     assert refusal.code is ErrorCode.invalid_request
     assert "not the current attempt" in refusal.message
 
 
-async def test_rollback_leads_to_the_end_and_cannot_be_withdrawn_from_there(autojump_clock: object) -> None:
+async def test_completed_rollback_cannot_be_withdrawn_or_followed_by_run(autojump_clock: object) -> None:
     made = await copied()
     async with driven(made) as until:
         await steer(made, ROLL_BACK)
@@ -171,7 +169,7 @@ async def test_rollback_leads_to_the_end_and_cannot_be_withdrawn_from_there(auto
             assert "cannot migrate it a second time" in (await refused(made, step)).message
 
 
-async def test_a_rollback_that_waits_is_withdrawn(autojump_clock: object) -> None:
+async def test_waiting_rollback_can_be_withdrawn(autojump_clock: object) -> None:
     made = await copied()
     made.quorum.register(1, migrating=False, life=1)
     async with driven(made) as until:
@@ -184,7 +182,7 @@ async def test_a_rollback_that_waits_is_withdrawn(autojump_clock: object) -> Non
         await until(S.DUAL_WRITE)
 
 
-async def test_finalize_is_refused_with_every_reason_while_brokers_are_in_zookeeper_mode(
+async def test_finalize_is_rejected_with_every_broker_in_zookeeper_mode_named(
     autojump_clock: object,
 ) -> None:
     made = await copied()
@@ -197,12 +195,12 @@ async def test_finalize_is_refused_with_every_reason_while_brokers_are_in_zookee
                 assert f"broker {broker} runs in ZooKeeper mode" in refusal.message
 
 
-async def test_finalize_is_refused_before_the_copy(autojump_clock: object) -> None:
+async def test_finalize_is_rejected_before_the_copy(autojump_clock: object) -> None:
     refusal = await refused(ready(), FINALIZE)
     assert "not in DUAL_WRITE" in refusal.message
 
 
-async def test_finalize_keeps_the_cluster_and_says_so_again_when_asked_again(autojump_clock: object) -> None:
+async def test_finalize_is_idempotent_and_forbids_a_rollback(autojump_clock: object) -> None:
     made = await copied()
     await made.move_brokers_to_the_quorum()
     async with driven(made) as until:
@@ -216,7 +214,7 @@ async def test_finalize_keeps_the_cluster_and_says_so_again_when_asked_again(aut
         assert "is impossible now" in (await refused(made, ROLL_BACK)).message
 
 
-async def test_finalize_is_refused_when_zookeeper_says_something_else(autojump_clock: object) -> None:
+async def test_finalize_is_rejected_when_zookeeper_differs_from_the_log(autojump_clock: object) -> None:
     made = await copied()
     await made.move_brokers_to_the_quorum()
     async with driven(made) as until:
@@ -229,7 +227,7 @@ async def test_finalize_is_refused_when_zookeeper_says_something_else(autojump_c
         assert made.driver.document()["verified"]["equal"] is False
 
 
-async def test_an_order_is_answered_with_the_state_that_it_has_made(autojump_clock: object) -> None:
+async def test_response_to_an_order_has_the_resulting_state(autojump_clock: object) -> None:
     """Not with the advice that was right before: "restart the brokers in KRaft mode", of a rollback."""
     made = await copied()
     made.quorum.register(1, migrating=False, life=1)
@@ -243,7 +241,7 @@ async def test_an_order_is_answered_with_the_state_that_it_has_made(autojump_clo
         assert (await steer(made, WITHDRAW))["state"] == "DUAL_WRITE"
 
 
-async def test_an_order_that_waits_for_something_else_is_answered_all_the_same(
+async def test_order_gets_a_response_even_if_the_driver_does_not_react(
     autojump_clock: object,
 ) -> None:
     """Here no driver runs at all."""
@@ -253,7 +251,7 @@ async def test_an_order_that_waits_for_something_else_is_answered_all_the_same(
     assert "the request was accepted" in told["what_to_do"]
 
 
-async def test_finalize_waits_for_a_new_leader_and_for_clients_that_go_on_writing(
+async def test_finalize_succeeds_after_a_failover_while_clients_write(
     autojump_clock: object,
 ) -> None:
     made = await copied()
@@ -279,7 +277,7 @@ async def test_finalize_waits_for_a_new_leader_and_for_clients_that_go_on_writin
     assert set(written[:1]) <= there
 
 
-async def test_finalize_says_what_it_waits_for_and_is_forgotten_when_nobody_asks_again(
+async def test_finalize_reports_what_it_waits_for_and_expires_unless_repeated(
     autojump_clock: object,
 ) -> None:
     """A broker died in ZooKeeper mode and came back in KRaft mode: its session ends by itself."""
@@ -303,7 +301,7 @@ async def test_finalize_says_what_it_waits_for_and_is_forgotten_when_nobody_asks
         assert (await steer(made, FINALIZE))["state"] == "FINISHED"
 
 
-async def test_orders_that_wait_are_carried_out_by_the_next_leader(autojump_clock: object) -> None:
+async def test_pending_orders_are_carried_out_by_the_next_leader(autojump_clock: object) -> None:
     """Nobody gives them again; the status has them with the name and the giver that they had."""
     made = Migration(tree=SMALL)
     made.quorum.register(1, 3)
@@ -331,7 +329,7 @@ async def test_orders_that_wait_are_carried_out_by_the_next_leader(autojump_cloc
     await outlives_its_leader(ROLL_BACK, S.DUAL_WRITE, S.ROLLED_BACK, it_stops)
 
 
-async def test_a_request_that_waits_for_the_end_is_sent_to_the_next_leader(autojump_clock: object) -> None:
+async def test_pending_finalize_gets_not_controller_when_leadership_is_lost(autojump_clock: object) -> None:
     made = await copied()
     await made.move_brokers_to_the_quorum()
     made.replace_driver()
@@ -349,7 +347,7 @@ async def test_a_request_that_waits_for_the_end_is_sent_to_the_next_leader(autoj
         nursery.cancel_scope.cancel()
 
 
-async def test_how_long_writes_will_wait_is_measured_before_an_order(autojump_clock: object) -> None:
+async def test_dry_run_estimates_the_downtime_without_an_order(autojump_clock: object) -> None:
     made = ready()
     one = steering(made)
     async with trio.open_nursery() as nursery:
@@ -383,7 +381,7 @@ class _Call:
         self.done.set()
 
 
-async def test_calls_are_answered_beside_each_other_and_too_many_are_refused(autojump_clock: object) -> None:
+async def test_each_queued_request_gets_a_response_and_a_full_queue_rejects(autojump_clock: object) -> None:
     """A finalize that waits for ZooKeeper must not keep anybody from the status."""
     made = ready()
     one = steering(made)

@@ -54,7 +54,7 @@ async def end(made: Migration) -> None:
     await made.ask_for_the_end()
 
 
-async def test_killed_at_any_moment_of_the_copy_nobody_else_takes_it_over(autojump_clock: object) -> None:
+async def test_second_quorum_writes_nothing_after_a_crash_during_the_copy(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
         if await made.completes(forth):
@@ -66,7 +66,9 @@ async def test_killed_at_any_moment_of_the_copy_nobody_else_takes_it_over(autoju
     assert moment > 20
 
 
-async def test_killed_at_any_moment_of_the_end_it_stays_finished(autojump_clock: object) -> None:
+async def test_crash_during_finalize_recovers_and_a_second_quorum_writes_nothing(
+    autojump_clock: object,
+) -> None:
     """The log says that it is over before /migration does."""
     for moment in itertools.count(1):
         made = await copied()
@@ -84,7 +86,7 @@ async def test_killed_at_any_moment_of_the_end_it_stays_finished(autojump_clock:
     await started_in_vain(made)
 
 
-async def test_killed_at_any_moment_of_the_way_back_it_is_given_back_once(autojump_clock: object) -> None:
+async def test_crash_during_rollback_releases_the_claim_only_once(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = await copied()
         made.crashes.at = made.crashes.moments + moment
@@ -132,7 +134,7 @@ async def test_a_quorum_that_was_replaced_at_any_moment_writes_nothing_more(auto
     assert moment > 20
 
 
-async def test_a_living_quorum_stops_when_it_is_replaced_and_can_take_the_cluster_back(
+async def test_replaced_quorum_stops_writing_and_can_claim_the_cluster_again(
     autojump_clock: object,
 ) -> None:
     made = await copied()
@@ -155,7 +157,7 @@ async def test_a_living_quorum_stops_when_it_is_replaced_and_can_take_the_cluste
     both_sides_are_equal(made)
 
 
-async def test_who_lost_the_cluster_can_give_it_up(autojump_clock: object) -> None:
+async def test_replaced_quorum_rolls_back_without_writing_to_zookeeper(autojump_clock: object) -> None:
     made = await copied()
     await replaced_by(made)
     before = touched(made)
@@ -169,7 +171,7 @@ async def test_who_lost_the_cluster_can_give_it_up(autojump_clock: object) -> No
     assert touched(made) == before
 
 
-async def test_an_order_to_replace_what_moved_on_since_replaces_nothing(autojump_clock: object) -> None:
+async def test_order_to_replace_an_outdated_claim_writes_nothing(autojump_clock: object) -> None:
     made = await copied()
     other = second(made)
     other.quorum.order(RUN, replaces=ClaimZnodes.of(made.znodes()).name)
@@ -185,7 +187,7 @@ def _noted_nothing(attempt: uuid.UUID, over: uuid.UUID) -> operations.Operation:
 
 
 @pytest.mark.parametrize("way", [back, end])
-async def test_a_migration_that_the_release_before_began_goes_on(
+async def test_migration_begun_by_an_earlier_release_can_be_finalized_or_rolled_back(
     way: Callable[[Migration], Awaitable[None]], autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It noted no claim in the log, and signed /migration as it is signed now."""

@@ -17,7 +17,7 @@ S = DriverState
 
 @pytest.mark.parametrize("now", S)
 @pytest.mark.parametrize("following", S)
-def test_a_move_outside_the_table_raises_and_changes_nothing(now: S, following: S) -> None:
+def test_transition_outside_the_table_raises_and_changes_nothing(now: S, following: S) -> None:
     status = MigrationStatus(state=now, since_wall_ms=7, why="before")
     status.begin("topics", 3, 0)
     if following in (now, S.INACTIVE) or following in TRANSITIONS[now]:
@@ -31,7 +31,7 @@ def test_a_move_outside_the_table_raises_and_changes_nothing(now: S, following: 
         assert (status.state, status.why, status.since_wall_ms) == (now, "before", 7)
 
 
-def test_the_last_states_have_no_way_on() -> None:
+def test_final_states_have_no_transitions() -> None:
     """Whoever has kept the cluster does not give it back, and whoever has given it back does not write any more."""
     for last in (S.FINISHED, S.ROLLED_BACK):
         assert TRANSITIONS[last] == frozenset()
@@ -50,7 +50,7 @@ def test_nothing_is_written_to_zookeeper_before_a_claim() -> None:
         assert S.INACTIVE not in came_from[state] or state is S.ROLLBACK_WAIT_FOR_BROKERS
 
 
-def test_every_state_can_be_reached_and_says_what_to_do() -> None:
+def test_every_state_is_reachable_and_has_advice() -> None:
     reached, new = {S.INACTIVE}, {S.INACTIVE}
     while new:
         new = {following for state in new for following in TRANSITIONS[state]} - reached
@@ -59,7 +59,7 @@ def test_every_state_can_be_reached_and_says_what_to_do() -> None:
     assert WHAT_TO_DO.keys() == TRANSITIONS.keys() == set(S)
 
 
-def test_rates_and_what_is_left() -> None:
+def test_progress_reports_rate_and_remaining_time() -> None:
     status = MigrationStatus()
     progress = status.begin("topics", 100, 5_000)
     assert progress.document() == {"done": 0, "total": 100, "per_second": None, "seconds_left": None}
@@ -85,7 +85,7 @@ def test_the_lag_counts_from_the_first_record_that_zookeeper_lacks() -> None:
     assert (told["lag_records"], told["lag_ms"], told["written_offset"]) == (10, 500, 40)
 
 
-def test_the_last_error_stays_with_the_state_it_happened_in() -> None:
+def test_last_error_keeps_the_state_in_which_it_happened() -> None:
     status = MigrationStatus(state=S.DUAL_WRITE)
     status.failed("the session has ended", "/controller_epoch", 10)
     status.failed("no connection", "", 20)
@@ -96,7 +96,7 @@ def test_the_last_error_stays_with_the_state_it_happened_in() -> None:
     }  # fmt: skip
 
 
-def test_a_new_active_controller_sends_nobody_to_the_active_one() -> None:
+def test_newly_active_controller_reports_that_it_is_connecting() -> None:
     told = [
         MigrationStatus(is_active=active).document(_at(1), 0, ())["what_to_do"] for active in (False, True)
     ]
@@ -105,7 +105,7 @@ def test_a_new_active_controller_sends_nobody_to_the_active_one() -> None:
     assert told[1].startswith("Nothing: it is connecting to ZooKeeper")
 
 
-def test_the_document_says_which_controllers_and_brokers_are_there() -> None:
+def test_status_lists_controllers_brokers_and_the_order() -> None:
     told = MigrationStatus().document(_at(3), 0, (3000, 3001))
 
     assert told["controllers"] == [

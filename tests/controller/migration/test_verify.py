@@ -62,7 +62,7 @@ def _shown(verification: Verification) -> list[tuple[str, str, str]]:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_a_real_tree_and_what_was_copied_of_it_are_equal(name: str) -> None:
+def test_real_tree_and_its_copy_are_equal(name: str) -> None:
     verification = _verify(real(name), _image(_records(real(name))))
 
     assert _shown(verification) == []
@@ -75,7 +75,7 @@ def test_a_real_tree_and_what_was_copied_of_it_are_equal(name: str) -> None:
             assert result.zookeeper == result.log
 
 
-def test_a_difference_counts_if_it_was_there_a_moment_before() -> None:
+def test_difference_counts_only_if_the_previous_comparison_had_it() -> None:
     """While others write one side is always read earlier; of what stays different both values stay as well."""
     tree = real("small")
     records = _records(tree)
@@ -95,7 +95,7 @@ def test_a_difference_counts_if_it_was_there_a_moment_before() -> None:
         assert moving.total_zookeeper == moving.total_log
 
 
-def test_every_comparison_has_a_verdict() -> None:
+def test_verification_reports_all_32_checks() -> None:
     verification = _verify(real("rich"), _image(_records(real("rich"))))
 
     assert [check.number for check in verification.checks] == list(range(1, 33))
@@ -193,7 +193,7 @@ def _mutations(records: list[AnyDataRecord], rng: random.Random) -> Iterator[tup
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_one_field_of_the_log_that_is_different_is_found(seed: int) -> None:
+def test_verify_finds_any_changed_field_in_the_log(seed: int) -> None:
     tree = real("rich")
     records = _records(tree)
     tried = set()
@@ -223,7 +223,7 @@ def _without_twins(records: list[AnyDataRecord]) -> list[AnyDataRecord]:
     return kept
 
 
-def test_a_record_that_is_missing_is_found() -> None:
+def test_verify_finds_a_missing_record() -> None:
     tree = real("rich")
     records = _records(tree)
     for kind in sorted({type(record) for record in records}, key=lambda one: one.__name__):
@@ -246,7 +246,7 @@ def test_a_record_that_is_missing_is_found() -> None:
         UserScramCredentialRecord(name="more", mechanism=1, salt=b"", stored_key=b"", server_key=b"", iterations=1),
     ],
 )  # fmt: skip
-def test_a_record_too_many_is_found(more: AnyDataRecord) -> None:
+def test_verify_finds_an_extra_record(more: AnyDataRecord) -> None:
     tree = real("small")
 
     verification = _verify(tree, _image([*_records(tree), more]))
@@ -323,7 +323,7 @@ def _tree_mutations(tree: Tree) -> Iterator[tuple[str, dict[str, Znode]]]:
 
 
 @pytest.mark.parametrize("name", ["small"])
-def test_one_value_in_zookeeper_that_is_different_is_found(name: str) -> None:
+def test_verify_finds_any_changed_value_in_zookeeper(name: str) -> None:
     tree = real(name)
     image = _image(_records(tree))
     tried = 0
@@ -338,7 +338,7 @@ def test_one_value_in_zookeeper_that_is_different_is_found(name: str) -> None:
     assert tried > 70
 
 
-def test_the_version_of_a_state_is_the_epoch_of_the_partition() -> None:
+def test_partition_epoch_must_match_the_znode_version_only_before_dual_write() -> None:
     tree = real("small")
     path = "/brokers/topics/orders/partitions/1/state"
     stat = attrs.evolve(tree[path].stat, version=7)
@@ -361,7 +361,7 @@ def test_the_version_of_a_state_is_the_epoch_of_the_partition() -> None:
     assert dual.total_zookeeper == dual.total_log
 
 
-def test_a_leader_that_recovers_is_compared() -> None:
+def test_verify_finds_a_different_leader_recovery_state() -> None:
     path = "/brokers/topics/orders/partitions/0/state"
     recovering = healthy_and({path: (STATE.replace("}", ',"leader_recovery_state":1}'), 31)})
 
@@ -374,7 +374,7 @@ def test_a_leader_that_recovers_is_compared() -> None:
 # ---- what may differ, and is reported
 
 
-def test_pending_deletions_and_orphans_are_reported_and_do_no_harm() -> None:
+def test_pending_deletions_and_orphan_configs_are_expected_differences() -> None:
     more: Content = {
         "/admin/delete_topics/orders": None,
         "/config/topics/ghost": '{"version":1,"config":{"cleanup.policy":"compact"}}',
@@ -390,7 +390,7 @@ def test_pending_deletions_and_orphans_are_reported_and_do_no_harm() -> None:
     assert "ghost" in orphans.words
 
 
-def test_a_doomed_topic_that_was_copied_is_a_difference() -> None:
+def test_copied_topic_with_a_pending_deletion_is_a_difference() -> None:
     copied = _image(_records(healthy_and({})))
 
     verification = _verify(healthy_and({"/admin/delete_topics/orders": None}), copied)
@@ -398,7 +398,7 @@ def test_a_doomed_topic_that_was_copied_is_a_difference() -> None:
     assert ("only in the log", "orders", "") in _shown(verification)
 
 
-def test_what_means_nothing_is_a_difference_unless_it_was_left_out_on_purpose() -> None:
+def test_unreadable_znode_is_a_difference_unless_its_category_is_lenient() -> None:
     tree = healthy_and({"/config/topics/orders": "{"})
     image = _image(_records(tree))
 
@@ -410,7 +410,7 @@ def test_what_means_nothing_is_a_difference_unless_it_was_left_out_on_purpose() 
     assert [d.expected for d in lenient.expected] == ["left-out"]
 
 
-def test_a_partition_without_a_state_is_never_silently_equal() -> None:
+def test_partition_without_a_state_znode_is_reported() -> None:
     tree = healthy_and({}, "/brokers/topics/orders/partitions/0/state")
 
     verification = _verify(tree, _image(_records(tree)))
@@ -458,7 +458,7 @@ def test_passwords_are_compared_in_clear_text() -> None:
         ConfigRecord(resource_type=2, resource_name="gone", name="a", value="1"),
     ],
 )
-def test_what_zookeeper_cannot_have_is_expected_to_be_missing(record: AnyDataRecord) -> None:
+def test_metadata_that_zookeeper_cannot_store_is_an_expected_difference(record: AnyDataRecord) -> None:
     tree = healthy_and({})
 
     verification = _verify(tree, _image([*_records(tree), record]))
@@ -513,7 +513,7 @@ def _migrated(*records: AnyDataRecord) -> MetadataImage:
     return _image([*_registered(1, 2, 3, 4), *copied, ZkMigrationStateRecord(zk_migration_state=1), *records])
 
 
-def test_a_whole_migration_passes_every_check() -> None:
+def test_complete_migration_passes_every_check() -> None:
     verification = _verify(healthy_and(CLAIMED), _migrated(), FACTS)
 
     assert [check for check in verification.checks if check.outcome is not Outcome.PASSED] == []
@@ -535,14 +535,14 @@ def test_a_whole_migration_passes_every_check() -> None:
         (28, {"/brokers/ids/7": healthy_and({})["/brokers/ids/1"].data}, {}),
     ],
 )
-def test_each_fact_is_looked_at(number: int, more: Content, facts: dict[str, Any]) -> None:
+def test_each_wrong_fact_fails_its_own_check(number: int, more: Content, facts: dict[str, Any]) -> None:
     verification = _verify(healthy_and({**CLAIMED, **more}), _migrated(), attrs.evolve(FACTS, **facts))
 
     assert [check.number for check in verification.checks if not check.is_passed] == [number]
     assert not verification.is_equal
 
 
-def test_an_assigned_broker_that_is_not_registered_fails() -> None:
+def test_unregistered_broker_with_replicas_fails_a_check() -> None:
     copied = _records(healthy_and({}))
     image = _image([*_registered(1, 2, 3), *copied, ZkMigrationStateRecord(zk_migration_state=1)])
 
@@ -551,14 +551,14 @@ def test_an_assigned_broker_that_is_not_registered_fails() -> None:
     assert [check.number for check in verification.checks if not check.is_passed] == [28]
 
 
-def test_a_broker_that_has_left_zookeeper_mode_has_no_znode() -> None:
+def test_missing_znode_of_a_kraft_broker_is_an_expected_difference() -> None:
     verification = _verify(healthy_and(CLAIMED, "/brokers/ids/4"), _migrated(), FACTS)
 
     assert verification.is_equal
     assert [(d.expected, d.key) for d in verification.expected] == [("kraft-broker", "broker 4")]
 
 
-def test_the_healthy_cluster_has_something_of_all_that_is_counted() -> None:
+def test_fixture_trees_cover_every_record_type() -> None:
     kinds = {type(record) for record in _records(healthy_and({}))}
 
     assert kinds == {TopicRecord, PartitionRecord, ConfigRecord, ProducerIdsRecord}

@@ -70,14 +70,14 @@ def _golden(name, ran, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["small.jsonl", "rich.jsonl.gz"])
-def test_the_plan_of_a_real_dump(run, config, tmp_path, name):
+def test_plan_of_a_real_dump_prints_the_golden_text(run, config, tmp_path, name):
     ran = run("migrate", "plan", "--dump", str(ARTEFACTS / name), "--zookeeper-config", config)
 
     assert ran.code == 0
     _golden(f"plan-{name.partition('.')[0]}", ran, tmp_path)
 
 
-def test_a_plan_with_blockers_says_what_to_do(run, tmp_path):
+def test_plan_with_blockers_prints_remedies_and_exits_10(run, tmp_path):
     more = {
         "/brokers/topics/old": '{"version":3,"partitions":{"0":[1]}}',
         "/admin/delete_topics/orders": None,
@@ -108,19 +108,19 @@ def test_the_plan_as_json_is_as_documented(run, config):
     assert document["total_records"] == 404
 
 
-def test_leaving_out_on_purpose(run, tmp_path):
+def test_lenient_option_lets_the_plan_skip_an_unreadable_topic(run, tmp_path):
     file = _dump(tmp_path, healthy_and({"/brokers/topics/old": '{"version":3,"partitions":{"0":[1]}}'}))
 
     assert run("migrate", "plan", "--dump", file).code == 10
     assert run("migrate", "plan", "--dump", file, "--lenient", "topics").code == 0
 
 
-def test_no_tree_is_wrong_usage(run, tmp_path):
+def test_plan_without_a_source_is_a_usage_error(run, tmp_path):
     _golden("no-tree", run("migrate", "plan"), tmp_path)
 
 
 @pytest.mark.parametrize("content", [b"{", b"\x1f\x8b\x00"])
-def test_what_is_no_dump(run, tmp_path, content):
+def test_plan_reports_an_invalid_dump_without_a_traceback(run, tmp_path, content):
     file = tmp_path / ("x.gz" if content[0] == 0x1F else "x.jsonl")
     file.write_bytes(content)
 
@@ -151,7 +151,7 @@ def _real(name):
     return ARTEFACTS / name
 
 
-def test_equal_sides(run, config, tmp_path):
+def test_verify_of_equal_metadata_exits_0(run, config, tmp_path):
     directory = _directory(tmp_path, real("small"))
 
     ran = run(
@@ -169,7 +169,7 @@ def test_equal_sides(run, config, tmp_path):
     _golden("verify-equal", ran, tmp_path)
 
 
-def test_every_difference_is_shown(run, tmp_path):
+def test_verify_prints_every_difference_and_exits_10(run, tmp_path):
     def change(records):
         return [
             attrs.evolve(r, value="9") if isinstance(r, ConfigRecord) else r
@@ -202,7 +202,7 @@ def test_the_evidence_as_json_is_as_documented(run, tmp_path):
     assert document["equal"] is False
 
 
-def test_in_dual_write_epochs_of_partitions_may_differ(run, tmp_path):
+def test_verify_accepts_different_partition_epochs_in_dual_write(run, tmp_path):
     migration = {
         "/migration": '{"version":0,"kraft_controller_id":3000,"kraft_controller_epoch":4,'
         '"kraft_metadata_offset":812,"kraft_metadata_epoch":4}'
@@ -221,7 +221,7 @@ def test_in_dual_write_epochs_of_partitions_may_differ(run, tmp_path):
     assert run(*words, "--phase", "copied").code == 10
 
 
-def test_another_clusters_log_is_not_equal(run, tmp_path):
+def test_verify_fails_for_the_log_of_another_cluster(run, tmp_path):
     directory = _directory(tmp_path, healthy_and({}))
     other = healthy_and({"/cluster/id": '{"version":"1","id":"MkU3OEVBNTcwNTJENDM2Qg"}'})
 
@@ -257,7 +257,7 @@ def ensemble(tmp_path):
     thread.join(30)
 
 
-def test_a_living_ensemble_is_planned_and_verified(run, config, tmp_path, ensemble):
+def test_plan_and_verify_read_a_running_zookeeper(run, config, tmp_path, ensemble):
     where = ("--zookeeper", ensemble)
     loaded = run("zookeeper", "load", str(_real("small.jsonl")), *where)
     assert loaded.code == 0, loaded.err
@@ -296,7 +296,7 @@ def _controller_directory(cluster):
 
 
 @pytest.mark.e2e
-def test_a_living_quorum_is_compared(run, tmp_path):
+def test_verify_reads_the_log_of_a_running_quorum(run, tmp_path):
     with dev_cluster(tmp_path / "cluster", ClusterSpec(controllers=1, brokers=1)) as ready:
         bootstrap = ("--bootstrap", ready["bootstrap"])
         for words in (

@@ -223,7 +223,7 @@ def _check(name, ran):
 # --- waiting
 
 
-def test_the_status_says_whom_it_waits_for(quorate, place):
+def test_status_names_the_brokers_that_it_waits_for(quorate, place):
     place.register(1, 3)
     _until(quorate, "WAIT_FOR_BROKERS")
 
@@ -254,7 +254,7 @@ def _fixed(found):
 # --- there
 
 
-def test_run_copies_stays_until_both_sides_are_written_and_can_be_given_again(quorate, place):
+def test_run_waits_for_dual_write_and_is_idempotent(quorate, place):
     place.register(1, 2, 3)
 
     ran = quorate("run")
@@ -267,7 +267,7 @@ def test_run_copies_stays_until_both_sides_are_written_and_can_be_given_again(qu
     assert json.loads(again.out)["log"]["attempt"] == before["attempt"]
 
 
-def test_run_is_taken_before_every_broker_is_there_and_says_whom_it_waits_for(quorate, place):
+def test_run_names_unregistered_brokers_and_waits_for_them(quorate, place):
     place.register(1)
     _until(quorate, "WAIT_FOR_BROKERS")
 
@@ -283,7 +283,7 @@ def test_run_is_taken_before_every_broker_is_there_and_says_whom_it_waits_for(qu
         assert f"waits for: broker {broker_id} is in ZooKeeper and has not registered" in ran.err
 
 
-def test_run_without_waiting_returns_at_once_and_a_dry_run_orders_nothing(quorate, place):
+def test_run_with_no_wait_returns_at_once_and_dry_run_gives_no_order(quorate, place):
     """Broker 2 never registers."""
     place.register(1, 3)
     _until(quorate, "WAIT_FOR_BROKERS")
@@ -313,7 +313,7 @@ def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, place, cap
     assert quorate("run").code == 0
 
 
-def test_what_cannot_be_copied_ends_run_with_1_and_once_it_is_mended_run_goes_on(quorate, place):
+def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, place):
     place.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
     place.write("/config/users/dave", b'{"version":1,"config":{"producer_byte_rate":"fast"}}')
@@ -331,9 +331,7 @@ def test_what_cannot_be_copied_ends_run_with_1_and_once_it_is_mended_run_goes_on
     assert quorate("run").code == 0
 
 
-def test_what_a_former_attempt_has_left_is_reported_by_every_command_with_one_way_on(
-    quorate, place, config, tmp_path
-):
+def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, place, config, tmp_path):
     """As after a way back by hand from Kafka's own controllers, whose documentation forgets /migration."""
     place.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
@@ -379,7 +377,7 @@ def test_finalize_is_refused_while_brokers_are_in_zookeeper_mode(quorate, place)
     assert _until(quorate, "DUAL_WRITE")["log"]["migration_state"] == "MIGRATION"
 
 
-def test_finalize_ends_it_and_there_is_no_way_back(quorate, place):
+def test_finalize_succeeds_and_a_later_rollback_is_refused(quorate, place):
     place.register(1, 2, 3)
     assert quorate("run").code == 0
     for broker_id in (1, 2, 3):
@@ -398,7 +396,7 @@ def test_finalize_ends_it_and_there_is_no_way_back(quorate, place):
     _check("rollback-too-late", back)
 
 
-def test_what_cannot_be_undone_is_asked_for(quorate, place):
+def test_finalize_and_rollback_require_confirmation(quorate, place):
     """Nothing can be asked here: that is wrong usage, and nothing is done."""
     place.register(1, 2, 3)
     assert quorate("run").code == 0
@@ -411,7 +409,7 @@ def test_what_cannot_be_undone_is_asked_for(quorate, place):
 # --- back
 
 
-def test_rollback_before_the_copy(quorate, place):
+def test_rollback_before_the_copy_writes_nothing_to_zookeeper(quorate, place):
     place.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
     before = place.server.state.tree
@@ -426,7 +424,7 @@ def test_rollback_before_the_copy(quorate, place):
     _check("run-after-rollback", again)
 
 
-def test_rollback_waits_for_brokers_of_the_quorum_is_withdrawn_and_forced(quorate, place):
+def test_rollback_waits_for_kraft_brokers_and_can_be_withdrawn_or_forced(quorate, place):
     place.register(1, 2, 3)
     assert quorate("run").code == 0
     place.register(1, migrating=False)
@@ -441,7 +439,7 @@ def test_rollback_waits_for_brokers_of_the_quorum_is_withdrawn_and_forced(quorat
     _check("rollback-forced", attrs.evolve(ran, err=""))
 
 
-def test_a_cluster_without_the_flag_cannot_be_steered(cluster):
+def test_run_is_refused_by_a_cluster_without_the_migration_flag(cluster):
     ran = _alone("run", "--bootstrap", cluster["bootstrap_controllers"])
 
     assert ran.code == 1
@@ -461,7 +459,7 @@ def config(tmp_path):
 SMALL = str(ARTEFACTS / "small.jsonl")
 
 
-def test_a_rehearsal_that_goes_well(config):
+def test_rehearsal_succeeds_and_leaves_the_dump_unchanged(config):
     before = pathlib.Path(SMALL).read_bytes()
     ran = _alone("rehearse", "--dump", SMALL, "--zookeeper-config", config)
 
@@ -477,7 +475,7 @@ def test_a_rehearsal_without_the_secret_is_blocked():
     _check("rehearse-blocked", ran)
 
 
-def test_a_rehearsal_expects_the_deletions_that_plan_foretells(tmp_path):
+def test_rehearsal_accepts_the_deletions_that_plan_predicts(tmp_path):
     """A topic that somebody wanted deleted is deleted: by whoever is the controller."""
     tree = healthy_and({"/admin/delete_topics/orders": None})
     file = tmp_path / "tree.jsonl"
@@ -489,7 +487,7 @@ def test_a_rehearsal_expects_the_deletions_that_plan_foretells(tmp_path):
     _check("rehearse-deletion", ran)
 
 
-def test_a_rehearsal_that_takes_too_long_is_given_up(config):
+def test_rehearsal_exits_1_after_its_time_limit(config):
     large = str(ARTEFACTS / "large.jsonl.gz")
 
     ran = _alone("rehearse", "--dump", large, "--zookeeper-config", config, "--within", "1")
