@@ -8,11 +8,11 @@ import errno
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple, Self
 
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.errors import REPLACE, error_text
-from quorate.metadata.raft.log.files import File, Files, read_fully, storage_failed
+from quorate.metadata.raft.log.files import File, Files, Mode, read_fully, storage_failed
 
 _PROBE_BYTES: Final = 64
 _NO_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
@@ -56,6 +56,46 @@ def check_named(files: Files, path: Path, file: File, written: int) -> None:
             raise FileLost(path, "replaced")
         if named.size() < written:
             raise FileLost(path, "truncated")
+
+
+class Fingerprint(NamedTuple):
+    """Recognizes a file that was closed. Its identity is not enough: a new file may get the same inode number."""
+
+    identity: object
+    written: int
+    last_bytes: bytes
+
+    @classmethod
+    def of(cls, file: File, written: int) -> Self:
+        position = max(0, written - _PROBE_BYTES)
+        return cls(file.identity(), written, read_fully(file, written - position, position))
+
+    def open(self, files: Files, path: Path, mode: Mode) -> File:
+        """Opens the file again.
+
+        Raises:
+            FileLost: it was removed, replaced, truncated or overwritten. OSError: any other error.
+        """
+        try:
+            file = files.open(path, mode)
+        except OSError as error:
+            if error.errno in _GONE:
+                raise FileLost(path, "removed") from error
+            raise
+        try:
+            self._compare(self.of(file, self.written), path)
+        except BaseException:
+            file.close()
+            raise
+        return file
+
+    def _compare(self, found: Self, path: Path) -> None:
+        if found.identity != self.identity:
+            raise FileLost(path, "replaced")
+        if len(found.last_bytes) < len(self.last_bytes):
+            raise FileLost(path, "truncated")
+        if found.last_bytes != self.last_bytes:
+            raise FileLost(path, "overwritten")
 
 
 class TailProbe:

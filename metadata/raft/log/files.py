@@ -19,11 +19,12 @@ from typing import Final, Literal, Protocol
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log import ownership
 
-Mode = Literal["read", "update", "replace", "new"]
-"""read: must exist · update: created if missing, content kept · replace: created or emptied · new: must not exist"""
+Mode = Literal["read", "write", "update", "replace", "new"]
+"""read, write: must exist · update: created if missing · replace: created or emptied · new: must not exist"""
 
 _FLAGS: Final[dict[Mode, int]] = {
     "read": os.O_RDONLY,
+    "write": os.O_RDWR,
     "update": os.O_RDWR | os.O_CREAT,
     "replace": os.O_RDWR | os.O_CREAT | os.O_TRUNC,
     "new": os.O_RDWR | os.O_CREAT | os.O_EXCL,
@@ -36,6 +37,8 @@ _LARGE_BYTES: Final = 32 * 1024 * 1024
 """The kernel frees a removed file in the call that closes it last. A thread frees a larger file."""
 _FREE_BYTES: Final = 4 * 1024 * 1024
 _FREE_PAUSE_S: Final = 0.2
+_FREEING: Final = threading.BoundedSemaphore(8)
+"""Each of these threads holds a descriptor. Further files are freed at once."""
 MAX_UNFLUSHED_BYTES: Final = 1024 * 1024
 """Of a snapshot or an image cache. A flush of the log may have to wait for the flush of another file."""
 
@@ -161,14 +164,23 @@ class RealFile:
         if fd < 0:
             return
         found = os.fstat(fd)
-        if found.st_nlink == 0 and found.st_size > _LARGE_BYTES:
+        if found.st_nlink == 0 and found.st_size > _LARGE_BYTES and _FREEING.acquire(blocking=False):
             with contextlib.suppress(RuntimeError):  # no thread can be started
                 threading.Thread(target=_free, args=(fd, self._path.parent), name="free", daemon=True).start()
                 return
+            _FREEING.release()
         os.close(fd)
 
 
 def _free(fd: int, directory: Path) -> None:
+    try:
+        _free_in_steps(fd, directory)
+        os.close(fd)
+    finally:
+        _FREEING.release()
+
+
+def _free_in_steps(fd: int, directory: Path) -> None:
     """Shrinks a removed file in steps: freeing it at once delays all flushes of the file system."""
     with contextlib.suppress(OSError):
         if sys.platform == "linux":
@@ -178,7 +190,6 @@ def _free(fd: int, directory: Path) -> None:
             for size in reversed(range(0, os.fstat(fd).st_size, _FREE_BYTES)):
                 os.ftruncate(fd, size)
                 time.sleep(_FREE_PAUSE_S)
-    os.close(fd)
 
 
 def _held_if_large(path: Path) -> contextlib.AbstractContextManager[object]:

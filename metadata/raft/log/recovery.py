@@ -111,7 +111,7 @@ class RecoveryReport:
 
 @attrs.define(kw_only=True)
 class Survey:
-    """The accepted content of the directory: files are open, nothing is changed yet."""
+    """The accepted content of the directory: the last segment is open, and nothing is changed yet."""
 
     segments: list[Segment]
     after_tear: list[Segment]
@@ -242,9 +242,10 @@ def _make_durable(files: Files, directory: Path, found: Survey) -> None:
     without being on disk, and such pages are never written again.
     """
     for segment in found.segments:
-        if segment.end_offset > found.flushed_to:
-            segment.rewrite_from(found.flushed_to)
-        segment.file.fsync()
+        with segment.opened("write") as file:
+            if segment.end_offset > found.flushed_to:
+                segment.rewrite_from(file, found.flushed_to)
+            file.fsync()
     files.sync_directory(directory)
 
 
@@ -287,8 +288,12 @@ class _Surveyor:
         if self._stop is not None:
             self._after_tear.append(segment)
             self._look_for_bounds(segment, 0)
+            segment.close()
             return
         self._segments.append(segment)
+        if len(self._segments) > 1:
+            self._segments[-2].seal()
+            self._segments[-2].close()
         self._read(segment)
 
     def finish(self, mark: Offset, newest: OffsetAndEpoch | None) -> Survey:

@@ -3,11 +3,13 @@
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, closing, nullcontext
 from pathlib import Path
 from typing import Final, Self
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import Offset
+from quorate.metadata.raft.log.file_checks import Fingerprint, check_named, checking
 from quorate.metadata.raft.log.files import File, Files, Mode, read_fully, write_fully
 from quorate.metadata.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_name
 from quorate.metadata.raft.log.scan import Found, Stop, scan
@@ -22,9 +24,14 @@ class Segment:
 
     The index is sparse: one entry per 64 KiB has the position of a batch. It is never written: recovery reads every
     byte anyway, and rebuilds it.
+
+    A log may have more segments than a process has descriptors. So a segment that gets no more batches is sealed and
+    may be closed; `opened` then opens its file for each use.
     """
 
     __slots__ = (
+        "_files",
+        "_fingerprint",
         "_offsets",
         "_positions",
         "allocated",
@@ -32,12 +39,17 @@ class Segment:
         "end_offset",
         "file",
         "first_time_ms",
+        "is_open",
         "path",
         "size",
     )
 
-    def __init__(self, file: File, path: Path, base: Offset) -> None:
+    def __init__(self, files: Files, file: File, path: Path, base: Offset) -> None:
+        self._files = files
+        self._fingerprint: Fingerprint | None = None
         self.file = file
+        self.is_open = True
+        """Whether `file` may be used."""
         self.path = path
         self.base = base
         self.end_offset = base
@@ -50,7 +62,33 @@ class Segment:
     @classmethod
     def open(cls, files: Files, directory: Path, base: Offset, mode: Mode) -> Self:
         path = directory / segment_name(base)
-        return cls(files.open(path, mode), path, base)
+        return cls(files, files.open(path, mode), path, base)
+
+    def seal(self) -> None:
+        """Records how the file is recognized after it was closed."""
+        self._fingerprint = Fingerprint.of(self.file, self.size)
+
+    def opened(self, mode: Mode) -> AbstractContextManager[File]:
+        """The file for one use. Raises: FileLost, OSError."""
+        return nullcontext(self.file) if self.is_open else closing(self._open_sealed(mode))
+
+    def reopen(self) -> None:
+        """Keeps the file open again, for appends. Raises: FileLost, OSError."""
+        if not self.is_open:
+            self.file, self.is_open = self._open_sealed("write"), True
+
+    def _open_sealed(self, mode: Mode) -> File:
+        if self._fingerprint is None:
+            raise InvariantViolated(f"the segment {self.path.name} was closed before it was sealed")
+        return self._fingerprint.open(self._files, self.path, mode)
+
+    def check_file(self) -> None:
+        """Checks that the path still names this segment. Raises: FileLost, StorageFailed."""
+        if self.is_open:
+            check_named(self._files, self.path, self.file, self.size)
+        else:
+            with checking(self.path):
+                self._open_sealed("read").close()
 
     def note(self, batch: RecordBatch) -> None:
         """Adds a batch at the end to the index."""
@@ -83,7 +121,8 @@ class Segment:
         """The batches from shortly before `offset` to the end."""
         at = bisect_right(self._offsets, offset) - 1
         position = self._positions[at] if at >= 0 else 0
-        return scan(self.file, self.base, position, self.size)
+        with self.opened("read") as file:
+            yield from scan(file, self.base, position, self.size)
 
     def position_of(self, end: Offset) -> int:
         """The position of the batch that starts at `end`, or would start there."""
@@ -110,20 +149,21 @@ class Segment:
         if position == 0:
             self.first_time_ms = None
 
-    def trim(self) -> None:
+    def trim(self, file: File) -> None:
         """Frees the disk space after the last batch; nothing more is written here."""
         if self.allocated > self.size:
-            self.file.ftruncate(self.size)
+            file.ftruncate(self.size)
             self.allocated = self.size
 
-    def rewrite_from(self, offset: Offset) -> int:
+    def rewrite_from(self, file: File, offset: Offset) -> int:
         """Writes the bytes of all batches from `offset` on again, in place. Returns how many bytes."""
         at = bisect_right(self._offsets, offset) - 1
         first = position = self._positions[at] if at >= 0 else 0
         while position < self.size:
-            chunk = read_fully(self.file, min(_COPY_CHUNK, self.size - position), position)
-            position = write_fully(self.file, [chunk], position)
+            chunk = read_fully(file, min(_COPY_CHUNK, self.size - position), position)
+            position = write_fully(file, [chunk], position)
         return position - first
 
     def close(self) -> None:
+        self.is_open = False
         self.file.close()

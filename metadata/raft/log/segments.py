@@ -2,7 +2,8 @@
 
 Files `<base offset>.log`, each a sequence of (prefix, batch); see `layout`. Disk space is allocated ahead in steps, so
 that a full disk is detected between batches and not inside one. The newest batches are also kept in memory, because
-followers fetch those. `recovery` opens the log, `snapshot_files` handles snapshots.
+followers fetch those. Only the newest segments stay open; the others are opened for each read. `recovery` opens the
+log, `snapshot_files` handles snapshots.
 
 Two threads use it: the owner, and a worker in `flush` (or in a snapshot writer's `finish`). One lock guards their
 shared state; it is never held during a system call.
@@ -13,6 +14,7 @@ import errno
 import threading
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, Self
 
@@ -30,7 +32,7 @@ from quorate.metadata.raft.core.log_interface import (
     nothing_more,
 )
 from quorate.metadata.raft.log.batch_run import BatchRun
-from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
+from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, storage_failed, write_fully
 from quorate.metadata.raft.log.history import HeldSnapshot
 from quorate.metadata.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_mark, snapshot_name
@@ -49,7 +51,10 @@ from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.raft.log.snapshot_files import FetchedPart, FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
 
+_BASE: Final = attrgetter("base")
 _SEGMENTS_PER_CHECK: Final = 64
+_OPEN_SEGMENTS: Final = 4
+"""How many segments before the active one stay open, besides those that a running flush uses."""
 
 
 @attrs.frozen(kw_only=True)
@@ -61,7 +66,7 @@ class LogConfig:
     segment_ms: int = 7 * 24 * 3600 * 1000
     """metadata.log.segment.ms: the same, by the append times of its first batch and the next."""
     aged_segments_max: int = 32
-    """A log with this many segments begins no further one for age: each of them holds a file descriptor."""
+    """A log with this many segments starts no further one because of age: a short age would give each batch a file."""
     segment_outlived_bytes: int = 1024 * 1024
     """If this much of the active segment is below the log start, a new segment starts: otherwise retention could free
     nothing before it is full."""
@@ -80,6 +85,8 @@ class SegmentedLog:
         self._directory = directory
         self._config = config
         self._segments = recovered.segments
+        self._recent: list[Segment] = []
+        """The open segments before the active one, oldest first."""
         self._history = recovered.history
         self._roll_early = False
         """Most of the active segment is below the log start: the next batch starts a new one."""
@@ -192,12 +199,28 @@ class SegmentedLog:
             fresh = self.reserve.retry_if_full(
                 lambda: Segment.open(self._files, self._directory, base, "new")
             )
-            self._segments[-1].trim()  # a broker never flushes
+            full = self._segments[-1]
+            full.trim(full.file)  # a broker never flushes
+            full.seal()
         with self._lock:
-            self._unflushed[self._segments[-1]] = None  # a running flush may allocate ahead again
+            self._unflushed[full] = None  # a running flush may allocate ahead again
             self._segments.append(fresh)
             self._new_names = True
+        self._recent.append(full)
+        self._close_old_segments()
         return fresh
+
+    def _close_old_segments(self) -> None:
+        """Closes unflushed segments too, or a broker would keep all open. A flush opens such a file again: it covers
+        the writes of every descriptor, and Linux reports a write error that no descriptor has seen to the next one."""
+        with self._lock:
+            old = [one for one in self._recent[:-_OPEN_SEGMENTS] if one not in (self._flushing or ())]
+            for segment in old:
+                segment.is_open = False
+        self._recent = [segment for segment in self._recent if segment.is_open]
+        with self._failing("Closing a segment", self._directory):
+            for segment in old:
+                segment.close()
 
     def flush(self, durable: Callable[[], None] = nothing_more) -> None:
         with self._lock:
@@ -231,9 +254,15 @@ class SegmentedLog:
             try:
                 if segment is active:
                     self._allocate_ahead(segment)
+                    segment.file.fdatasync()
                 else:
-                    segment.trim()
-                segment.file.fdatasync()
+                    with segment.opened("write") as file:
+                        segment.trim(file)
+                        file.fdatasync()
+            except FileLost as lost:
+                if segment in self._segments:  # otherwise retention has deleted it meanwhile
+                    self._failure = lost
+                    raise
             except OSError as error:
                 raise self._failed("Flushing the log", segment.path, error) from error
         if new_names:
@@ -255,10 +284,11 @@ class SegmentedLog:
             return
         self._history.on_truncate(end)
         self._probe.forget()
-        keep = max(1, bisect_right([segment.base for segment in self._segments], end - 1))
+        keep = max(1, bisect_right(self._segments, end - 1, key=_BASE))
         kept, gone = self._segments[:keep], self._segments[keep:]
         last = kept[-1]
         with self._failing("Cutting the log", last.path):
+            last.reopen()
             position = last.position_of(end)
             # First the mark: if it exceeded the new end, the truncation would look like lost data. It must not exceed
             # the flushed end either: a crash may still lose what is left below the new end.
@@ -270,8 +300,10 @@ class SegmentedLog:
         self._forget_unflushed(end)
 
     def _forget_unflushed(self, end: Offset) -> None:
+        kept = set(self._segments)
+        self._recent = [one for one in self._recent if one in kept and one is not self._segments[-1]]
         with self._lock:
-            self._unflushed = {segment: None for segment in self._unflushed if segment in self._segments}
+            self._unflushed = {segment: None for segment in self._unflushed if segment in kept}
             self._written_end = end
             self._flushed_end = min(self._flushed_end, end)
 
@@ -287,7 +319,7 @@ class SegmentedLog:
             return self._read_files(start, end, max_bytes, max_batches)
 
     def _read_files(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
-        first = bisect_right([segment.base for segment in self._segments], start) - 1
+        first = bisect_right(self._segments, start, key=_BASE) - 1
         taken: list[RecordBatch] = []
         size = 0
         for found in self._batches_from(max(first, 0), start):
@@ -380,6 +412,7 @@ class SegmentedLog:
 
     def _close_dropped(self, gone: list[Segment]) -> None:
         """Closes deleted segments, except those of a running flush: they are closed when it ends."""
+        self._recent = [segment for segment in self._recent if segment not in gone]
         with self._lock:
             for segment in gone:
                 self._unflushed.pop(segment, None)
@@ -408,7 +441,7 @@ class SegmentedLog:
         others = self._segments[first : first + _SEGMENTS_PER_CHECK]
         self._next_checked = first + len(others)
         for segment in dict.fromkeys((active, *others)):
-            check_named(self._files, segment.path, segment.file, segment.size)
+            segment.check_file()
         self._probe.check(active.path, active.file, active.size)
         for newest in self._history.snapshot_use()[-1:]:
             path = self._directory / snapshot_name(newest.id)
@@ -442,6 +475,9 @@ class SegmentedLog:
             yield
         except OSError as error:
             raise self._failed(doing, path, error) from error
+        except FileLost as lost:
+            self._failure = lost
+            raise
 
     def _failed(self, doing: str, path: Path, error: OSError) -> StorageFailed:
         """Remembers the first error. Nothing is retried after it: pages may be marked clean without being on disk."""

@@ -209,7 +209,7 @@ class FaultyFiles:
     def open(self, path: Path, mode: Mode) -> FaultyFile:
         self.step("open", path)
         inode = self.names_now.get(path.name)
-        if inode is None and mode == "read":
+        if inode is None and mode in ("read", "write"):
             raise FileNotFoundError(errno.ENOENT, "No such file or directory", str(path))
         if inode is not None and mode == "new":
             raise FileExistsError(errno.EEXIST, "File exists", str(path))
