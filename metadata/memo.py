@@ -1,24 +1,46 @@
-"""A bounded cache for pure functions that run once for each partition."""
+"""A cache for pure functions on hot paths, bounded by the bytes that it keeps alive (pure)."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from typing import Final, TypeVar
 
 K = TypeVar("K")
 V = TypeVar("V")
 
-_KEPT: Final = 16_384
+MAX_BYTES: Final = 16 * 1024 * 1024
+ENTRY_BYTES: Final = 256
+"""The size of an entry with a small key and a small value."""
+_DECODED_GROWTH: Final = 8
+
+
+def small_entry(_key: object, _value: object) -> int:
+    """The size of an entry whose key and value cannot grow."""
+    return ENTRY_BYTES
+
+
+def by_key_length(key: Sized, _value: object) -> int:
+    """The size of an entry whose key is bytes, and whose value is decoded from them."""
+    return ENTRY_BYTES + _DECODED_GROWTH * len(key)
 
 
 class Memo(dict[K, V]):
-    """`memo[key]` is `function(key)`. A hit costs one lookup, which is less than in `functools.lru_cache`."""
+    """`memo[key]` is `function(key)`. A hit costs one lookup, which is less than in `functools.lru_cache`.
 
-    __slots__ = ("_function",)
+    `size_of` estimates the bytes of an entry. The cache is emptied when it would exceed `MAX_BYTES`.
+    """
 
-    def __init__(self, function: Callable[[K], V]) -> None:
+    __slots__ = ("_bytes", "_function", "_size_of")
+
+    def __init__(self, function: Callable[[K], V], size_of: Callable[[K, V], int]) -> None:
         self._function = function
+        self._size_of = size_of
+        self._bytes = 0
 
     def __missing__(self, key: K) -> V:
-        if len(self) >= _KEPT:
+        value = self._function(key)
+        size = self._size_of(key, value)
+        if self._bytes + size > MAX_BYTES:
             self.clear()
-        value = self[key] = self._function(key)
+            self._bytes = 0
+        self._bytes += size
+        self[key] = value
         return value

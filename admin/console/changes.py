@@ -1,6 +1,5 @@
 """What differs between two states: found once as a small `Change`, and described when the page shows it (pure)."""
 
-import functools
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
@@ -10,6 +9,7 @@ from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _VERBS: Final = {
     "topic": ("created", "deleted"),
@@ -57,9 +57,11 @@ def changes_between(before: State, after: State, subjects: Iterable[Subject]) ->
     )
 
 
-@functools.lru_cache(maxsize=4096)
+_BROKER_SETS = Memo[tuple[int, ...], frozenset[int]](frozenset, lambda ids, _: ENTRY_BYTES + 128 * len(ids))
+
+
 def _shared(*brokers: int) -> frozenset[int]:
-    return frozenset(brokers)
+    return _BROKER_SETS[brokers]
 
 
 def _change(before: State, after: State, kind: str, key: Any) -> Change | None:

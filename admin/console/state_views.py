@@ -1,8 +1,8 @@
 """The answers about one moment: the overview, topics, and the searchable tables (pure)."""
 
-import functools
 import heapq
 import itertools
+import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
@@ -90,11 +90,17 @@ def _topic_row(state: State, name: str) -> Document:
     }
 
 
-@functools.lru_cache(maxsize=128)
+_REPLICA_COUNTS: weakref.WeakKeyDictionary[TopicImage, tuple[int, int]] = weakref.WeakKeyDictionary()
+"""Weak: a topic may have a hundred megabytes, and must be freed with the history that holds it."""
+
+
 def _replica_counts(topic: TopicImage) -> tuple[int, int]:
     """The lowest and highest number of replicas of a partition, without those that are being added."""
-    counts = {len(one.replicas) - len(one.adding_replicas) for _, one in topic.partitions()}
-    return min(counts, default=0), max(counts, default=0)
+    known = _REPLICA_COUNTS.get(topic)
+    if known is None:
+        counts = {len(one.replicas) - len(one.adding_replicas) for _, one in topic.partitions()}
+        known = _REPLICA_COUNTS[topic] = min(counts, default=0), max(counts, default=0)
+    return known
 
 
 def topic(query: Query) -> Document:

@@ -13,8 +13,10 @@ The index is immutable and structurally shared, as the image is of which it is a
 path, an older image keeps its own, and a thread may read while the next one is made.
 """
 
-import functools
+import sys
 from collections.abc import Collection, Iterable, Iterator
+from functools import partial
+from itertools import product
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -30,6 +32,7 @@ from quorate.metadata.acls.permissions import (
     Permission,
     Resource,
 )
+from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _Client: TypeAlias = tuple[str, str]
 """(principal, host), as an ACL has them"""
@@ -86,14 +89,18 @@ class Caller:
     rule_keys: tuple[_Client, ...]
 
 
-@functools.lru_cache(4096)
-def _caller(principal: str, host: str, hosts: HostIndex) -> Caller:
-    matching = (WILDCARD, *hosts.matching(host))
-    return Caller(
-        principal,
-        host,
-        tuple((who, where) for who in dict.fromkeys((principal, WILDCARD_PRINCIPAL)) for where in matching),
-    )
+def _caller(hosts: HostIndex, client: _Client) -> Caller:
+    principal, host = client
+    principals = dict.fromkeys((principal, WILDCARD_PRINCIPAL))
+    return Caller(principal, host, tuple(product(principals, (WILDCARD, *hosts.matching(host)))))
+
+
+def _caller_size(client: _Client, caller: Caller) -> int:
+    return ENTRY_BYTES + sum(map(sys.getsizeof, (*client, *caller.rule_keys)))
+
+
+def _caller_cache(hosts: HostIndex) -> Memo[_Client, Caller]:
+    return Memo(partial(_caller, hosts), _caller_size)
 
 
 @attrs.frozen(eq=False)
@@ -119,10 +126,12 @@ class AclIndex:
 
     types: Map[int, _TypeRules] = attrs.field(repr=False)
     hosts: HostIndex = attrs.field(repr=False)
+    _callers: Memo[_Client, Caller] = attrs.field(repr=False)
+    """Shared by the indexes that have the same `hosts`, and freed with the last of them."""
 
     def caller(self, principal: str, host: str) -> Caller:
         """The caller for `decide`. `host`: the address as text."""
-        return _caller(principal, host, self.hosts)
+        return self._callers[principal, host]
 
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
         """The names or prefixes that have ACLs, in no order."""
@@ -162,7 +171,8 @@ class AclIndex:
         types = self.types
         for resource_type, change in changes.items():
             types = types.set(resource_type, change.done())
-        return AclIndex(types, self.hosts.changed(removed, added))
+        hosts = self.hosts.changed(removed, added)
+        return AclIndex(types, hosts, self._callers if hosts is self.hosts else _caller_cache(hosts))
 
     def decide(
         self, caller: Caller, operation: Operation, resource: Resource, name: str, *, if_no_acl: bool
@@ -196,7 +206,7 @@ class AclIndex:
         return NOT_ALLOWED
 
 
-AclIndex.EMPTY = AclIndex(Map(), HostIndex.EMPTY)
+AclIndex.EMPTY = AclIndex(Map(), HostIndex.EMPTY, _caller_cache(HostIndex.EMPTY))
 
 
 def _matching_rules(of_type: _TypeRules, name: str) -> Iterator[_Rules]:

@@ -461,6 +461,7 @@ _MATCH_PARAMETERS = (
     "client_source_address",
     "client_source_port",
 )
+_CACHED_PATTERN_LENGTH = 256
 _JAVA_ONLY = re.compile(r"\\[pP]\{\w+\}")
 """Java's character classes, which our regular expressions lack; any one character stands in for them."""
 
@@ -490,6 +491,8 @@ def _is_match_pattern(text: str) -> bool:
         return False
     try:
         re.compile(_JAVA_ONLY.sub(".", pattern.strip()))
-    except re.error:
+    except (re.error, OverflowError, RecursionError):
         return False
+    if len(pattern) > _CACHED_PATTERN_LENGTH:
+        re.purge()  # the cache of `re` is bounded by count only
     return True

@@ -25,7 +25,7 @@ from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.rows import CHUNK_SLOTS, LISTS, row_layout, split_chunk
 from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, IsrChange, PartitionRows
-from quorate.metadata.memo import Memo
+from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length, small_entry
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
@@ -124,14 +124,21 @@ def _shape(version: int, counts: bytes) -> _Shape:
     )
 
 
-_PATTERNS: Final = Memo[bytes, re.Pattern[bytes]](lambda head: re.compile(_TAILS[head], re.DOTALL))
-_ENCODED: Final = Memo(dumps)
-_PARTITION_IDS: Final = Memo(_partition_id)
-_LAYOUTS: Final = Memo(row_layout)
-_DECODED_TAILS: Final = {head: Memo(_decode_tail) for head in _TAILS}
+def _by_counts(counts: bytes, _value: object) -> int:
+    """The size of a layout or a shape, which grows with the lengths of the lists."""
+    return 4 * ENTRY_BYTES + 64 * sum(counts)
+
+
+_PATTERNS: Final = Memo[bytes, re.Pattern[bytes]](
+    lambda head: re.compile(_TAILS[head], re.DOTALL), small_entry
+)
+_ENCODED: Final = Memo(dumps, small_entry)
+_PARTITION_IDS: Final = Memo(_partition_id, small_entry)
+_LAYOUTS: Final = Memo(row_layout, _by_counts)
+_DECODED_TAILS: Final = {head: Memo(_decode_tail, by_key_length) for head in _TAILS}
 """Only tails that the pattern of their head has matched."""
-_ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version)) for version in _HEADS}
-_SHAPES: Final = {version: Memo(partial(_shape, version)) for version in _HEADS}
+_ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version), by_key_length) for version in _HEADS}
+_SHAPES: Final = {version: Memo(partial(_shape, version), _by_counts) for version in _HEADS}
 
 
 def encode_chunk(chunk: bytes, topic_id: uuid.UUID, first: int, version: int) -> EncodedRecords | None:

@@ -16,13 +16,13 @@ index of replicas knows (`replica_index`). Digests hash these bytes, so a change
 import uuid
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from itertools import accumulate, pairwise
 from struct import Struct
 from typing import Final
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
-from quorate.metadata.memo import Memo
+from quorate.metadata.memo import Memo, by_key_length
 from quorate.metadata.records import PartitionRecord
 from quorate.metadata.values import value_class
 
@@ -95,7 +95,7 @@ def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[
     return directories or (MIGRATING_DIRECTORY,) * replicas
 
 
-@cache
+@lru_cache(1024)
 def _ints(count: int) -> Struct:
     return Struct(f">{count}i")
 
@@ -136,7 +136,7 @@ def _directories(ids: bytes) -> tuple[uuid.UUID, ...]:
     return tuple([uuid_from_bytes(ids[at : at + _UUID_BYTES]) for at in range(0, len(ids), _UUID_BYTES)])
 
 
-_DIRECTORIES: Final = Memo(_directories)
+_DIRECTORIES: Final = Memo(_directories, by_key_length)
 
 
 def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
@@ -221,7 +221,7 @@ def _index_keys(row: bytes) -> tuple[int, ...]:
     return tuple(keys)
 
 
-INDEX_KEYS: Final = Memo(_index_keys)
+INDEX_KEYS: Final = Memo(_index_keys, by_key_length)
 """row -> its keys in the index of replicas."""
 
 

@@ -1,11 +1,14 @@
 """The decision about a request, against one that is written down rule by rule (StandardAuthorizer, KIP-11, KIP-290)."""
 
+import weakref
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.metadata.acls.index import AclIndex, Decision
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
+from quorate.metadata.memo import MAX_BYTES
 
 ALLOW, DENY = Permission.ALLOW, Permission.DENY
 LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
@@ -201,3 +204,22 @@ def test_a_host_of_ipv6_is_the_same_in_every_spelling(written: str) -> None:
 
     assert decide(index, host="2001:db8::1").allowed
     assert not decide(index, host="2001:db8::2").allowed
+
+
+def test_the_caller_cache_does_not_keep_the_hosts_of_an_old_index_alive() -> None:
+    index = index_of(acl("orders", host="10.0.0.0/8"))
+    assert decide(index).allowed
+    hosts = weakref.ref(index.hosts)
+
+    index = index.changed([acl("orders", host="10.0.0.0/8")], [acl("orders", host="11.0.0.0/8")])
+
+    assert hosts() is None
+    assert not decide(index).allowed
+
+
+def test_the_caller_cache_forgets_long_principals_before_it_exceeds_its_bytes() -> None:
+    index = index_of(acl("orders", host="10.0.0.0/8"))
+
+    callers = [weakref.ref(index.caller(f"User:{n:030000}", "10.0.0.1")) for n in range(2_000)]
+
+    assert 0 < sum(caller() is not None for caller in callers) * 30_000 <= MAX_BYTES
