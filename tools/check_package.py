@@ -1,0 +1,85 @@
+"""Checks that a distribution or an installation has every module and data file of the source, and nothing else.
+
+    python -P tools/check_package.py DIST…    wheels and sdists
+    python -P tools/check_package.py          this Python's installation, editable or not; imports every module
+"""
+
+import importlib
+import importlib.resources
+import importlib.util
+import sys
+import tarfile
+import tomllib
+import zipfile
+from collections.abc import Iterable
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+FOLDERS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["package-dir"]
+SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyproject.toml", "setup.cfg"}
+
+
+def files_below(folder: Path) -> list[str]:
+    found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
+    return [path.as_posix() for path in found if "__pycache__" not in path.parts]
+
+
+def source_files() -> dict[str, str]:
+    """The path of each file in an installation, and its path in the repository."""
+    return {
+        f"{package.replace('.', '/')}/{name}": f"{folder}/{name}"
+        for package, folder in FOLDERS.items()
+        for name in files_below(ROOT / folder)
+    }
+
+
+def differences(expected: Iterable[str], found: Iterable[str]) -> list[str]:
+    expected, found = set(expected), set(found)
+    missing = [f"{name} is missing" for name in sorted(expected - found)]
+    return missing + [f"{name} does not belong there" for name in sorted(found - expected)]
+
+
+def check_wheel(path: Path) -> list[str]:
+    with zipfile.ZipFile(path) as wheel:
+        return differences(source_files(), (name for name in wheel.namelist() if ".dist-info/" not in name))
+
+
+def check_sdist(path: Path) -> list[str]:
+    with tarfile.open(path) as sdist:
+        names = [member.name.partition("/")[2] for member in sdist if not member.isdir()]
+    expected = {*source_files().values(), *SDIST_FILES}
+    return differences(expected, (name for name in names if ".egg-info/" not in name))
+
+
+def check_installation() -> list[str]:
+    found = [
+        f"{package.replace('.', '/')}/{name}"
+        for package in FOLDERS
+        if importlib.util.find_spec(package)
+        for name in files_below(Path(str(importlib.resources.files(package))))
+    ]
+    # An editable installation must not expose the repository's folders under other names.
+    folders = [path.parent.name for path in ROOT.glob("*/__init__.py")]
+    for name in {*folders, *(f"quorate.{folder}" for folder in folders)} - FOLDERS.keys():
+        spec = importlib.util.find_spec(name)
+        if spec and spec.origin and Path(spec.origin).resolve().parent.parent == ROOT:
+            found.append(name)
+    if problems := differences(source_files(), found):
+        return problems
+    for name in source_files():
+        if name.endswith(".py") and not name.endswith("__main__.py"):
+            importlib.import_module(name.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
+    return []
+
+
+def main(paths: list[Path]) -> int:
+    results = {path.name: (check_wheel if path.suffix == ".whl" else check_sdist)(path) for path in paths}
+    results = results or {f"the installation in {sys.prefix}": check_installation()}
+    for name, problems in results.items():
+        for line in problems or [f"all {len(source_files())} files, and no others"]:
+            print(f"{name}: {line}")
+    return 1 if any(results.values()) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main([Path(word) for word in sys.argv[1:]]))
