@@ -1,4 +1,4 @@
-"""What a release offers to users, as JSON: run it with the Python of that release, in its checkout, before a later one.
+"""Prints a release's commands, JSON members, keys and metrics. Run it with that release's Python, in its checkout:
 
 git archive COMMIT | tar -x -C DIR; cd DIR; python3 -m venv .venv; .venv/bin/pip install .
 .venv/bin/python -P …/tests/compatibility/record.py > …/tests/compatibility/COMMIT.json
@@ -59,11 +59,22 @@ def metrics(page: str) -> list[str]:
     return sorted(set(re.findall(r"^\| `(quorate_\w+(?:\{[\w, ]+\})?)`", page, re.MULTILINE)))
 
 
+def keys(page: str) -> dict[str, str]:
+    """The keys in the tables of docs/configuration.md, each with its default; empty if the table has none."""
+    found = {}
+    for row in re.findall(r"^\| (`.*) \|$", page.partition("\n## Keys\n")[2], re.MULTILINE):
+        names, *cells = row.split(" | ")
+        default = cells[1].strip("`") if len(cells) > 2 and cells[1].startswith("`") else ""
+        found |= dict.fromkeys(re.findall(r"`([\w.]+)`", names), default)
+    return found
+
+
 def main(checkout: pathlib.Path) -> None:
     docs = checkout / "docs"
     promised = {
         "commands": dict(commands()),
-        "documents": documents((docs / "command-line.md").read_text()),
+        "documents": documents((docs / "json.md").read_text()),
+        "keys": keys((docs / "configuration.md").read_text()),
         "metrics": metrics((docs / "metrics.md").read_text()),
     }
     sys.stdout.write(json.dumps(promised, indent=1, sort_keys=True) + "\n")

@@ -1,6 +1,6 @@
-"""What commit 0491d6f offered, and what it stored, works with today's code.
+"""The commands, JSON, keys, metrics and stored files of the releases 0491d6f and 2c718cc work with today's code.
 
-`record.py` says how a release is recorded.
+`record.py` and `record_directories.py` say how a release is recorded.
 """
 
 import json
@@ -22,20 +22,27 @@ from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.admin.commands.test_documented_shapes import EXAMPLES
 from tests.admin.commands.zookeeper.test_commands import asked, server
-from tests.compatibility.record import members, metrics
+from tests.compatibility.record import keys, members, metrics
 
-PROMISED: Final = json.loads(pathlib.Path(__file__).with_name("0491d6f.json").read_text())
-_STORED: Final = ROOT / "tests/artefacts/quorate/release-0491d6f.tar.xz"
+RELEASES: Final = ("0491d6f", "2c718cc")
+PROMISED: Final = {
+    release: json.loads(pathlib.Path(__file__).with_name(f"{release}.json").read_text())
+    for release in RELEASES
+}
 _IMAGE_DIGEST: Final = "0184abf13dd88f963072576798f76cf30915158037602379d091463464de631ac4"
-"""Of its backup, as it said itself."""
+"""Of the backup of 0491d6f, as that release printed it."""
 _WITHIN_S: Final = 60.0
 
 
-@pytest.fixture
-def stored(tmp_path: pathlib.Path) -> pathlib.Path:
-    """Its example configurations, and directories of a controller, a broker and a ZooKeeper server."""
-    unpack(_STORED, tmp_path / "stored")
-    return tmp_path / "stored"
+@pytest.fixture(params=RELEASES)
+def stored(request: pytest.FixtureRequest, tmp_path: pathlib.Path) -> pathlib.Path:
+    """A release's example configurations, and directories of a controller, a broker and a ZooKeeper server."""
+    unpack(ROOT / f"tests/artefacts/quorate/release-{request.param}.tar.xz", tmp_path / request.param)
+    return tmp_path / request.param
+
+
+def _each(kind: str) -> list[tuple[str, str]]:
+    return [(release, name) for release in RELEASES for name in PROMISED[release][kind]]
 
 
 def _options(command: Any, words: list[str]) -> set[str]:
@@ -45,18 +52,27 @@ def _options(command: Any, words: list[str]) -> set[str]:
     return {name for one in command.params for name in (*one.opts, *one.secondary_opts)} | {"--help", "-h"}
 
 
-@pytest.mark.parametrize("command", PROMISED["commands"])
-def test_a_command_takes_its_options(command: str) -> None:
-    assert set(PROMISED["commands"][command]) <= _options(root(), command.split())
+@pytest.mark.parametrize(("release", "command"), _each("commands"))
+def test_a_released_command_still_takes_its_options(release: str, command: str) -> None:
+    assert set(PROMISED[release]["commands"][command]) <= _options(root(), command.split())
 
 
-@pytest.mark.parametrize("command", PROMISED["documents"])
-def test_a_document_has_its_members(command: str) -> None:
-    assert set(PROMISED["documents"][command]) <= members(json.loads(EXAMPLES[command]))
+@pytest.mark.parametrize(("release", "command"), _each("documents"))
+def test_a_released_json_document_keeps_its_members(release: str, command: str) -> None:
+    assert set(PROMISED[release]["documents"][command]) <= members(json.loads(EXAMPLES[command]))
 
 
-def test_metrics_have_their_names_and_labels() -> None:
-    assert set(PROMISED["metrics"]) <= set(metrics((ROOT / "docs/metrics.md").read_text()))
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_metrics_keep_their_names_and_labels(release: str) -> None:
+    assert set(PROMISED[release]["metrics"]) <= set(metrics((ROOT / "docs/metrics.md").read_text()))
+
+
+def test_released_configuration_keys_keep_their_defaults() -> None:
+    promised = PROMISED["2c718cc"]["keys"]
+    today = keys((ROOT / "docs/configuration.md").read_text())
+
+    assert promised.keys() - today.keys() == set()
+    assert {key: today[key] for key, default in promised.items() if default not in ("", today[key])} == {}
 
 
 def _every_key(text: str) -> str:
@@ -65,11 +81,11 @@ def _every_key(text: str) -> str:
     return "\n".join(lines)
 
 
-def test_configuration_files_are_understood(
+def test_released_configuration_files_load_without_warnings(
     stored: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(stored)
-    paths = list((stored / "configs").glob("*.toml"))
+    paths = [path for path in (stored / "configs").glob("*.toml") if path.name != "reference.toml"]
     for path in paths:
         load_either(path)
         path.write_text(_every_key(path.read_text()))
@@ -79,7 +95,8 @@ def test_configuration_files_are_understood(
     assert capsys.readouterr().err == ""
 
 
-def test_a_backup_and_a_metadata_directory_are_read_whole(stored: pathlib.Path) -> None:
+@pytest.mark.parametrize("stored", ["0491d6f"], indirect=True)
+def test_a_released_backup_and_directory_give_the_same_image(stored: pathlib.Path) -> None:
     verified = quorate("snapshot", "verify", str(stored / "backup.snapshot"), "-o", "json")
     image = quorate("image", "tree", "-d", str(stored / "controller-1"), "-o", "json")
 
@@ -88,7 +105,7 @@ def test_a_backup_and_a_metadata_directory_are_read_whole(stored: pathlib.Path) 
 
 
 @pytest.mark.e2e
-async def test_its_nodes_go_on(stored: pathlib.Path, tmp_path: pathlib.Path) -> None:
+async def test_nodes_start_on_released_directories(stored: pathlib.Path, tmp_path: pathlib.Path) -> None:
     said = (stored / "controller-1" / "meta.properties").read_text().splitlines()
     cluster_id = next(line.partition("=")[2] for line in said if line.startswith("cluster.id="))
     wanted = ClusterSpec(controllers=1, brokers=1, cluster_id=cluster_id)
@@ -107,7 +124,7 @@ async def test_its_nodes_go_on(stored: pathlib.Path, tmp_path: pathlib.Path) -> 
 
 
 @pytest.mark.e2e
-def test_its_zookeeper_server_goes_on(stored: pathlib.Path) -> None:
+def test_the_zookeeper_server_starts_on_a_released_journal(stored: pathlib.Path) -> None:
     with server(stored / "zookeeper-mode" / "zookeeper") as ready:
         topics = asked(f"{ready['address']}/kafka", "ls", "/brokers/topics")
 

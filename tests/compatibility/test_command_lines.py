@@ -1,0 +1,116 @@
+"""Command lines that release 2c718cc ran print the same JSON today; new members are allowed."""
+
+import json
+import pathlib
+import random
+import shutil
+import tarfile
+from collections.abc import Callable
+from typing import Any, Final
+
+import pytest
+
+from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.entry import main
+from tests import ROOT, unpack
+from tests.admin.command import dev_cluster
+from tests.admin.commands.zookeeper.test_commands import server
+from tests.compatibility.record_directories import SETTINGS, documents
+
+_ARCHIVE: Final = ROOT / "tests/artefacts/quorate/release-2c718cc.tar.xz"
+with tarfile.open(_ARCHIVE) as _opened:
+    RECORDED: Final = json.load(_opened.extractfile("command-lines.json"))
+_CLUSTER: Final = ClusterSpec(
+    controllers=1,
+    brokers=1,
+    controller_settings=SETTINGS,
+    broker_settings=SETTINGS,
+    cluster_id=RECORDED["offline"]["storage info controller-1"][0]["cluster_id"],
+)
+
+Run = Callable[[str], list[Any]]
+
+
+@pytest.fixture
+def stored(tmp_path: pathlib.Path) -> pathlib.Path:
+    unpack(_ARCHIVE, tmp_path / "stored")
+    return tmp_path / "stored"
+
+
+@pytest.fixture
+def run(capsys: pytest.CaptureFixture[str]) -> Run:
+    def run(line: str) -> list[Any]:
+        code = main([*line.split(), "-o", "json"])
+        printed = capsys.readouterr()
+        assert code == 0, (line, printed)
+        return documents(printed.out)
+
+    return run
+
+
+def _without_new_members(found: Any, recorded: Any) -> Any:
+    if isinstance(found, dict) and isinstance(recorded, dict):
+        return {key: _without_new_members(found[key], recorded[key]) for key in found if key in recorded}
+    if isinstance(found, list) and isinstance(recorded, list) and len(found) == len(recorded):
+        return [_without_new_members(*pair) for pair in zip(found, recorded, strict=True)]
+    return found
+
+
+def _without_topic_ids(printed: list[Any]) -> list[Any]:
+    (document,) = printed
+    return [document | {"topics": [topic | {"id": None} for topic in document.get("topics", ())]}]
+
+
+def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33() -> None:
+    records = RECORDED["offline"]["log dump controller-1"]
+    data = [record["data"] for record in records]
+
+    assert {31, 32, 33} <= {one["featureLevel"] for one in data if one.get("name") == "metadata.version"}
+    assert "10.0.0.0/8" in {one.get("host") for one in data}
+    assert "UNREGISTER_CONTROLLER_RECORD" in {record["type"] for record in records}
+
+
+@pytest.mark.parametrize("line", RECORDED["offline"])
+def test_offline_commands_print_the_same_for_released_files(
+    line: str, stored: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(stored)
+    recorded = RECORDED["offline"][line]
+
+    assert _without_new_members(run(line), recorded) == recorded
+
+
+@pytest.mark.e2e
+def test_reads_print_the_same_on_released_directories(
+    stored: pathlib.Path, tmp_path: pathlib.Path, run: Run
+) -> None:
+    with HeldPorts() as ports:
+        files = lay_out(tmp_path / "cluster", ports, random.Random(), _CLUSTER)
+    for node in files.nodes:
+        shutil.rmtree(node.data)
+        (stored / node.name).rename(node.data)
+
+    with dev_cluster(files.directory, _CLUSTER) as ready:
+        found = {
+            line: run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60") for line in RECORDED["reads"]
+        }
+
+    assert _without_new_members(found, RECORDED["reads"]) == RECORDED["reads"]
+
+
+@pytest.mark.e2e
+def test_writes_print_the_same_on_a_new_cluster(tmp_path: pathlib.Path, run: Run) -> None:
+    with dev_cluster(tmp_path / "cluster", _CLUSTER) as ready:
+        for line, printed in RECORDED["writes"].items():
+            found = _without_topic_ids(run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60"))
+            recorded = _without_topic_ids(printed)
+            assert _without_new_members(found, recorded) == recorded, line
+
+
+@pytest.mark.e2e
+def test_zookeeper_get_prints_the_same_on_a_released_journal(stored: pathlib.Path, run: Run) -> None:
+    with server(stored / "zookeeper-mode" / "zookeeper") as ready:
+        found = {line: run(f"{line} --zookeeper {ready['address']}/kafka") for line in RECORDED["zookeeper"]}
+
+    assert _without_new_members(found, RECORDED["zookeeper"]) == RECORDED["zookeeper"]
