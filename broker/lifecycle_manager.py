@@ -35,7 +35,7 @@ from quorate.broker.lifecycle import (
     Started,
     TimePassed,
 )
-from quorate.broker.loader import Cause, Publication
+from quorate.broker.loader import Publication
 from quorate.broker.step_driver import StepDriver
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset
@@ -110,11 +110,9 @@ class LifecycleManager:
             self._driver.take(RecoveryFinished())
 
     def _sees_another_leave(self, publication: Publication) -> bool:
-        if publication.cause is not Cause.LOG:
-            return False
         return any(
             broker is not None and broker.in_controlled_shutdown and broker_id != self._identity.broker_id
-            for broker_id, broker in publication.changes.changed_brokers.items()
+            for broker_id, broker in publication.changed_brokers.items()
         )
 
     def leader_changed(self, leader: LeaderAndEpoch) -> None:

@@ -16,8 +16,9 @@ from functools import cached_property
 
 import attrs
 
-from quorate.metadata.ids import Offset
+from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.image.changes import Changes, difference
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
@@ -39,12 +40,18 @@ class Publication:
     before: MetadataImage
     image: MetadataImage
     cause: Cause
-    _delta: MetadataDelta | None = None
+    deltas: tuple[MetadataDelta, ...] = ()
+    """The deltas from `before` to `image`, in order; none unless the cause is `LOG`."""
 
     @cached_property
     def changes(self) -> Changes:
-        """What changed; computed on first use, because after a snapshot or a transaction the images are compared."""
-        return difference(self.before, self.image) if self._delta is None else self._delta.changes()
+        """All changes. Unless there is exactly one delta, this compares the whole images: not for an event loop."""
+        return self.deltas[0].changes() if len(self.deltas) == 1 else difference(self.before, self.image)
+
+    @property
+    def changed_brokers(self) -> dict[NodeId, BrokerRegistration | None]:
+        """The current registrations of the brokers that the deltas changed; None for one that was unregistered."""
+        return {id: self.image.cluster.broker(id) for delta in self.deltas for id in delta.changed_brokers}
 
 
 class MetadataLoader:
@@ -78,7 +85,7 @@ class MetadataLoader:
         """Replaces everything by a snapshot that ends at `end`."""
         self._committed.load(image, end)
         # At startup the node's latest snapshot is loaded before the log after it: too early to publish.
-        return None if self._published is None else self._publish(Cause.SNAPSHOT, None)
+        return None if self._published is None else self._publish(Cause.SNAPSHOT, ())
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
         """See `CommittedImage.prepare`."""
@@ -93,11 +100,11 @@ class MetadataLoader:
         steps = [*self._committed.take(batches)]
         if self._published is None:
             is_ready = self._committed.has_data and self.end >= high_watermark
-            return self._publish(Cause.FIRST, None) if is_ready else None
-        deltas = [delta for step in steps for delta in step.deltas]
-        return self._publish(Cause.LOG, deltas[0] if len(deltas) == 1 else None) if steps else None
+            return self._publish(Cause.FIRST, ()) if is_ready else None
+        deltas = tuple([delta for step in steps for delta in step.deltas])
+        return self._publish(Cause.LOG, deltas) if steps else None
 
-    def _publish(self, cause: Cause, delta: MetadataDelta | None) -> Publication:
+    def _publish(self, cause: Cause, deltas: tuple[MetadataDelta, ...]) -> Publication:
         before = self._published or MetadataImage.EMPTY
         self._published = self.image
-        return Publication(before, self.image, cause, delta)
+        return Publication(before, self.image, cause, deltas)

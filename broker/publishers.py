@@ -5,6 +5,7 @@ failure of a publisher is logged and counted, and the other publishers still get
 the process.
 """
 
+import itertools
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
@@ -61,22 +62,23 @@ def sentences(publication: Publication) -> Iterator[str]:
             f"{image.topics.partition_count} partitions"
         )
         return
-    changes = publication.changes
-    if changes.created_topics:
-        yield f"created {_named('topic', sorted(changes.created_topics.values()))}"
-    if changes.deleted_topics:
-        yield f"deleted {_named('topic', sorted(topic.name for topic in changes.deleted_topics.values()))}"
-    for broker_id, after in sorted(changes.changed_brokers.items()):
+    deltas = publication.deltas
+    if created := sum(len(delta.created_topics) for delta in deltas):
+        yield f"created {_topics(created, (name for delta in deltas for name in delta.created_topics.values()))}"
+    if deleted := sum(len(delta.deleted_topics) for delta in deltas):
+        yield f"deleted {_topics(deleted, (one.name for delta in deltas for one in delta.deleted_topics.values()))}"
+    for broker_id, after in sorted(publication.changed_brokers.items()):
         before = publication.before.cluster.brokers.get(broker_id)
         yield f"broker {broker_id} {_fate(broker_id, before, after)}"
-    for feature, level in sorted(changes.changed_features.items()):
+    features = {name: level for delta in deltas for name, level in delta.changed_features.items()}
+    for feature, level in sorted(features.items()):
         yield f"{feature} is now {level or 0}"
 
 
-def _named(what: str, names: list[str]) -> str:
-    shown = ", ".join(names[:_NAMED_AT_MOST])
-    more = f" and {len(names) - _NAMED_AT_MOST} more" if len(names) > _NAMED_AT_MOST else ""
-    return f"{len(names)} {what}{'s' if len(names) > 1 else ''}: {shown}{more}"
+def _topics(count: int, names: Iterator[str]) -> str:
+    shown = ", ".join(sorted(itertools.islice(names, _NAMED_AT_MOST)))
+    more = f" and {count - _NAMED_AT_MOST} more" if count > _NAMED_AT_MOST else ""
+    return f"{count} topic{'s' if count > 1 else ''}: {shown}{more}"
 
 
 def _fate(broker_id: NodeId, before: BrokerRegistration | None, after: BrokerRegistration | None) -> str:

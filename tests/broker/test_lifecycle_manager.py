@@ -184,7 +184,7 @@ async def test_another_brokers_leave_is_acknowledged_at_once(
         if broker_id != BROKER:
             delta.replay(registered(7))
         image = delta.apply(Provenance(offset=20, epoch=1, append_time_ms=0))
-        life.published(Publication(MetadataImage.EMPTY, image, Cause.LOG, delta))
+        life.published(Publication(MetadataImage.EMPTY, image, Cause.LOG, (delta,)))
         await trio.sleep(0.1)
         assert [sent.request.current_metadata_offset for sent in wire.sent] == beats
 

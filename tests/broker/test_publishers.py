@@ -13,7 +13,9 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.records import (
     AnyRecord,
+    BeginTransactionRecord,
     BrokerRegistrationChangeRecord,
+    EndTransactionRecord,
     RegisterBrokerRecord,
     RemoveTopicRecord,
     TopicRecord,
@@ -21,6 +23,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import format_records
 from tests.broker.logs import sealed
+from tests.counting import lines_executed
 from tests.metadata.network.security.rights import acl_records, on_topic
 
 REGISTER = RegisterBrokerRecord(
@@ -111,3 +114,18 @@ def test_a_publisher_whose_own_state_is_impossible_ends_the_process() -> None:
     (publication,) = published()
     with pytest.raises(InvariantViolated):
         Publishers({"broken": broken}).publish(publication)
+
+
+def test_logging_a_transaction_does_not_visit_the_other_topics() -> None:
+    def work(other_topics: int) -> int:
+        *_, publication = published(
+            [topic(n) for n in range(10, 10 + other_topics)],
+            [BeginTransactionRecord(), topic(1), REGISTER],
+            [topic(2), EndTransactionRecord()],
+        )
+        lines: list[str] = []
+        count = lines_executed(lambda: lines.extend(sentences(publication)))
+        assert lines == ["created 2 topics: t1, t2", "broker 1 registered with epoch 7"]
+        return count
+
+    assert work(500) == work(1)

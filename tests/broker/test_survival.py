@@ -84,7 +84,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
     [
         "controller.server.ControllerServer.handle",
         "controller.server.ControllerServer._read_now",
-        "controller.server.describe_quorum_response",
+        "metadata.server.quorum_service.describe_quorum_response",
     ],
 )
 async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch, unexpected_errors, name):
@@ -101,7 +101,8 @@ async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch,
 
 
 @pytest.mark.parametrize(
-    "name", ["controller.server._FetchAnswers.answer", "broker.heartbeat.LifecycleManager._carry_out"]
+    "name",
+    ["metadata.raft.service._FetchResponses.send", "broker.lifecycle_manager.LifecycleManager._carry_out"],
 )
 async def test_broker_joins_and_forwards_despite_a_bug(place, monkeypatch, unexpected_errors, name):
     plant(monkeypatch, name)

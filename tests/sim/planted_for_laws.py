@@ -596,10 +596,10 @@ def publication_follows_an_older_one() -> Iterator[None]:
     real = MetadataLoader._publish
     shown: dict[MetadataLoader, MetadataImage] = {}
 
-    def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
-        publication = real(loader, cause, delta)
+    def publish(loader: MetadataLoader, cause: Cause, deltas: tuple[MetadataDelta, ...]) -> Publication:
+        publication = real(loader, cause, deltas)
         before, shown[loader] = shown.get(loader, publication.before), publication.before
-        return publication if delta is None else Publication(before, publication.image, cause, delta)
+        return publication if len(deltas) != 1 else Publication(before, publication.image, cause, deltas)
 
     with patch.object(MetadataLoader, "_publish", publish):
         yield
@@ -615,11 +615,11 @@ def broker_goes_back() -> Iterator[None]:
     real = MetadataLoader._publish
     shown: dict[MetadataLoader, list[MetadataImage]] = {}
 
-    def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
+    def publish(loader: MetadataLoader, cause: Cause, deltas: tuple[MetadataDelta, ...]) -> Publication:
         images = shown.setdefault(loader, [])
         images.append(loader.image)
         if len(images) != 8:
-            return real(loader, cause, delta if len(images) != 9 else None)
+            return real(loader, cause, deltas if len(images) != 9 else ())
         before, loader._published = loader._published, images[-3]
         return Publication(before or MetadataImage.EMPTY, images[-3], Cause.SNAPSHOT)
 
@@ -636,10 +636,10 @@ def broker_goes_back() -> Iterator[None]:
 def image_of_another_epoch() -> Iterator[None]:
     real = MetadataLoader._publish
 
-    def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
+    def publish(loader: MetadataLoader, cause: Cause, deltas: tuple[MetadataDelta, ...]) -> Publication:
         at = attrs.evolve(loader.image.provenance, epoch=loader.image.provenance.epoch + 1)
         loader._committed.image = attrs.evolve(loader.image, provenance=at)
-        return real(loader, cause, delta)
+        return real(loader, cause, deltas)
 
     with patch.object(MetadataLoader, "_publish", publish):
         yield

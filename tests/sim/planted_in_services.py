@@ -372,11 +372,11 @@ def batch_after_snapshot_skipped() -> Iterator[None]:
 def snapshot_delta_not_published() -> Iterator[None]:
     real = MetadataLoader._publish
 
-    def publish(loader: MetadataLoader, cause: Cause, delta: MetadataDelta | None) -> Publication:
-        publication = real(loader, cause, delta)
+    def publish(loader: MetadataLoader, cause: Cause, deltas: tuple[MetadataDelta, ...]) -> Publication:
+        publication = real(loader, cause, deltas)
         if cause is Cause.SNAPSHOT:
             return Publication(
-                publication.before, publication.image, cause, MetadataDelta(publication.before)
+                publication.before, publication.image, cause, (MetadataDelta(publication.before),)
             )
         return publication
 
