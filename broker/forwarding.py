@@ -37,9 +37,11 @@ FORMER_CONTROLLER_GRACE_MS: Final = 1_500
 """How long a former controller may still answer the writes that were sent to it."""
 MAX_WAITING: Final = 10_000
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
+"""Both limit the requests that wait for a controller together with those whose responses wait for the image."""
 RETRY_MS: Final = 50
 """Backoff before a retry at a controller that answered NOT_CONTROLLER; doubles."""
 MAX_RETRY_MS: Final = 1_000
+_MIN_ENTRIES_TO_COMPACT: Final = 1_000
 
 Ticket = NewType("Ticket", int)
 """Identifies a client's request; later requests have higher tickets. The shell assigns it."""
@@ -176,12 +178,19 @@ def unsent_timeout_ms(timeout_ms: int | None) -> int:
 class _Request:
     submitted: Submitted
     queued: bool = False
+    abandoned: bool = False
+    """Its client has disconnected. It stays in flight, because the connection to the controller still holds it."""
     attempt: Attempt | None = None
     sent_to: Controller | None = None
     refused_by: Controller | None = None
     held: EnvelopeResponse | None = None
     """A response that depends on an offset which this broker's image does not have yet."""
     held_until_ms: int = 0
+
+    @property
+    def size_bytes(self) -> int:
+        response = b"" if self.held is None else self.held.response_data or b""
+        return len(self.submitted.envelope.request_data) + len(response)
 
 
 class Forwarding:
@@ -197,6 +206,7 @@ class Forwarding:
         self._unsent_deadlines: list[tuple[int, Ticket]] = []  # a heap; so are those of requests in flight
         self._held: list[tuple[int, Ticket]] = []  # a heap, by the offset; finished requests are skipped
         self._holds = 0
+        self._compact_at = _MIN_ENTRIES_TO_COMPACT
         self._shown = -1
         self._attempts = 0
         self._retry_at_ms: int | None = None
@@ -238,7 +248,7 @@ class Forwarding:
             case ImagePublished():
                 self._on_image_published(event.offset)
             case Abandoned():
-                self._finish(event.ticket)
+                self._on_abandoned(event.ticket)
             case TimePassed():
                 pass
             case _:
@@ -246,25 +256,35 @@ class Forwarding:
         self._expire(now_ms)
         self._pump(now_ms)
         self._expire_unsent(now_ms)
+        self._compact_if_due()
         return tuple(self._effects)
 
     # --- events -----------------------------------------------------------------------------------------
 
     def _on_submitted(self, event: Submitted) -> None:
         size = len(event.envelope.request_data)
-        if self.waiting >= MAX_WAITING or self._waiting_bytes + size > MAX_WAITING_BYTES:
+        count = self.waiting + self._holds
+        if count >= MAX_WAITING or self._waiting_bytes + size > MAX_WAITING_BYTES:
+            why = "its metadata is behind" if self._holds > self.waiting else self._whereabouts()
             self._effects.append(
                 Reject(
                     event.ticket,
                     ErrorCode.request_timed_out,
-                    f"this broker already holds {self.waiting} requests ({self._waiting_bytes} bytes) "
-                    f"for a controller: {self._whereabouts()}; nothing was changed, try again later",
+                    f"this broker already holds {count} requests ({self._waiting_bytes} bytes) "
+                    f"because {why}; nothing was changed, try again later",
                 )
             )
             return
         self._requests[event.ticket] = _Request(event)
         heapq.heappush(self._deadlines, (event.deadline_ms, event.ticket))
         self._put_back(event.ticket)
+
+    def _on_abandoned(self, ticket: Ticket) -> None:
+        request = self._requests.get(ticket)
+        if request is not None and request.attempt is not None:
+            request.abandoned = True
+        else:
+            self._finish(ticket)
 
     def _on_answered(self, event: ResponseReceived, now_ms: int) -> None:
         request = self._take_back(event.attempt)
@@ -293,6 +313,7 @@ class Forwarding:
             request.submitted.deadline_ms, max(patience_ends_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
         self._holds += 1
+        self._waiting_bytes += request.size_bytes
         heapq.heappush(self._held, (response.rests_on, ticket))
         heapq.heappush(self._deadlines, (request.held_until_ms, ticket))
 
@@ -340,8 +361,8 @@ class Forwarding:
         # waiting longer gains nothing and blocks the client's next requests. Reads are retried at once.
         for attempt, ticket in list(self._in_flight.items()):
             if self._requests[ticket].submitted.is_read:
-                self._take_back(attempt)
-                self._put_back(ticket)
+                if self._take_back(attempt) is not None:
+                    self._put_back(ticket)
             else:
                 heapq.heappush(self._deadlines, (now_ms + FORMER_CONTROLLER_GRACE_MS, ticket))
 
@@ -371,11 +392,15 @@ class Forwarding:
             )
 
     def _take_back(self, attempt: Attempt) -> _Request | None:
+        """Ends an attempt; None if nobody waits for its result."""
         ticket = self._in_flight.pop(attempt, None)
         if ticket is None:
             return None
         request = self._requests[ticket]
         request.attempt = None
+        if request.abandoned:
+            self._finish(ticket)
+            return None
         return request
 
     def _put_back(self, ticket: Ticket) -> None:
@@ -383,11 +408,11 @@ class Forwarding:
         request = self._requests[ticket]
         heapq.heappush(self._unsent_deadlines, (request.submitted.unsent_deadline_ms, ticket))
         request.queued = True
-        self._waiting_bytes += len(request.submitted.envelope.request_data)
+        self._waiting_bytes += request.size_bytes
 
     def _unqueue(self, request: _Request) -> None:
         request.queued = False
-        self._waiting_bytes -= len(request.submitted.envelope.request_data)
+        self._waiting_bytes -= request.size_bytes
 
     def _send_again(self, request: _Request, now_ms: int) -> None:
         """Queues a retry, with a backoff if the controller that did not take it is still the known one."""
@@ -449,8 +474,9 @@ class Forwarding:
         return f"{self._controller} does not keep up"
 
     def _refuse(self, ticket: Ticket, code: ErrorCode, message: str) -> None:
+        if not self._requests[ticket].abandoned:
+            self._effects.append(Reject(ticket, code, message))
         self._finish(ticket)
-        self._effects.append(Reject(ticket, code, message))
 
     def _finish(self, ticket: Ticket) -> None:
         request = self._requests.pop(ticket, None)
@@ -462,6 +488,20 @@ class Forwarding:
             self._unqueue(request)
         if request.held is not None:
             self._holds -= 1
+            self._waiting_bytes -= request.size_bytes
+
+    def _compact_if_due(self) -> None:
+        """Removes the entries of finished requests from the heaps. They reach the top only after the entries of older
+        requests, which may wait for a minute, and never while there is no controller or the image stands still."""
+        if self._heap_entries() < self._compact_at:
+            return
+        self._waiting = sorted(filter(self._is_queued, self._waiting))
+        for heap in (self._deadlines, self._unsent_deadlines, self._held):
+            heap[:] = sorted({entry for entry in heap if entry[1] in self._requests})
+        self._compact_at = max(_MIN_ENTRIES_TO_COMPACT, 2 * self._heap_entries())
+
+    def _heap_entries(self) -> int:
+        return len(self._waiting) + len(self._deadlines) + len(self._unsent_deadlines) + len(self._held)
 
 
 _UNKNOWN_OUTCOME: Final = "the outcome is unknown; check it before you retry"

@@ -1,5 +1,6 @@
 """Forwarding: each way in which an envelope can end, and what the client is told."""
 
+import pickle
 import random
 
 import pytest
@@ -495,3 +496,58 @@ def test_attempts_are_never_used_twice() -> None:
         seen.add(send.attempt)
         forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), now_ms)
         send = _send(forwarder.step(ControllerChanged(TWO if now_ms % 2 else ONE), now_ms))
+
+
+def _kept_bytes(forwarder: Forwarding) -> int:
+    return len(pickle.dumps(forwarder))
+
+
+@pytest.mark.parametrize("controller", [None, ONE])
+def test_finished_requests_leave_nothing_behind_an_older_one(controller: Controller | None) -> None:
+    """Without a controller they wait to be sent; with one, their responses wait for an image that stands still."""
+    forwarder = _forwarder(controller)
+    forwarder.step(_submit(0), 0)
+
+    for ticket in range(1, 5_000):
+        for send in forwarder.step(_submit(ticket), 0):
+            forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 0)
+        forwarder.step(Abandoned(Ticket(ticket)), 0)
+
+    assert _kept_bytes(forwarder) < 12_000
+    assert _refusal(forwarder.step(TimePassed(), 60_000)).ticket == 0
+
+
+def test_responses_that_wait_for_the_image_count_towards_the_limit_of_bytes() -> None:
+    forwarder = _forwarder()
+    send = _send(forwarder.step(_submit(1), 0))
+    forwarder.step(ResponseReceived(send.attempt, _rests_on(12, bytes(MAX_WAITING_BYTES))), 0)
+
+    assert "its metadata is behind; nothing was changed" in _refusal(forwarder.step(_submit(2), 0)).message
+
+    forwarder.step(ImagePublished(Offset(12)), 0)
+    assert _send(forwarder.step(_submit(3, size=MAX_WAITING_BYTES), 0))
+
+
+def test_responses_that_wait_for_the_image_count_towards_the_limit_of_requests() -> None:
+    forwarder = _forwarder()
+    for ticket in range(MAX_WAITING):
+        send = _send(forwarder.step(_submit(ticket), 0))
+        forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 0)
+
+    assert _refusal(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
+
+
+def test_clients_that_disconnect_cannot_exceed_the_limit_of_envelopes_in_flight() -> None:
+    forwarder = _forwarder()
+    sent: list[Effect] = []
+    for ticket in range(3 * MAX_IN_FLIGHT):
+        sent += forwarder.step(_submit(ticket, is_read=ticket % 2 == 0), 0)
+        sent += forwarder.step(Abandoned(Ticket(ticket)), 0)
+
+    assert len(sent) == MAX_IN_FLIGHT
+
+    # Abandoned requests are neither retried nor rejected.
+    assert not forwarder.step(Failed(sent[1].attempt, ForwardFailure.NOT_WRITTEN), 1)
+    assert not forwarder.step(ControllerChanged(TWO), 1)
+    assert not forwarder.step(TimePassed(), 1 + FORMER_CONTROLLER_GRACE_MS)
+    assert (forwarder.waiting, forwarder.in_flight, forwarder.next_deadline()) == (0, 0, None)
