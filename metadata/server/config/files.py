@@ -23,6 +23,7 @@ from quorate.metadata.server.config.settings import (
     bare_value,
 )
 
+MAX_FILE_BYTES: Final = 16 * 1024 * 1024
 _MARKS: Final = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 _UNKNOWN_LETTER = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
@@ -72,9 +73,14 @@ _NOT_UTF8: Final = "A letter there is not UTF-8. Save the file as UTF-8."
 def _content(path: pathlib.Path) -> str:
     """Bytes that are not UTF-8 become lone surrogates."""
     try:
-        data = path.read_bytes()
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
         raise unreadable(str(path), f"It cannot be read: {error.strerror}.") from error
+    if len(data) > MAX_FILE_BYTES:
+        raise unreadable(
+            str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
+        )
     mark = next((mark for mark in _MARKS if data.startswith(mark)), b"")
     encoding = _MARKS.get(mark, "utf-8")
     try:

@@ -121,10 +121,15 @@ def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
 
 
 def _environment(environ: Mapping[str, str], pattern: str | None) -> _Ask:
+    try:
+        allowed = None if pattern is None else re.compile(pattern)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise ValueError(f"Its allowlist.pattern is not a regular expression: {error}") from None
+
     def ask(path: str, key: str) -> tuple[str, None]:
         if path:
             raise ValueError(f"A variable of the environment has no path; write only its name, {key}")
-        if pattern is not None and re.fullmatch(pattern, key) is None:
+        if allowed is not None and allowed.fullmatch(key) is None:
             raise ValueError(f"The variable {key} is not among those that allowlist.pattern allows")
         if key not in environ:
             raise ValueError(f"There is no variable {key} in the environment")

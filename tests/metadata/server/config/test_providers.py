@@ -5,6 +5,7 @@ import pathlib
 import pytest
 
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.server.config.files import MAX_FILE_BYTES
 from quorate.metadata.server.config.providers import resolved
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
 
@@ -131,3 +132,15 @@ def test_a_placeholder_that_is_left_gets_a_warning_without_the_value(settings, w
 )
 def test_other_values_get_no_warning(key: str, text: str) -> None:
     assert resolved(RawSettings.of({**PROVIDERS, key: text}), {"SET": "a"}).warnings == ()
+
+
+def test_an_invalid_allowlist_pattern_is_reported_as_a_problem() -> None:
+    text = problem("${env:SECRET}", **{"config.providers.env.param.allowlist.pattern": "("})
+
+    assert "allowlist.pattern is not a regular expression" in text
+
+
+def test_a_file_above_the_size_limit_is_reported_as_a_problem(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "large").write_bytes(b"x" * (MAX_FILE_BYTES + 1))
+
+    assert f"larger than {MAX_FILE_BYTES} bytes" in problem(f"${{dir:{tmp_path}:large}}")
