@@ -7,8 +7,9 @@ is one, and so is who is registered as one and follows the quorum now with a dis
 """
 
 import json
+import re
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 from uuid import UUID
 
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
@@ -19,6 +20,10 @@ OBSERVED_SHARED_IDS: Final = "quorate.observed.shared.node.ids"
 """The config by whose name the active controller is asked for `shared_ids`; see `read_observed`."""
 OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
 """The same for the brokers that it refuses, and why."""
+MAX_OBSERVED_BYTES: Final = 32_767
+"""The longest string that every version of DescribeConfigs can carry."""
+_MAX_PROBLEM_CHARACTERS: Final = 2_000
+_NODE_ID: Final = re.compile(r"-?[0-9]{1,10}")
 
 
 def controller_with(
@@ -31,6 +36,8 @@ def controller_with(
     """The controller that has the id of a broker with these directories, for people; None: there is none."""
     if node_id in voters.voters:
         return f"voter {node_id} at {voters.endpoint(NodeId(node_id))}"
+    if node_id not in cluster.controllers:
+        return None
     registered = cluster.registered_controllers.get(NodeId(node_id))
     own = frozenset(log_dirs)
     if registered is None or not any(one.id == node_id and one.directory_id not in own for one in observers):
@@ -86,10 +93,28 @@ def first_address(listeners: Iterable[HasAddress]) -> str:
 
 
 def observed(problems: Mapping[int, str]) -> str:
-    """As the value of a config."""
-    return json.dumps({str(node_id): text for node_id, text in problems.items()})
+    """The problems as the value of a config; those with the lowest ids, if not all of them fit."""
+    fitting: dict[str, str] = {}
+    size_bytes = 0
+    for node_id in sorted(problems):
+        entry = {str(node_id): problems[node_id][:_MAX_PROBLEM_CHARACTERS]}
+        size_bytes += len(json.dumps(entry))
+        if size_bytes > MAX_OBSERVED_BYTES:
+            break
+        fitting |= entry
+    return json.dumps(fitting)
 
 
 def read_observed(value: str | None) -> dict[int, str]:
-    """The problems by node id; none from a node that says nothing."""
-    return {int(node_id): text for node_id, text in json.loads(value or "{}").items()}
+    """The problems by node id. The value comes from another process: whatever `observed` cannot write is ignored."""
+    try:
+        found: object = json.loads(value or "{}")
+    except (ValueError, RecursionError):
+        return {}
+    if not isinstance(found, dict):
+        return {}
+    return {
+        int(key): text[:_MAX_PROBLEM_CHARACTERS]
+        for key, text in cast("dict[str, object]", found).items()
+        if _NODE_ID.fullmatch(key) and isinstance(text, str)
+    }

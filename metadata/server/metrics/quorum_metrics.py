@@ -3,6 +3,7 @@
 Kafka's names, in the declarations, are those of `raft-metrics` (KIP-595, KIP-853).
 """
 
+import heapq
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -12,6 +13,8 @@ from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
 from quorate.metadata.server.metrics.families import Sample, counter, gauge, state_set
 
+MAX_OBSERVER_SERIES: Final = 1_000
+"""Only the observers that are furthest behind get series: each costs time on the event loop of the leader."""
 _REPLICA: Final = ("replica", "directory", "kind")
 _OBSERVER_IS_GONE_MS: Final = 300_000
 """As in Kafka: an observer that was silent for so long is no longer counted or reported."""
@@ -51,14 +54,15 @@ LEADERSHIPS_ENDED: Final = counter(
 )
 REPLICA_LAG: Final = gauge(
     "quorum_replica_lag_records",
-    "Records of the leader's log that a voter or observer lacks, as of its last Fetch; only at the leader.",
+    "Records of the leader's log that a voter or observer lacks, as of its last Fetch; only at the leader. "
+    f"Lists at most the {MAX_OBSERVER_SERIES:,} observers that are furthest behind.",
     unit="records",
     labels=_REPLICA,
     kafka="DescribeQuorum: lag",
 )
 REPLICA_SILENCE: Final = gauge(
     "quorum_replica_fetch_age_seconds",
-    "Time since the last Fetch of a voter or observer; only at the leader.",
+    "Time since the last Fetch of the same voters and observers; only at the leader.",
     unit="seconds",
     labels=_REPLICA,
     kafka="DescribeQuorum: lastFetchTimestamp",
@@ -134,21 +138,27 @@ def _log(core: RaftCore) -> Iterator[Sample]:
 
 
 def _replicas(core: RaftCore, role: Leader, now_ms: int) -> Iterator[Sample]:
-    """Of the others, as far as they have fetched in this epoch; the leader has no lag behind itself."""
+    """The series of the other replicas that have fetched in this epoch."""
     end = core.log.end.offset
-    observers = 0
+    voters: list[Progress] = []
+    observers: list[Progress] = []
     for key, progress in role.progress.items():
-        is_voter = core.voters.contains(key)
-        if key.id == core.id or (not is_voter and _is_gone(progress, now_ms)):
+        if key.id == core.id:
             continue
-        observers += not is_voter
-        directory = "" if key.directory_id is None else uuid_to_text(key.directory_id)
-        labels = (str(key.id), directory, "voter" if is_voter else "observer")
-        if progress.end_offset is not None:
-            yield REPLICA_LAG.of(max(0, end - progress.end_offset), *labels)
-        if progress.last_fetch_ms is not None:
-            yield REPLICA_SILENCE.of(max(0, now_ms - progress.last_fetch_ms) / 1000, *labels)
-    yield OBSERVERS.of(observers)
+        if core.voters.contains(key):
+            voters.append(progress)
+        elif not _is_gone(progress, now_ms):
+            observers.append(progress)
+    behind = heapq.nsmallest(MAX_OBSERVER_SERIES, observers, key=lambda one: one.end_offset or 0)
+    for kind, replicas in (("voter", voters), ("observer", behind)):
+        for progress in replicas:
+            key = progress.key
+            labels = (str(key.id), "" if key.directory_id is None else uuid_to_text(key.directory_id), kind)
+            if progress.end_offset is not None:
+                yield REPLICA_LAG.of(max(0, end - progress.end_offset), *labels)
+            if progress.last_fetch_ms is not None:
+                yield REPLICA_SILENCE.of(max(0, now_ms - progress.last_fetch_ms) / 1000, *labels)
+    yield OBSERVERS.of(len(observers))
 
 
 def _is_gone(observer: Progress, now_ms: int) -> bool:

@@ -18,6 +18,7 @@ from quorate.metadata.protocol.configs import (
 from quorate.metadata.protocol.coordinators import FindCoordinatorRequest
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
+from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
 from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest
 from quorate.metadata.server.queries.topic_partitions import MAX_PARTITIONS_PER_PAGE
@@ -76,6 +77,9 @@ def _of_listing(request: Any, image: MetadataImage) -> int:
     match request:
         case DescribeClusterRequest():
             return len(image.cluster.brokers)
+        case DescribeQuorumRequest():
+            # It lists up to 10,000 observers, and reads the node's state, which a thread may not do.
+            return SLOW_PARTITIONS
         case DescribeAclsRequest():
             return len(image.acls) * _PER_ENTRY
         case DescribeClientQuotasRequest():

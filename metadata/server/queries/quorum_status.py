@@ -45,8 +45,8 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
             voters.append(_status(role.progress.get(key) or Progress(key), now_ms, wall_ms))
     observers = [
         _status(progress, now_ms, wall_ms)
-        for key, progress in sorted(role.progress.items(), key=lambda item: item[0].id)
-        if not core.voters.contains(key) and _follows(progress, role, now_ms - core.config.fetch_timeout_ms)
+        for progress in _reported(role, now_ms - core.config.fetch_timeout_ms)
+        if not core.voters.contains(progress.key)
     ]
     return QuorumStatus(
         leader_id=core.id,
@@ -93,17 +93,14 @@ def live_observers(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
     ])  # fmt: skip
 
 
-def _follows(progress: Progress, role: Leader, since_ms: int) -> bool:
-    """Whether it is worth telling of one that does not vote: not if it was never heard of, nor if it is the old disk of
-    a node that has followed with another one since then."""
-    heard_ms = progress.last_fetch_ms
-    return heard_ms is not None and (
-        heard_ms > since_ms
-        or not any(
-            other.key.id == progress.key.id and (other.last_fetch_ms or 0) > heard_ms
-            for other in role.progress.values()
-        )
-    )
+def _reported(role: Leader, since_ms: int) -> list[Progress]:
+    """The replicas that have fetched, by id. A silent one is omitted if its node now fetches with another disk."""
+    fetched = [(one, one.last_fetch_ms) for one in role.progress.values() if one.last_fetch_ms is not None]
+    latest_ms: dict[NodeId, int] = {}
+    for one, at_ms in fetched:
+        latest_ms[one.key.id] = max(at_ms, latest_ms.get(one.key.id, at_ms))
+    reported = [one for one, at_ms in fetched if at_ms > since_ms or at_ms == latest_ms[one.key.id]]
+    return sorted(reported, key=lambda one: one.key.id)
 
 
 def _status(progress: Progress, now_ms: int, wall_ms: int) -> ReplicaStatus:
