@@ -297,7 +297,7 @@ class NodeConfig:
         reader = Reader(_with_synonyms(_with_advice(raw.cleaned(cls._takes_no_marks))))
         for _, declared in settings.settings_of(cls):
             reader.read(declared)
-        for key in sorted(_inherited_keys() - reader.values.keys()):
+        for key in sorted(inherited_keys() - reader.values.keys()):
             if reader.given(key):
                 reader.read(settings.Setting(key=key))
         _check_inherited(reader)
@@ -352,7 +352,7 @@ class NodeConfig:
     def used_keys(cls) -> frozenset[str]:
         """Keys that have an effect on a node of this role."""
         fields = frozenset(declared.key for _, declared in settings.settings_of(cls))
-        return fields | _inherited_keys() | _SYNONYMS_OF_FIELDS | SECURITY_KEYS
+        return fields | inherited_keys() | _SYNONYMS_OF_FIELDS | SECURITY_KEYS
 
     @classmethod
     def known_keys(cls) -> frozenset[str]:
@@ -388,7 +388,7 @@ def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
 
 
 @functools.cache
-def _inherited_keys() -> frozenset[str]:
+def inherited_keys() -> frozenset[str]:
     """Kafka's keys that topics and groups inherit from a node, and the bounds of groups."""
     tables = (TOPIC_KEYS, GROUP_KEYS)
     inherited = {synonym.name for table in tables for key in table.values() for synonym in key.synonyms}

@@ -13,8 +13,10 @@ from typing import Final
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.keys import BROKER_KEYS
+from quorate.metadata.configs.keys import ConfigKey
+from quorate.metadata.configs.validators import OneOf
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
+from quorate.metadata.server.config.node import inherited_keys
 from quorate.metadata.server.config.settings import Setting, settings_of
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from tests import ROOT
@@ -38,13 +40,11 @@ Kafka's meaning; keys of Quorate begin with `quorate.`.
   `quorate.log.level`.
 - **`${…}`** is replaced only by `config.providers` ([security.md](security.md)).
 - **Relative paths** start in the working directory of the process.
-- **Topics and groups** inherit Kafka's node-wide defaults, such as `log.retention.ms`, `min.insync.replicas` and
-  `group.*`.
 - **Ignored with a warning**: keys of Kafka without effect here, and keys of other programs (`confluent.…`).
 
 ## Errors
 
-A file with errors is refused. All errors are reported together, with file and line.
+A node refuses to start if its file has errors. All errors are reported together, with file and line.
 
 | in the file | write |
 |---|---|
@@ -82,20 +82,93 @@ _ZOOKEEPER: Final = """
 ## ZooKeeper connection
 
 Brokers in ZooKeeper mode and controllers that migrate from ZooKeeper read these keys, and so do `quorate zookeeper`
-and `quorate migrate` with `--command-config`.
+and `quorate migrate` with `--command-config`. They also read `zookeeper.session.timeout.ms` and `zookeeper.set.acl`.
 
-| key | meaning |
-|---|---|
-| `zookeeper.session.timeout.ms`, `zookeeper.connection.timeout.ms` | timeouts of the session and of connecting |
-| `zookeeper.ssl.client.enable` | use TLS |
-| `zookeeper.ssl.truststore.location` | PEM file with the trusted authorities |
-| `zookeeper.ssl.keystore.location`, `zookeeper.ssl.keystore.password` | PEM file with certificate and key; password |
-| `zookeeper.ssl.endpoint.identification.algorithm` | empty: the server's certificate need not name its host |
-| `zookeeper.set.acl` | new znodes belong to the login; see [ZooKeeper mode](zookeeper-mode.md) |
-| `quorate.zookeeper.digest` | `NAME:PASSWORD` for digest authentication; Kafka has a JAAS file for it |
-| `quorate.zookeeper.sasl.username`, `quorate.zookeeper.sasl.password` | login by SASL; Kafka has a JAAS file for it |
-| `quorate.zookeeper.sasl.mechanism` | `DIGEST-MD5` |
 """
+
+_INHERITED: Final = """
+## Defaults of topics and groups
+
+All nodes read these keys of Kafka, with Kafka's meaning and defaults. Topics and groups inherit them, and the `group.*`
+keys with `min` or `max` limit the configs of groups.
+
+"""
+
+
+def _own(key: str, kind: ConfigType, default: str | None, meaning: str) -> Setting:
+    return Setting(key=key, own=ConfigKey(name=key, type=kind, default=default, documentation=meaning))
+
+
+_TEXT, _PASSWORD = ConfigType.STRING, ConfigType.PASSWORD
+_WITHOUT_FIELD: Final = (
+    Setting(
+        key="process.roles",
+        narrowed=OneOf(("broker", "controller")),
+        own=ConfigKey(name="process.roles", type=_TEXT, default=None, documentation=""),
+        required=True,
+    ),
+    _own(
+        "broker.id", ConfigType.INT, None, "Another name for `node.id`; if both are set, they must be equal."
+    ),
+    _own("log.dirs", ConfigType.LIST, None, "Its first directory is the default of `metadata.log.dir`."),
+    _own("log.dir", _TEXT, None, "Takes the place of `log.dirs` if that is not set."),
+    Setting(key="config.providers"),
+    Setting(key="sasl.mechanism.inter.broker.protocol"),
+)
+"""Keys that are read by a check, or as synonyms."""
+_OF_PROVIDERS: Final = (
+    _own(
+        "config.providers.NAME.class",
+        _TEXT,
+        None,
+        "Kafka's `FileConfigProvider`, `DirectoryConfigProvider` or `EnvVarConfigProvider`.",
+    ),
+    _own(
+        "config.providers.NAME.param.allowed.paths",
+        ConfigType.LIST,
+        None,
+        "The directories that the provider may read; empty: all.",
+    ),
+    _own(
+        "config.providers.NAME.param.allowlist.pattern",
+        _TEXT,
+        None,
+        "A regular expression for the environment variables that the provider may read.",
+    ),
+)
+_OF_ZOOKEEPER: Final = (
+    _own(
+        "quorate.zookeeper.digest",
+        _PASSWORD,
+        None,
+        "`NAME:PASSWORD` for digest authentication; Kafka has a JAAS file for it.",
+    ),
+    _own(
+        "quorate.zookeeper.sasl.mechanism", _TEXT, None, "The SASL mechanism; `DIGEST-MD5` if it is not set."
+    ),
+    _own(
+        "quorate.zookeeper.sasl.password", _PASSWORD, None, "Password for SASL; Kafka has a JAAS file for it."
+    ),
+    _own("quorate.zookeeper.sasl.username", _TEXT, None, "User name for SASL."),
+    _own(
+        "zookeeper.connection.timeout.ms",
+        ConfigType.INT,
+        None,
+        "Timeout of connecting; by default that of the session.",
+    ),
+    _own("zookeeper.ssl.client.enable", ConfigType.BOOLEAN, "false", "Whether the connection uses TLS."),
+    _own(
+        "zookeeper.ssl.endpoint.identification.algorithm",
+        _TEXT,
+        "HTTPS",
+        "Empty: the server's certificate need not name its host.",
+    ),
+    _own("zookeeper.ssl.keystore.location", _TEXT, None, "PEM file with the client's certificate and key."),
+    _own("zookeeper.ssl.keystore.password", _PASSWORD, None, "Password of that key."),
+    _own("zookeeper.ssl.truststore.location", _TEXT, None, "PEM file with the trusted authorities."),
+)
+_OF_SECURITY: Final = tuple(Setting(key=key) for key in sorted(SECURITY_KEYS))
+_OF_TOPICS_AND_GROUPS: Final = tuple(Setting(key=key) for key in sorted(inherited_keys()))
 
 _HERE: Final[Mapping[str, str]] = {
     "advertised.listeners": "The addresses under which others reach the listeners; by default those of `listeners`.",
@@ -108,6 +181,7 @@ _HERE: Final[Mapping[str, str]] = {
     "broker.rack": "The rack of the broker; replicas of a partition are spread over racks.",
     "broker.session.timeout.ms": "A broker without a heartbeat for this long is fenced; the controllers' value counts.",
     "cluster.id": "The id of the cluster; a check, because the directory has it too.",
+    "config.providers": "The names of the providers that replace `${…}` ([details](security.md#config-providers)).",
     "connection.failed.authentication.delay.ms": "Wait before a failed login is answered.",
     "connections.max.idle.ms": "Connections that are idle for longer are closed; negative: never.",
     "connections.max.reauth.ms": "Clients must log in again after this time; 0: never.",
@@ -160,6 +234,7 @@ _HERE: Final[Mapping[str, str]] = {
     "num.partitions": "Partitions of a new topic by default. At a broker: of topics that it creates on demand.",
     "password.encoder.old.secret": "The previous secret, while the brokers' passwords are encoded again.",
     "password.encoder.secret": "The brokers' secret for passwords among their dynamic configs in ZooKeeper.",
+    "process.roles": "The role of the node. A broker in ZooKeeper mode leaves it out.",
     "quorate.controlled.shutdown.grace.ms": "How long a broker waits for the controller before it stops anyway.",
     "quorate.free.space.floor.bytes": (
         "With less free space on the metadata disk a leader refuses writes and hands over."
@@ -183,6 +258,7 @@ _HERE: Final[Mapping[str, str]] = {
     "sasl.enabled.mechanisms": "`PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`; Kafka's default is not supported.",
     "sasl.jaas.config": "The node's own login, and the users of PLAIN.",
     "sasl.mechanism.controller.protocol": "The mechanism with which nodes log in to controllers.",
+    "sasl.mechanism.inter.broker.protocol": "The mechanism with which brokers log in to each other.",
     "sasl.server.max.receive.size": "Maximum size of a request before and during a login.",
     "security.inter.broker.protocol": "Names the listener between brokers by its protocol.",
     "socket.listen.backlog.size": "Connections that wait to be accepted.",
@@ -207,7 +283,7 @@ _HERE: Final[Mapping[str, str]] = {
     ),
     "zookeeper.metadata.migration.min.batch.size": "Records in a batch while copying from ZooKeeper.",
     "zookeeper.session.timeout.ms": "Timeout of the ZooKeeper session.",
-    "zookeeper.set.acl": "Whether new znodes belong to the brokers' login.",
+    "zookeeper.set.acl": "Whether new znodes belong to the node's ZooKeeper login.",
 }
 """Where the declared sentence is too long for a table, or about Kafka's implementation."""
 
@@ -220,28 +296,29 @@ _ROLES: Final = (
 
 def declared() -> dict[str, tuple[Setting, str]]:
     """Each key that a node reads, with its role; brokers in ZooKeeper mode are named where nobody else reads it."""
+    fields = [one for _, config in _ROLES for _, one in settings_of(config)]
     found: dict[str, tuple[Setting, str]] = {}
-    for role, config in _ROLES:
-        for _, one in settings_of(config):
-            first, roles = found.get(one.key, (one, ""))
-            if role == "ZooKeeper" and "broker" in roles.split(", "):
-                continue
-            found[one.key] = (first, f"{roles}, {role}".removeprefix(", "))
-    return {
-        key: (one, "all" if roles == "controller, broker" else roles) for key, (one, roles) in found.items()
-    }
+    for one in (*fields, *_WITHOUT_FIELD):
+        roles = [role for role, config in _ROLES if one.key in config.used_keys()]
+        if "broker" in roles:
+            roles = ["all"] if "controller" in roles else ["broker"]
+        found.setdefault(one.key, (one, ", ".join(roles)))
+    return found | {one.key: (one, "all") for one in _OF_PROVIDERS}
 
 
 def page() -> str:
     rows = [_row(one, role) for _, (one, role) in sorted(declared().items())]
-    security = (Setting(key=key) for key in sorted(SECURITY_KEYS) if key in BROKER_KEYS.by_name)
+    inherited = ", ".join(f"`{one.key}`" for one in _OF_TOPICS_AND_GROUPS)
     return "".join([
         _HEAD,
         _KEYS,
         *_table(("key", "type", "default", "role", "meaning"), rows),
         _SECURITY,
-        *_table(("key", "type", "default", "meaning"), map(_row, security)),
+        *_table(("key", "type", "default", "meaning"), map(_row, _OF_SECURITY)),
         _ZOOKEEPER,
+        *_table(("key", "type", "default", "meaning"), map(_row, _OF_ZOOKEEPER)),
+        _INHERITED,
+        textwrap.fill(inherited, 120) + ".\n",
     ])  # fmt: skip
 
 
@@ -273,24 +350,35 @@ _REFERENCE_HEAD: Final = """# Every key of controllers and brokers with its defa
 # Copy the lines that you change into the file of a node. docs/configuration.md has types and limits.
 # Written by `python -m tests.metadata.server.config.page --rewrite`.
 """
-_REFERENCE_PARTS: Final = (
-    ("all", "Controllers and brokers"),
-    ("controller", "Controllers"),
-    ("broker", "Brokers"),
-)
 
 
 def reference() -> str:
     """configs/reference.toml."""
+
+    def of_role(wanted: str) -> list[Setting]:
+        return [one for _, (one, role) in sorted(declared().items()) if role == wanted]
+
+    parts = {
+        "Controllers and brokers": of_role("all"),
+        "Controllers": of_role("controller"),
+        "Brokers": of_role("broker"),
+        "TLS and SASL": _OF_SECURITY,
+        "Controllers that migrate, and brokers in ZooKeeper mode": (
+            *of_role("controller, ZooKeeper"),
+            *_OF_ZOOKEEPER,
+        ),
+        "Brokers in ZooKeeper mode": of_role("ZooKeeper"),
+    }
     lines = [_REFERENCE_HEAD]
-    for wanted, title in _REFERENCE_PARTS:
+    for title, settings in parts.items():
         lines.append(f"\n# --- {title} ---\n")
-        for _, (one, role) in sorted(declared().items()):
-            if role == wanted:
-                required = "Required. " if one.required or one.definition.required else ""
-                text = f"{required}{_plain(sentence(one))}"
-                comment = textwrap.fill(text, 118, initial_indent="# ", subsequent_indent="# ")
-                lines.append(f"\n{comment}\n#{one.key} = {_toml(one)}\n")
+        for one in settings:
+            required = "Required. " if one.definition.required else ""
+            text = f"{required}{_plain(sentence(one))}"
+            comment = textwrap.fill(text, 118, initial_indent="# ", subsequent_indent="# ")
+            lines.append(f"\n{comment}\n#{one.key} = {_toml(one)}\n")
+    lines.append("\n# --- Defaults of topics and groups, with Kafka's meaning ---\n\n")
+    lines += [f"#{one.key} = {_toml(one)}\n" for one in _OF_TOPICS_AND_GROUPS]
     return "".join(lines)
 
 

@@ -1,17 +1,36 @@
 """docs/configuration.md says what the settings declare."""
 
-from quorate.metadata.zookeeper.connect_settings import KEYS
-from tests.metadata.server.config.page import _HERE, PAGE, declared, page
+import re
+
+import pytest
+
+from quorate.broker.config import BrokerConfig
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.server.config.node import NodeConfig
+from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
+from tests.metadata.server.config.page import _HERE, PAGE, REFERENCE, declared, page
 
 
 def test_the_page_is_written_from_the_declarations() -> None:
     assert PAGE.read_text() == page(), "python -m tests.metadata.server.config.page --rewrite"
 
 
-def test_every_key_of_the_way_to_zookeeper_is_on_the_page() -> None:
-    text = page()
+@pytest.mark.parametrize("config", [ControllerConfig, BrokerConfig, ZooKeeperBrokerConfig])
+def test_every_key_that_a_node_reads_is_in_both_references(config: type[NodeConfig]) -> None:
+    rows = set(re.findall(r"^\| `([^`]+)` \|", PAGE.read_text(), re.MULTILINE))
+    listed = set(re.findall(r"`([^`]+)`", PAGE.read_text().partition("## Defaults of topics and groups")[2]))
+    in_toml = set(re.findall(r"^#(\S+) = ", REFERENCE.read_text(), re.MULTILINE))
 
-    assert [key for key in sorted(KEYS) if f"`{key}`" not in text] == []
+    assert config.used_keys() - rows - listed == set()
+    assert config.used_keys() - in_toml == set()
+
+
+def test_a_key_is_listed_for_every_role_that_reads_it() -> None:
+    roles = {key: role for key, (_, role) in declared().items()}
+
+    assert roles["zookeeper.set.acl"] == "controller, ZooKeeper"
+    assert (roles["process.roles"], roles["broker.rack"]) == ("all", "broker")
+    assert declared()["process.roles"][0].definition.required
 
 
 def test_no_sentence_is_about_a_key_that_is_gone() -> None:
