@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 import trio
@@ -19,6 +19,8 @@ from quorate.admin.console.state import min_isr
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
+
+_COMMANDS_AT_ONCE: Final = 4
 
 
 @attrs.frozen
@@ -136,6 +138,7 @@ def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage
 @attrs.frozen
 class Actions:
     cluster_options: Sequence[str]
+    _limiter: trio.CapacityLimiter = attrs.field(factory=lambda: trio.CapacityLimiter(_COMMANDS_AT_ONCE))
 
     async def preview(self, values: dict[str, Any], image: MetadataImage) -> object:
         planned = plan(values, image)
@@ -155,13 +158,14 @@ class Actions:
         return {"output": await self._run(planned)}
 
     async def _run(self, planned: Plan, *more: str) -> str:
-        done = await trio.run_process(
-            [sys.executable, "-P", "-m", "quorate.admin", *planned.words, *self.cluster_options, *more],
-            stdin=planned.stdin.encode(),
-            capture_stdout=True,
-            stderr=subprocess.STDOUT,
-            check=False,
-        )
+        async with self._limiter:
+            done = await trio.run_process(
+                [sys.executable, "-P", "-m", "quorate.admin", *planned.words, *self.cluster_options, *more],
+                stdin=planned.stdin.encode(),
+                capture_stdout=True,
+                stderr=subprocess.STDOUT,
+                check=False,
+            )
         output = done.stdout.decode(errors="replace").strip()
         if done.returncode != 0:
             raise Refused(output)

@@ -7,9 +7,9 @@ from quorate.admin.console.state import HEALTHY, MIN_ISR, State, changed_partiti
 from quorate.admin.console.subjects import FIELDS, KINDS, Fields, Subject, listed, name_of, partition_fields
 from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _VERBS: Final = {
     "topic": ("created", "deleted"),
@@ -17,12 +17,11 @@ _VERBS: Final = {
     "controller": ("registered", "unregistered"),
     "config": ("changed", "changed"),
 }
-_BROKER_TONES: Final = {
-    "fenced": "warn",
-    "shutting down": "warn",
-    "unfenced": "good",
-    "lost a directory": "bad",
-}
+_NO_BROKERS: Final[frozenset[int]] = frozenset()
+_MAX_FIELDS: Final = 20
+"""Shown of one change, unless the limit of `describe` is higher."""
+_MAX_CHARACTERS: Final = 500
+"""Shown of one name or value. The tables show whole values."""
 
 
 class Change(NamedTuple):
@@ -57,27 +56,21 @@ def changes_between(before: State, after: State, subjects: Iterable[Subject]) ->
     )
 
 
-_BROKER_SETS = Memo[tuple[int, ...], frozenset[int]](frozenset, lambda ids, _: ENTRY_BYTES + 128 * len(ids))
-
-
-def _shared(*brokers: int) -> frozenset[int]:
-    return _BROKER_SETS[brokers]
-
-
 def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
     old, new = FIELDS[kind](before, key), FIELDS[kind](after, key)
     if old == new:
         return None
     added, removed = _VERBS.get(kind, ("added", "removed"))
-    verb, tone, brokers = "changed" if old and new else added if new else removed, "", _shared()
+    verb, tone, brokers = "changed" if old and new else added if new else removed, "", _NO_BROKERS
     match kind:
         case "broker":
-            verb = _broker_verb(old, new) if old and new else verb
-            tone, brokers = _BROKER_TONES.get(verb, ""), _shared(key)
+            brokers = frozenset({key})
+            if (was := before.image.cluster.broker(key)) and (now := after.image.cluster.broker(key)):
+                verb, tone = _broker_change(was, now)
         case "topic" if old and old["id"] != new.get("id"):
             verb, tone = "deleted and created again" if new else verb, "warn"
         case "config" if key[0] == BROKER and key[1].isdecimal():
-            brokers = _shared(int(key[1]))
+            brokers = frozenset({int(key[1])})
         case "config" if old.get(MIN_ISR) == new.get(MIN_ISR):
             pass  # no other config changes the health
         case "config" if key == (BROKER, ""):
@@ -93,14 +86,15 @@ def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
     return Change(kind, key, verb, tone, brokers)
 
 
-def _broker_verb(old: Fields, new: Fields) -> str:
-    if old["epoch"] != new["epoch"]:
-        return "registered again"
-    if old["state"] != new["state"]:
-        return "unfenced" if new["state"] == "active" else new["state"]
-    return (
-        "lost a directory" if len(new["online directories"]) < len(old["online directories"]) else "changed"
-    )
+def _broker_change(old: BrokerRegistration, new: BrokerRegistration) -> tuple[str, str]:
+    """The verb and the tone."""
+    if old.epoch != new.epoch:
+        return "registered again", ""
+    if new.fenced and not old.fenced:
+        return "fenced", "warn"
+    if not new.fenced and (old.fenced or old.in_controlled_shutdown != new.in_controlled_shutdown):
+        return ("shutting down", "warn") if new.in_controlled_shutdown else ("unfenced", "good")
+    return ("lost a directory", "bad") if len(new.log_dirs) < len(old.log_dirs) else ("changed", "")
 
 
 def _health_tone(before: State, after: State, topic: str) -> str:
@@ -122,7 +116,7 @@ def _partitions_change(before: State, after: State, name: str) -> Change | None:
             verb, tone = "had an unclean election", "bad"
         elif a and b and tone != "bad" and len(b.replicas) < len(a.replicas) - len(a.adding_replicas):
             verb, tone = "now have fewer replicas", "warn"
-    return Change("partition", name, verb, tone, _shared(*sorted(brokers)))
+    return Change("partition", name, verb, tone, frozenset(brokers))
 
 
 def _moved_brokers(old: PartitionRegistration | None, new: PartitionRegistration | None) -> set[int]:
@@ -132,24 +126,24 @@ def _moved_brokers(old: PartitionRegistration | None, new: PartitionRegistration
 
 
 def describe(change: Change, before: State, after: State, limit: int) -> dict[str, Any]:
-    """With the values before and after, of the worst `limit` partitions."""
+    """A change with the values before and after it. Of a topic's partitions, only the worst `limit` are included."""
     kind, key, topic = change.kind, change.key, change.topic
     if kind == "partition":
         changed = list(changed_partitions(before.image.topics.by_name(key), after.image.topics.by_name(key)))
         required = min_isr(after.image, key)
         changed.sort(key=lambda one: partition_health(one[2], required) if one[2] else HEALTHY, reverse=True)
         lines = [
-            {"label": f"{key}-{index}", "fields": _partition_differences(old, new)}
+            {"label": f"{key}-{index}", **_shown(_partition_differences(old, new), limit)}
             for index, old, new in changed[:limit]
         ]
         more = len(changed) - len(lines)
     else:
-        lines, more = [{"fields": _differences(FIELDS[kind](before, key), FIELDS[kind](after, key))}], 0
+        lines, more = [_shown(_differences(FIELDS[kind](before, key), FIELDS[kind](after, key)), limit)], 0
     shows_health = kind == "partition" or (kind == "config" and change.tone)
     health = after.health_of(topic) if topic and shows_health else None
     return {
         "kind": kind,
-        "name": name_of(kind, key),
+        "name": _shortened(name_of(kind, key)),
         "topic": topic,
         "verb": change.verb,
         "tone": change.tone,
@@ -157,6 +151,15 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
         "lines": lines,
         "more": more,
     }
+
+
+def _shown(differences: list[tuple[str, str, str]], limit: int) -> dict[str, Any]:
+    fields = [tuple(map(_shortened, one)) for one in differences[: max(limit, _MAX_FIELDS)]]
+    return {"fields": fields, "more_fields": len(differences) - len(fields)}
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= _MAX_CHARACTERS else f"{text[:_MAX_CHARACTERS]}… ({len(text):,} characters)"
 
 
 def _differences(old: Fields, new: Fields) -> list[tuple[str, str, str]]:

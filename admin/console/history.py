@@ -13,8 +13,9 @@ import attrs
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.record_text import REDACTED, time_text, without_secrets
 from quorate.admin.console.changes import Change, changes_between, topic_of
-from quorate.admin.console.state import Quorum, State, advance, changed_chunks
-from quorate.admin.console.subjects import FIELDS, Subject
+from quorate.admin.console.memory import unshared_bytes
+from quorate.admin.console.state import Quorum, State, advance
+from quorate.admin.console.subjects import Subject
 from quorate.metadata import records as r
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
@@ -25,11 +26,8 @@ from quorate.metadata.records.batch import RecordBatch
 _Run = Sequence[tuple[int, r.AnyRecord]]
 """Records with their offsets."""
 
-_STEP_BYTES: Final = 1_500
-_CHANGE_BYTES: Final = 600
-_MAP_PATH_BYTES: Final = 2_000
-"""What a persistent map copies for one key. The keys of a large batch share their paths."""
-_UNSHARED_PATHS: Final = 200
+_STEP_BYTES: Final = 300
+"""A `Step` without its state and its changes."""
 
 
 @attrs.frozen(kw_only=True)
@@ -43,6 +41,7 @@ class Step:
     state: State
     changes: Sequence[Change] = ()
     size: int = 0
+    """The bytes that are freed when the previous step is dropped."""
     election: r.LeaderChangeRecord | None = None
     silence_ms: int = 0
     """The time since the batch before, which may have changed nothing."""
@@ -96,7 +95,15 @@ class History:
         self.trimmed = False
 
     def window(self) -> Window:
-        steps = self._steps.copy()
+        """The whole history. It copies the list of steps, so the event loop does not call it."""
+        return self._window(self._steps.copy())
+
+    def ends(self) -> Window:
+        """Only the first and the last steps, in constant time."""
+        steps = self._steps
+        return self._window([*steps[:2], steps[-1]])
+
+    def _window(self, steps: Sequence[Step]) -> Window:
         return Window(steps, max(self.end_offset, steps[-1].last), max(self._end_ms, steps[-1].time_ms))
 
     @property
@@ -165,14 +172,14 @@ class History:
         changes = changes_between(before, state, subjects)
         if not changes:
             return
-        time_ms = max(self._end_ms, batch.append_time_ms)
+        previous, time_ms = self._steps[-1], max(self._end_ms, batch.append_time_ms)
         step = Step(
             first=max(run[0][0], self.last_change + 1),  # a transaction may span an election
             last=max(run[-1][0], self.last_change + 1),
             time_ms=time_ms,
             state=state,
             changes=changes,
-            size=_size(before, state, changes),
+            size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
             election=next((one for _, one in run if isinstance(one, r.LeaderChangeRecord)), None),
             silence_ms=time_ms - (self._end_ms or time_ms),
         )
@@ -246,15 +253,3 @@ def _subjects(delta: MetadataDelta, image: MetadataImage) -> Iterator[Subject]:
     yield from (("token", id) for id in written.changed_tokens)
     if written.producer_ids_changed or written.migration_changed or written.recoveries_changed:
         yield "cluster", ""
-
-
-def _size(before: State, after: State, changes: Sequence[Change]) -> int:
-    """An estimate of the bytes that are freed when the state before these changes is dropped."""
-    size = _STEP_BYTES + _CHANGE_BYTES * len(changes) + _MAP_PATH_BYTES * min(len(changes), _UNSHARED_PATHS)
-    for kind, key, *_ in changes:
-        if kind not in ("topic", "partition"):
-            size += len(str(key)) + sum(map(len, FIELDS[kind](before, key).values()))
-        elif old := before.image.topics.by_name(key):
-            replaced = changed_chunks(old, after.image.topics.by_name(key))
-            size += 8 * len(old.chunks) + sum(len(chunk) for _, chunk, _ in replaced)
-    return size

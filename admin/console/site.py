@@ -2,7 +2,7 @@
 
 import pathlib
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 import trio
 
@@ -14,9 +14,13 @@ from quorate.admin.console.sources import Source
 from quorate.admin.console.subjects import KINDS
 from quorate.admin.web.site import Handler, Site
 
+_VIEWS_AT_ONCE: Final = 4
+"""Each needs memory and a thread. The threads of the replay have another limiter."""
+
 
 def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     """Without `actions`, the site has no route that changes anything."""
+    limiter = trio.CapacityLimiter(_VIEWS_AT_ONCE)
     by_number = {str(number): source for number, source in enumerate(sources)}
     constants = {"sources": [source.name for source in sources], "allow_changes": actions is not None}
 
@@ -36,8 +40,10 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
 
     def in_thread(view: Callable[[Query], Document]) -> Handler:
         async def handler(parameters: dict[str, Any]) -> Document:
-            query = Query(source_of(parameters).history.window(), parameters)
-            return await trio.to_thread.run_sync(view, query, abandon_on_cancel=True)
+            history = source_of(parameters).history
+            return await trio.to_thread.run_sync(
+                lambda: view(Query(history.window(), parameters)), limiter=limiter, abandon_on_cancel=True
+            )
 
         return handler
 
@@ -68,6 +74,6 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
 
 def _changes(actions: Actions, source: Source) -> dict[str, Handler]:
     async def preview(values: dict[str, Any]) -> object:
-        return await actions.preview(values, Query(source.history.window(), {}).state.image)
+        return await actions.preview(values, source.history.ends().steps[-1].state.image)
 
     return {"preview": preview, "apply": actions.apply}

@@ -63,7 +63,7 @@ class Source(abc.ABC):
             await self._changed.wait()
 
     def status(self) -> Document:
-        window = self.history.window()
+        window = self.history.ends()
         return {
             "version": self.version,
             "loading": self.loading,
@@ -139,7 +139,7 @@ class LiveSource(Source):
             await super().run()
 
     def _details(self) -> Document:
-        start, end = self.history.window().steps[0].last, self._log.high_watermark
+        start, end = self.history.ends().steps[0].last, self._log.high_watermark
         return {
             "live": True,
             "kafka": self._log.is_kafka,

@@ -51,6 +51,10 @@ class Quorum:
     kraft_version: int = 0
 
 
+class TopicSet:
+    """Identifies one set of topic names."""
+
+
 @attrs.frozen
 class State:
     image: MetadataImage = MetadataImage.EMPTY
@@ -60,7 +64,7 @@ class State:
     """By topic name."""
     load: Map[tuple[int, str], int] = attrs.field(factory=Map)
     """(broker, "leaders" or "replicas" or "in sync") -> partitions."""
-    topic_set: object = None
+    topic_set: TopicSet = attrs.field(factory=TopicSet)
     """States that share this object have the same topic names."""
 
     def health_of(self, topic: str) -> Health:
@@ -117,7 +121,7 @@ def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
     for name in topics:
         old, new = state.image.topics.by_name(name), image.topics.by_name(name)
         if (old is None) != (new is None):
-            topic_set = object()
+            topic_set = TopicSet()
         health, required = state.health_of(name), min_isr(image, name)
         for _, before, after in changed_partitions(old, new):
             for partition, sign in ((before, -1), (after, 1)):

@@ -27,22 +27,22 @@ _SOURCES: Final = {
 
 
 class Search:
-    """Keeps each sorted list until the part of the state that it was made from changes."""
+    """Caches each sorted list until the part of the state that it was made from changes, or leaves the history."""
 
     def __init__(self) -> None:
-        self._lists: dict[str, tuple[object, Any]] = {}
+        self._lists: dict[str, tuple[weakref.ref[object], Any]] = {}
 
-    def _kept(self, name: str, origin: object, make: Callable[[], T]) -> T:
-        kept: tuple[object, T] | None = self._lists.get(name)
-        if kept is None or kept[0] is not origin:
-            kept = self._lists[name] = origin, make()
-        return kept[1]
+    def _cached(self, name: str, origin: object, make: Callable[[], T]) -> T:
+        entry: tuple[weakref.ref[object], T] | None = self._lists.get(name)
+        if entry is None or entry[0]() is not origin:
+            entry = self._lists[name] = weakref.ref(origin, lambda _: self._lists.pop(name, None)), make()
+        return entry[1]
 
     def topics(self, query: Query) -> Document:
         state = query.state
-        names = by_name = self._kept("names", state.topic_set, state.image.topics.names)
+        names = by_name = self._cached("names", state.topic_set, state.image.topics.names)
         if state.unhealthy:
-            names = self._kept("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
+            names = self._cached("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
         for word in query.text("q").lower().split():
             names = [name for name in names if word in name.lower()]
         shown, page = query.page(names)
@@ -53,13 +53,11 @@ class Search:
         if name not in _TABLES:
             raise WrongUsage(f"There is no table named {name!r}.")
         origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
-        rows = self._kept(
-            name, origin, lambda: [(" ".join(row.values()).lower(), row) for row in _TABLES[name](state)]
-        )
-        for word in query.text("q").lower().split():
-            rows = [one for one in rows if word in one[0]]
+        rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
+        if words := set(query.text("q").lower().split()):
+            rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, words))]
         shown, page = query.page(rows)
-        return {"rows": [row for _, row in shown], "page": page}
+        return {"rows": shown, "page": page}
 
 
 def overview(query: Query) -> Document:

@@ -6,6 +6,7 @@ Kafka's log has another topic name, topic id and batch format. Its leader also s
 from typing import Any, Final, cast
 
 import attrs
+import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
@@ -55,7 +56,7 @@ class Leader:
             max_bytes=max_bytes,
             high_watermark=Offset(wire.NOT_TRACKED),
         )
-        response = await self._ask(request, kafka_topic={"topic_id": METADATA_TOPIC_ID})
+        response = await self._send(request, kafka_topic={"topic_id": METADATA_TOPIC_ID})
         answer = (
             _from_kafka(response)
             if self.is_kafka
@@ -75,7 +76,7 @@ class Leader:
                     position=len(data),
                     max_bytes=MAX_BATCH_BYTES,
                 )
-                response = await self._ask(request, kafka_topic={"name": METADATA_TOPIC})
+                response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
                 answer = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
                 self._check(answer.error)
                 if not answer.data:
@@ -83,6 +84,9 @@ class Leader:
                 data += answer.data
                 size = answer.size
                 progress(len(data))
+        return await trio.to_thread.run_sync(self._decode_snapshot, id, data, abandon_on_cancel=True)
+
+    def _decode_snapshot(self, id: OffsetAndEpoch, data: bytearray) -> LoadedSnapshot:
         if self.is_kafka:
             return LoadedSnapshot(
                 id, tuple(kafka_format.checked_snapshot(kafka_format.read_batches(bytes(data))))
@@ -93,7 +97,7 @@ class Leader:
         checker.finish()
         return LoadedSnapshot(id, batches)
 
-    async def _ask(self, request: raft.Request, kafka_topic: dict[str, Any]) -> Any:
+    async def _send(self, request: raft.Request, kafka_topic: dict[str, Any]) -> Any:
         message: Any = request_to_wire(request, self.cluster_id)
         if self.is_kafka:
             message = attrs.evolve(message, topics=(attrs.evolve(message.topics[0], **kafka_topic),))

@@ -25,8 +25,9 @@ function changeItem({ kind, name, topic, verb, tone, health, lines, more }, span
       el("div", { class: "summary" },
         NOUNS[kind] ?? kind, " ", el("b", {}, topic ? topicLink(topic, name) : name), ` ${verb} `,
         health && healthPills(health)),
-      lines.map(({ label, fields }) =>
-        el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field))),
+      lines.map(({ label, fields, more_fields }) =>
+        el("div", { class: "fields mono" }, label && el("span", {}, label, " "), fields.map(field),
+          more_fields > 0 && el("i", {}, `and ${plural(more_fields, "more value")}`))),
       more > 0 && hint(showsAll
         ? "More partitions changed. The topic's page lists them all."
         : link({ view: "compare", topic, ...span }, `${plural(more, "more partition")}…`))));

@@ -56,18 +56,18 @@ class Log:
         votes = voters[leader - 1], voters[other - 1]
         self.write(r.LeaderChangeRecord(version=1, leader_id=leader, voters=voters, granting_voters=votes))
 
-    def _process(self, host: str) -> dict[str, Any]:
+    def process(self, host: str) -> dict[str, Any]:
         listener = r.BrokerEndpoint(name="INTERNAL", host=f"{host}.example", port=9092, security_protocol=0)
         return {"incarnation_id": self.new_id(), "end_points": (listener,), "features": ()}
 
     def start_controller(self, id: int) -> None:
         self.write(
-            r.RegisterControllerRecord(controller_id=id, zk_migration_ready=False, **self._process(f"c{id}"))
+            r.RegisterControllerRecord(controller_id=id, zk_migration_ready=False, **self.process(f"c{id}"))
         )
 
     def start_broker(self, id: int, rack: str = "") -> None:
         broker = {"version": 1, "broker_id": id, "broker_epoch": self.end}
-        self.write(r.RegisterBrokerRecord(rack=rack or f"zone-{id % 3}", **broker, **self._process(f"b{id}")))
+        self.write(r.RegisterBrokerRecord(rack=rack or f"zone-{id % 3}", **broker, **self.process(f"b{id}")))
         self.write(r.BrokerRegistrationChangeRecord(fenced=False, **broker))
         caught_up = [
             self.change(
