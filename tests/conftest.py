@@ -1,14 +1,16 @@
-"""What holds for every test.
+"""Settings for every test, and the selection by the markers `slow` and `full`.
 
-Hypothesis never judges by the clock: a loaded machine is no failure. It draws new examples in `tests.full` only.
+Hypothesis has no deadlines, because a loaded machine is not a failure. It draws new examples only in `tests.full`.
 
-Value classes are frozen in the process of the tests. The processes that tests start have them plain, as users do.
+Value classes are frozen in the test process. In the processes that tests start they are mutable, as in production.
 """
 
 import gc
 import itertools
 import math
 import os
+import pathlib
+from collections.abc import Generator
 from unittest import mock
 
 import pytest
@@ -21,6 +23,8 @@ from tests.sizes import FULL, size
 
 with mock.patch.dict(os.environ, QUORATE_FROZEN_VALUES="1"):
     import quorate.metadata.values  # noqa: F401 - reads the variable once
+
+_TESTS = pathlib.Path(__file__).resolve().parent
 
 settings.register_profile(
     "any-machine",
@@ -41,11 +45,31 @@ def fork_server():
         yield
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not FULL:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full")])
-        items[:] = [item for item in items if not item.get_closest_marker("full")]
-    items[:] = _in_shares(items, getattr(config, "workerinput", {}).get("workercount", 1))
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(
+    config: pytest.Config, items: list[pytest.Item]
+) -> Generator[None, None, None]:
+    for item in items:  # before pytest applies -m
+        if "browser" in item.fixturenames:
+            item.add_marker("slow")
+    yield
+    named = [(config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args]
+    named = [path for path in named if path.is_relative_to(_TESTS) and path != _TESTS]
+    left_out = {item for item in items if not _is_selected(item, named)}
+    config.hook.pytest_deselected(items=list(left_out))
+    selected = [item for item in items if item not in left_out]
+    items[:] = _in_shares(selected, getattr(config, "workerinput", {}).get("workercount", 1))
+
+
+def _is_selected(item: pytest.Item, named: list[pathlib.Path]) -> bool:
+    """A slow test runs if -m mentions `slow`, or if the command line names the test, its file or its folder."""
+    if FULL:
+        return True
+    if item.get_closest_marker("full"):
+        return False
+    if item.get_closest_marker("slow") and "slow" not in item.config.option.markexpr:
+        return any(map(item.path.resolve().is_relative_to, named))
+    return True
 
 
 def _in_shares(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
