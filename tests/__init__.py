@@ -1,15 +1,15 @@
-"""Tests lie as the source does; README.md says where a new one goes."""
+"""The tests. README.md lists the folders and says where a new test goes."""
 
 import pathlib
 import tarfile
 from typing import Final
 
 ROOT: Final = pathlib.Path(__file__).parents[1]
-"""Of the repository."""
+"""The root of the repository."""
 
 
 def unpack(archive: pathlib.Path, into: pathlib.Path) -> None:
-    """An archive of artefacts."""
+    """Extracts an archive of `artefacts/`."""
     with tarfile.open(archive) as opened:
         if hasattr(tarfile, "data_filter"):  # Python 3.11 has it since 3.11.4, and later ones ask for it
             opened.extractall(into, filter="data")

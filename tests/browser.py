@@ -1,4 +1,4 @@
-"""Chromium for tests of pages, and sites to point it at. conftest.py offers `browser` and `page` to every test.
+"""Chromium for tests of pages, and servers for those pages. conftest.py offers `browser` and `page` to every test.
 
 Playwright keeps an asyncio loop running in the main thread, so the browser lives for one module.
 """

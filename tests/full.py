@@ -1,10 +1,10 @@
-"""`python -m tests.full`: the whole matrix, far more than the default test command has time for.
+"""`python -m tests.full`: every test at full size, thousands of simulator seeds, and the fuzzer.
 
-    pytest       with TESTS_FULL=1 (sizes and repetitions of the real thing) and nothing skipped in tests/e2e
+    pytest       with TESTS_FULL=1 (slow tests, full sizes); a missing program is a failure
     simulator    thousands of fresh seeds; --first-seed repeats a run
     fuzzer       every parser under atheris (the extra `fuzz`)
 
-Everything runs, whatever failed before it; the exit code is the worst one.
+A failure does not stop the later steps. The exit code is the highest one.
 """
 
 import argparse
@@ -38,7 +38,7 @@ class Run:
 def matrix(
     first_seed: int, seeds: int, pytest_options: Sequence[str] = (), fuzz_seconds: float = FUZZ_SECONDS
 ) -> tuple[Run, ...]:
-    """What is run, in order."""
+    """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     return (
@@ -49,7 +49,7 @@ def matrix(
 
 
 def worst(codes: Sequence[int]) -> int:
-    """0 only if all are; a process that a signal ended counts as a failure."""
+    """The highest exit code. A process that a signal ended counts as a failure."""
     return max((code if code >= 0 else 1 for code in codes), default=0)
 
 
@@ -57,15 +57,19 @@ def main(words: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="python -m tests.full", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--first-seed", type=int, default=None, help="instead of a fresh one")
-    parser.add_argument("--seeds", type=int, default=SEEDS, help=f"for the simulator (default {SEEDS})")
+    parser.add_argument(
+        "--first-seed", type=int, default=None, help="the simulator's first seed (default: random)"
+    )
+    parser.add_argument(
+        "--seeds", type=int, default=SEEDS, help=f"number of simulator seeds (default {SEEDS})"
+    )
     parser.add_argument(
         "--fuzz-seconds",
         type=float,
         default=FUZZ_SECONDS,
-        help=f"for each target (default {FUZZ_SECONDS:g}; 0: none)",
+        help=f"seconds for each fuzz target (default {FUZZ_SECONDS:g}; 0: none)",
     )
-    parser.add_argument("pytest_options", nargs="*", help="handed on to pytest, behind a --")
+    parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     arguments = parser.parse_args(words)
     first_seed = arguments.first_seed
     if first_seed is None:
@@ -73,17 +77,17 @@ def main(words: Sequence[str] | None = None) -> int:
     runs = matrix(first_seed, arguments.seeds, arguments.pytest_options, arguments.fuzz_seconds)
     codes = []
     for run in runs:
-        _say(f"== {run.text()}")
+        _print(f"== {run.text()}")
         codes.append(
             subprocess.run(run.words, env=os.environ | dict(run.environment), check=False).returncode
         )
-    _say("== what ran")
+    _print("== summary")
     for run, code in zip(runs, codes, strict=True):
-        _say(f"{'ok' if code == 0 else f'exit code {code}':>12}  {run.text()}")
+        _print(f"{'ok' if code == 0 else f'exit code {code}':>12}  {run.text()}")
     return worst(codes)
 
 
-def _say(line: str) -> None:
+def _print(line: str) -> None:
     sys.stdout.write(f"{line}\n")
     sys.stdout.flush()
 

@@ -1,10 +1,10 @@
-"""Clusters whose listeners ask who is there: throw-away certificates, users, and what nodes and clients need of them.
+"""Clusters with authentication: temporary certificates, users, and the settings of nodes and clients.
 
-plaintext   nothing is asked
-mtls        every listener speaks TLS and wants a certificate
-sasl_ssl    every listener speaks TLS and wants a login: the nodes' own by PLAIN, administrators' by PLAIN or SCRAM
+plaintext   no authentication
+mtls        every listener uses TLS and requires a client certificate
+sasl_ssl    every listener uses TLS and requires a login: PLAIN for nodes, PLAIN or SCRAM for users
 
-In both of the latter ACLs decide what everybody but the nodes and the administrator may do.
+With mtls and sasl_ssl, ACLs apply to every principal except the nodes and the administrator.
 """
 
 import datetime
@@ -20,9 +20,9 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 
 MODES: Final = ("plaintext", "mtls", "sasl_ssl")
 ADMIN: Final = "admin"
-"""May do everything."""
+"""A super user."""
 USER: Final = "alice"
-"""May do what ACLs say."""
+"""A user to whom ACLs apply."""
 PASSWORD: Final = "admin's secret"
 NODE_PASSWORD: Final = "between nodes"
 TOKEN_SECRET: Final = "of all tokens"
@@ -31,7 +31,7 @@ _PLAIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
 
 
 class Certificates:
-    """One authority, and what it vouches for."""
+    """A certificate authority that writes certificates to a directory."""
 
     def __init__(self, directory: pathlib.Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -43,7 +43,7 @@ class Certificates:
     def issue(
         self, file: str, *names: str, common_name: str | None = None, expired: bool = False
     ) -> pathlib.Path:
-        """Certificate and key in one file; whoever has it is `CN=common_name,...`."""
+        """Writes a certificate and its key to one file. The subject is `CN=common_name,...`."""
         until = _LONG_AGO if expired else None
         made = self._authority.issue_cert(*names, common_name=common_name, not_after=until)
         path = self._directory / file
@@ -89,7 +89,7 @@ class Secured:
         )
 
     def for_clients(self) -> dict[str, str]:
-        """For programs of other people's client libraries (tests/e2e/clients): the mode and its files."""
+        """The mode and its files, for the programs in tests/e2e/clients."""
         if self.mode == "plaintext":
             return {"mode": self.mode}
         return {

@@ -1,4 +1,4 @@
-"""The oldest releases that pyproject.toml allows have what the code calls: others may hold them back."""
+"""The oldest dependencies that pyproject.toml allows have the features that the code uses."""
 
 import pathlib
 import re
@@ -23,5 +23,7 @@ FLOORS = {
         ("rich", (13, 8), "typer"),
     ],
 )
-def test_the_oldest_release_that_is_allowed_has_it(package: str, release: tuple[int, ...], what: str) -> None:
+def test_the_oldest_allowed_dependency_has_the_feature_that_we_use(
+    package: str, release: tuple[int, ...], what: str
+) -> None:
     assert FLOORS[package] >= release, f"{what} came with {package} {release}"

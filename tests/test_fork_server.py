@@ -12,7 +12,7 @@ from tests.fork_server import NEW_INTERPRETER
 from tests.sizes import FULL
 
 
-def test_output_and_exit_code_are_those_of_a_new_interpreter(tmp_path):
+def test_a_forked_command_has_the_output_and_exit_code_of_a_new_interpreter(tmp_path):
     (tmp_path / "café.toml").write_text("node.id = [")
     words = ("controller", "start", "café.toml")
 
@@ -23,7 +23,7 @@ def test_output_and_exit_code_are_those_of_a_new_interpreter(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the fork server")
-def test_the_caller_is_the_parent(tmp_path):
+def test_a_forked_command_is_a_child_of_the_caller(tmp_path):
     words = ["dev", "--dir", tmp_path, "--in-process", "--controllers=1", "--brokers=0", "--output=json"]
     command = [sys.executable, "-m", "quorate.admin", *words]
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) as process:

@@ -1,4 +1,4 @@
-"""The whole matrix: what it consists of, that all of it runs, and what its exit code is."""
+"""`python -m tests.full`: its steps and its exit code."""
 
 import sys
 
@@ -7,7 +7,7 @@ import pytest
 from tests import full
 
 
-def test_nothing_is_small_and_nothing_is_skipped() -> None:
+def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer() -> None:
     tests, _, fuzzer = full.matrix(first_seed=3, seeds=2_000)
 
     assert tests.words == (sys.executable, "-m", "pytest")
@@ -15,7 +15,7 @@ def test_nothing_is_small_and_nothing_is_skipped() -> None:
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
 
 
-def test_the_simulator_takes_these_words(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixture[str]) -> None:
     """The real simulator, with few seeds; pytest is only asked for its version."""
     code = full.main(["--first-seed", "11", "--seeds", "2", "--fuzz-seconds", "0", "--", "--version"])
 
@@ -26,7 +26,9 @@ def test_the_simulator_takes_these_words(capfd: pytest.CaptureFixture[str]) -> N
     assert said.out.count("          ok  ") == 2
 
 
-def test_all_of_it_runs_and_the_worst_code_is_the_answer(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
+    capfd: pytest.CaptureFixture[str],
+) -> None:
     code = full.main(["--first-seed", "1", "--seeds", "1", "--fuzz-seconds", "0", "--", "--no-such-option"])
 
     said = capfd.readouterr()
@@ -35,6 +37,6 @@ def test_all_of_it_runs_and_the_worst_code_is_the_answer(capfd: pytest.CaptureFi
     assert "seed 1:" in said.out
 
 
-def test_a_signal_is_a_failure() -> None:
+def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:
     assert full.worst([0, -9]) == 1
     assert full.worst([0, 0]) == 0

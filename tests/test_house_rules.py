@@ -1,4 +1,4 @@
-"""What holds for every file of this repository, whatever stands in it. The reasons are in CONTRIBUTING.md."""
+"""The rules of CONTRIBUTING.md that apply to every file of the repository."""
 
 import ast
 import functools
@@ -70,7 +70,7 @@ def _tree(path: pathlib.Path) -> ast.Module:
 
 def _tracked() -> list[pathlib.Path]:
     if not (ROOT / ".git").exists():
-        pytest.skip("this is no clone, so nobody knows which files are tracked")
+        pytest.skip("this is not a git clone, so the tracked files are unknown")
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=True)
     paths = [ROOT / name for name in listed.stdout.split("\0") if name]
     return [path for path in paths if path.is_file() and not path.is_symlink()]
@@ -101,7 +101,7 @@ def test_package_data_patterns_cover_every_data_file() -> None:
     assert [_name(path) for path in data if not any(map(path.match, patterns))] == []
 
 
-def test_every_module_says_what_lives_in_it() -> None:
+def test_every_module_has_a_docstring() -> None:
     assert [_name(path) for path in OURS if not (ast.get_docstring(_tree(path)) or "").strip()] == []
 
 
@@ -111,7 +111,7 @@ def _functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunction
             yield node
 
 
-def test_functions_fit_on_a_screen() -> None:
+def test_functions_have_at_most_60_lines() -> None:
     lengths = {
         f"{_name(path)} {function.name}": (function.end_lineno or 0) - function.lineno + 1
         for path in ALL
@@ -120,10 +120,10 @@ def test_functions_fit_on_a_screen() -> None:
 
     long = {name: length for name, length in lengths.items() if length > LINES_OF_A_FUNCTION}
     assert {name: length for name, length in long.items() if length > LONGER.get(name, 0)} == {}
-    assert LONGER.keys() <= long.keys(), "one of them is short now: take it off the list"
+    assert LONGER.keys() <= long.keys(), "remove the functions that are short now from LONGER"
 
 
-def test_files_answer_one_question() -> None:
+def test_files_have_at_most_660_lines() -> None:
     lengths = {_name(path): len(path.read_text(encoding="utf-8").splitlines()) for path in ALL}
 
     assert {name: length for name, length in lengths.items() if length > LINES_OF_A_FILE} == {}
@@ -203,8 +203,8 @@ def test_words_are_krafts() -> None:
     ] == []
 
 
-def test_nothing_depends_on_one_machine() -> None:
-    """No path of somebody's disk, no host that packages come from."""
+def test_no_file_names_a_local_path_or_a_package_index() -> None:
+    """No file names a local path or a package index."""
     here = pathlib.Path(__file__)
     found = []
     for path in _tracked():
@@ -228,7 +228,7 @@ def test_nothing_depends_on_one_machine() -> None:
         ("pip install --index-url x", True),
     ],
 )
-def test_what_depends_on_one_machine_is_recognised(line: str, is_found: bool) -> None:
+def test_the_patterns_match_local_paths_and_package_indexes_only(line: str, is_found: bool) -> None:
     assert any(pattern.search(line) for pattern in _MACHINE) is is_found
 
 
@@ -245,7 +245,7 @@ def test_the_architecture_names_every_folder() -> None:
     assert [folder for folder in unnamed if not folder.startswith("admin/commands/")] == []
 
 
-def test_folders_can_be_surveyed() -> None:
+def test_folders_have_at_most_30_modules() -> None:
     folders = {path.parent for path in OURS}
 
     counts = {_name(folder): len([*folder.glob("[!_]*.py")]) for folder in folders}
@@ -267,7 +267,7 @@ def test_every_folder_with_subfolders_has_exhaustive_layers() -> None:
     assert layered == {f"quorate.{_name(folder).replace('/', '.')}" for folder in parents}
 
 
-def test_every_tool_looks_at_every_package() -> None:
+def test_setuptools_and_every_checker_cover_every_package() -> None:
     tool = _project()["tool"]
     names = [f"quorate.{package}" for package in PACKAGES]
 

@@ -119,5 +119,5 @@ def test_the_table_has_medians_ranges_and_ratios() -> None:
     ]
 
 
-def test_there_is_no_ratio_without_quorate() -> None:
+def test_the_table_has_no_ratio_without_quorate() -> None:
     assert " - " in table(summarize({"etcd": _rounds(200)}))

@@ -1,4 +1,4 @@
-"""What the README tells people to type is what the gate runs, and exists."""
+"""The README's commands and options exist, and the gate runs its first two command lines."""
 
 import pathlib
 import re
@@ -43,7 +43,7 @@ def _gate_steps() -> list[list[str]]:
     return found
 
 
-def test_the_first_screen_has_two_command_lines_and_each_begins_with_an_environment_of_its_own() -> None:
+def test_the_readme_begins_with_two_command_lines_that_each_create_an_environment() -> None:
     lines = _indented(FIRST_SCREEN)
 
     assert len(lines) == 2
@@ -81,7 +81,7 @@ def _quorate_commands() -> Iterator[list[str]]:
 
 
 def _leaf(words: list[str]) -> tuple[str, ...]:
-    """The group and the command: what comes before the first option or argument."""
+    """The group and the command: the words before the first option or argument."""
     named = [word for word in words[:2] if re.fullmatch(r"[a-z][a-z-]*", word)]
     return tuple(named)
 
@@ -89,13 +89,15 @@ def _leaf(words: list[str]) -> tuple[str, ...]:
 COMMANDS: Final = sorted({_leaf(words) for words in _quorate_commands()})
 
 
-def test_the_readme_shows_commands() -> None:
+def test_the_readme_shows_the_demo_and_at_least_ten_commands() -> None:
     assert len(COMMANDS) >= 10
     assert ("demo",) in COMMANDS
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_a_command_that_is_shown_exists(words: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_command_in_the_readme_exists(
+    words: tuple[str, ...], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main([*words, "--help"]) == 0
     assert f"quorate {' '.join(words)}" in capsys.readouterr().out
 
@@ -103,7 +105,7 @@ def test_a_command_that_is_shown_exists(words: tuple[str, ...], capsys: pytest.C
 @pytest.mark.parametrize(
     "words", [words for words in _quorate_commands() if "--" in " ".join(words)], ids=" ".join
 )
-def test_an_option_that_is_shown_exists(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_option_in_the_readme_exists(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main([*_leaf(words), "--help"]) == 0
     said = capsys.readouterr().out
     for option in (word for word in words if word.startswith("--")):

@@ -19,7 +19,7 @@ class _Recorder:
 
 @pytest.fixture(autouse=True)
 def unexpected_errors(monkeypatch):
-    """The errors that were survived. A test that expects some clears the list."""
+    """The errors that a node logged and survived. A test that expects some clears the list."""
     recorder = _Recorder(supervision._log)
     monkeypatch.setattr(supervision, "_log", recorder)
     yield recorder.errors

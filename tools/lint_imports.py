@@ -1,7 +1,7 @@
-"""Run import-linter on the packages of quorate: `python tools/lint_imports.py`.
+"""Runs import-linter on the packages of quorate: `python tools/lint_imports.py`.
 
-import-linter looks for packages in one folder or in a namespace. The packages of quorate lie at the top of the tree, below a
-package that has code of its own, so they are shown to it as a namespace made of links.
+import-linter looks for packages in one folder or in a namespace. Quorate's packages are mapped from several folders, so this
+script gives it a temporary namespace of symbolic links.
 """
 
 import os

@@ -1,3 +1,3 @@
-"""Quorate: a Kafka-KRaft-style metadata controller quorum. What it is made of stands in its sub-packages."""
+"""Quorate: a Kafka-KRaft-style metadata controller quorum."""
 
 __version__ = "0.2.0"
