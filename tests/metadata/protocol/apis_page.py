@@ -2,11 +2,12 @@
 
 `python -m tests.metadata.protocol.apis_page --rewrite` writes it.
 
-What is written by hand here are the rights that are asked for thing by thing; why an API is not there stands in
-tests/kafka_says/differences.toml. A test demands that both say neither more nor less than the code leaves open.
+The ACLs that are checked for each resource are written by hand here. The reasons for unsupported APIs are in
+tests/kafka_says/differences.toml. A test checks both against the code.
 """
 
 import sys
+import textwrap
 from collections.abc import Mapping
 from typing import Final
 
@@ -27,7 +28,7 @@ BY_CONTROLLERS: Final = frozenset({*serving(Behind()).serves, ApiVersionsRequest
 
 _HEAD: Final = """# Kafka's APIs
 
-The table lists every API of Kafka 4.4 with its supported versions and required ACLs, or the reason that it is missing.
+The table lists the supported APIs of Kafka 4.4 with their versions and required ACLs. [The others](#unsupported-apis) follow.
 "Brokers" are Quorate's lightweight brokers.
 
 A broker serves reads from its own image and forwards writes to the active controller, which authorizes the original
@@ -55,8 +56,13 @@ Written from the code (`python -m tests.metadata.protocol.apis_page --rewrite`);
 |---|---|---|---|---|---|
 """
 
+_UNSUPPORTED_HEAD: Final = """
+## Unsupported APIs
+
+"""
+
 _CONTROLLERS_HEAD: Final = """
-## Where our controllers differ from Kafka's
+## Where Quorate's controllers differ from Kafka's
 
 """
 
@@ -70,7 +76,7 @@ Requests that Kafka does not have. Clients skip the keys that they do not know.
 """
 
 OWN: Final[Mapping[str, str]] = {
-    "SteerMigration": "answered at the active controller, forwarded by brokers, where controllers have "
+    "SteerMigration": "served by the active controller, forwarded by brokers, where controllers have "
     "zookeeper.metadata.migration.enable (`quorate migrate`)"
 }
 
@@ -112,14 +118,16 @@ def is_offered(api: Api) -> bool:
 
 def why_missing(key: int, name: str) -> str | None:
     """As tests/kafka_says/differences.toml has it."""
-    return "removed in Kafka 4.0" if name in GONE else reason(f"api broker {key} {name}")
+    return "Kafka 4.0 removed them" if name in GONE else reason(f"api broker {key} {name}")
 
 
 def page() -> str:
-    kafkas = "".join(_row(key, API_NAMES[key]) for key in sorted(API_NAMES))
+    supported = [key for key in sorted(API_NAMES) if key in APIS and is_offered(APIS[key])]
     return (
         _HEAD
-        + kafkas
+        + "".join(_row(APIS[key]) for key in supported)
+        + _UNSUPPORTED_HEAD
+        + _by_reason(sorted(API_NAMES.keys() - supported))
         + _CONTROLLERS_HEAD
         + for_readers("api")
         + _OWN_HEAD
@@ -132,12 +140,18 @@ def _own_row(api: Api) -> str:
     return f"| {api.key} | {api.name} | {versions} | {OWN[api.name]} | {_needs(api)} |\n"
 
 
-def _row(key: int, name: str) -> str:
-    api = APIS.get(key)
-    if api is None or not is_offered(api):
-        return f"| {key} | {name} | | | | no: {why_missing(key, name)} |\n"
+def _row(api: Api) -> str:
     versions = f"{api.first}" if api.first == api.last else f"{api.first}–{api.last}"
-    return f"| {key} | {name} | {versions} | {_at_brokers(api)} | {_at_controllers(api)} | {_needs(api)} |\n"
+    cells = (api.key, API_NAMES[api.key], versions, _at_brokers(api), _at_controllers(api), _needs(api))
+    return f"| {' | '.join(map(str, cells))} |\n"
+
+
+def _by_reason(keys: list[int]) -> str:
+    names: dict[str | None, list[str]] = {}
+    for key in keys:
+        names.setdefault(why_missing(key, API_NAMES[key]), []).append(API_NAMES[key])
+    items = (f"- **{why}:** {', '.join(group)}." for why, group in names.items())
+    return "".join(textwrap.fill(item, 120, subsequent_indent="  ") + "\n" for item in items)
 
 
 def _at_brokers(api: Api) -> str:
@@ -145,7 +159,7 @@ def _at_brokers(api: Api) -> str:
         return _AT_LOGIN
     if api.key not in BY_BROKERS:
         return ""
-    return "forwarded" if api.forwardable and api.request not in SAME_EVERYWHERE else "answered"
+    return "forwarded" if api.forwardable and api.request not in SAME_EVERYWHERE else "served"
 
 
 def _at_controllers(api: Api) -> str:
@@ -153,7 +167,7 @@ def _at_controllers(api: Api) -> str:
         return _AT_LOGIN
     if api.key not in BY_CONTROLLERS:
         return ""
-    return "answered"
+    return "served"
 
 
 def _needs(api: Api) -> str:

@@ -30,11 +30,7 @@ def page() -> str:
         for (role, why), target in TRANSITIONS.items()
         if why not in everywhere
     ]
-    lines += ["```", "", "| from | because | to |", "|---|---|---|"]
-    lines += [
-        f"| {_name(role)} | {why.value} | {_name(target)} |" for (role, why), target in TRANSITIONS.items()
-    ]
-    return _HEAD + "\n".join(lines) + "\n"
+    return _HEAD + "\n".join([*lines, "```"]) + "\n"
 
 
 def _name(role: RoleName) -> str:
