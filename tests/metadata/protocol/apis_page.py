@@ -28,8 +28,8 @@ BY_CONTROLLERS: Final = frozenset({*serving(Behind()).serves, ApiVersionsRequest
 
 _HEAD: Final = """# Kafka's APIs
 
-The table lists the supported APIs of Kafka 4.4 with their versions and required ACLs. [The others](#unsupported-apis) follow.
-"Brokers" are Quorate's lightweight brokers.
+The table lists the supported APIs of Kafka 4.4 with their versions and required ACLs.
+[The others](#unsupported-apis) follow. "Brokers" are Quorate's lightweight brokers.
 
 A broker serves reads from its own image and forwards writes to the active controller, which authorizes the original
 client. For a forwarded API, a broker offers the versions that the controller also supports.
