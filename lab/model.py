@@ -63,7 +63,7 @@ class Click:
 class Model(abc.ABC):
     """A system whose whole run follows from its seed, its options and the clicks.
 
-    It plans its events on `schedule`, and raises `InvariantViolated` when one of its laws is broken.
+    It plans its events on `schedule`, and raises `InvariantViolated` when one of its invariants is broken.
     """
 
     actions: tuple[Action, ...] = FAULTS

@@ -87,7 +87,7 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
     seed, options = step.seed if state.seed is None else state.seed, step.defaults | state.options
     state = attrs.evolve(state, seed=seed, options=options)
     scripted = Run(step.model(seed, options))
-    notices = [version_notice(state), _rehearse(step, scripted)]
+    notices = [version_notice(state), _record_script(step, scripted)]
     takeover_ms = state.clicks[0].at_ms if state.clicks else MAX_RUN_MS
     clicks = [*(one for one in scripted.clicks if one.at_ms <= takeover_ms), *state.clicks]
     is_scripted = not state.clicks and state.at_ms <= scripted.now_ms
@@ -116,7 +116,7 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
     }
 
 
-def _rehearse(step: Step, run: Run[Model]) -> str:
+def _record_script(step: Step, run: Run[Model]) -> str:
     """Runs the script to learn its clicks. Returns a notice if it ends early."""
     try:
         step.script(run)
@@ -128,7 +128,7 @@ def _rehearse(step: Step, run: Run[Model]) -> str:
 
 
 def _perform(run: Run[Model], clicks: Sequence[Click], end_ms: int) -> str | None:
-    """Returns the law that was broken, if any."""
+    """Returns the invariant that was broken, if any."""
     try:
         for click in clicks:
             run.wait(click.at_ms - run.now_ms)

@@ -42,7 +42,9 @@ class Run(Generic[M]):
         while not condition():
             due_ms = self.model.schedule.next_at()
             if due_ms is None or due_ms > began_ms + within_ms:
-                raise LabError(f"What the script awaits from {began_ms} ms did not happen in {within_ms} ms.")
+                raise LabError(
+                    f"The script waited from {began_ms} ms, and its condition did not hold within {within_ms} ms."
+                )
             self.wait(due_ms - self.now_ms)
 
     def click(self, action: str, *nodes: str, value: str = "") -> None:

@@ -71,7 +71,7 @@ def from_document(document: dict[str, Any]) -> State:
         } if all(type(value) is int for value in options.values()):
             state = State(lesson, step, seed, options, tuple(map(_click, clicks)), at_ms, version)
         case _:
-            raise LabError("This is not a state of the lab. Choose a lesson from the menu.")
+            raise LabError("The text is not a state of the lab. Choose a lesson from the menu.")
     if len(state.clicks) > MAX_CLICKS:
         raise LabError(f"A run holds at most {MAX_CLICKS} clicks. Step back, or start the step again.")
     times = [0, *(click.at_ms for click in state.clicks), MAX_RUN_MS]

@@ -97,7 +97,7 @@ export class Bench {
     let text = past.filter((one) => one.at_ms === past.at(-1).at_ms).map((one) => one.text).join(" ");
     if (time >= state.clicks[0]?.[0]) text = "You have taken over. Go back in time and click to try something else.";
     const broken = violation !== null && time >= end_ms;
-    if (broken) text = `A law is broken: ${violation}. ${state.clicks.length === 0 ? text : ""}`;
+    if (broken) text = `An invariant is broken: ${violation}. ${state.clicks.length === 0 ? text : ""}`;
     else if (time >= end_ms && !this.run.can_continue) text = "This run has reached its limit. Go back, or start again.";
     byId("narrator").classList.toggle("broken", broken);
     setText("caption", text || this.step.title);

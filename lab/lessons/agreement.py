@@ -62,7 +62,7 @@ def _crash(run: Run[BesideRaft]) -> None:
     )
 
 
-def _under(run: Run[BesideRaft], fault: str, value: str, caption: str) -> None:
+def _write_under_fault(run: Run[BesideRaft], fault: str, value: str, caption: str) -> None:
     _begin(run)
     run.click(fault, value=value)
     run.caption(f"{caption} Both leaders get A, B and C.")
@@ -72,7 +72,7 @@ def _under(run: Run[BesideRaft], fault: str, value: str, caption: str) -> None:
 
 
 def _loss(run: Run[BesideRaft]) -> None:
-    _under(run, "loss", "30", "Both networks lose 30% of their messages.")
+    _write_under_fault(run, "loss", "30", "Both networks lose 30% of their messages.")
     _compare(
         run,
         "a copy was lost, and no node noticed the gap.",
@@ -81,7 +81,7 @@ def _loss(run: Run[BesideRaft]) -> None:
 
 
 def _duplication(run: Run[BesideRaft]) -> None:
-    _under(run, "duplicate", "60", "Both networks deliver many messages twice.")
+    _write_under_fault(run, "duplicate", "60", "Both networks deliver many messages twice.")
     _compare(
         run,
         "a follower appended a copy twice.",
@@ -90,7 +90,7 @@ def _duplication(run: Run[BesideRaft]) -> None:
 
 
 def _reordering(run: Run[BesideRaft]) -> None:
-    _under(run, "reorder", "300", "Messages now overtake each other in both networks.")
+    _write_under_fault(run, "reorder", "300", "Messages now overtake each other in both networks.")
     _compare(
         run,
         "the followers appended in the order of arrival.",
@@ -115,7 +115,7 @@ def _delay(run: Run[BesideRaft]) -> None:
     _compare(
         run,
         "two leaders acknowledged writes, and one had to give way.",
-        "a timeout alone makes no leader. Raft answers late or refuses, and keeps what it acknowledged.",
+        "a timeout alone makes no leader. Raft responds late or with an error, and keeps what it acknowledged.",
     )
 
 
@@ -180,7 +180,7 @@ LESSON = Lesson(
     "any nodes. You can stop Raft. Can you make it lose an acknowledged write?",
     words=(
         ("consensus", "Nodes decide on one sequence of values, and never change a decision."),
-        ("acknowledged", "The client has the answer that its write succeeded."),
+        ("acknowledged", "The client has been told that its write succeeded."),
         ("offset", "The position of an entry in the log."),
     ),
 )

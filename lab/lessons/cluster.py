@@ -14,7 +14,7 @@ LESSON: Final = Lesson(
         Step(
             title="Your turn",
             text="Click a node to write a value, or to crash, freeze or restart it. Drag a line through the picture "
-            "to cut the network.\n\nThe lab checks the laws of Raft after every event and stops if one is broken.",
+            "to cut the network.\n\nThe lab checks Raft's invariants after every event and stops if one is broken.",
             model=lambda seed, options: Raft(seed, {**options, "calm_elections": 1}),
             script=lambda run: run.wait(8000),
             sliders=(

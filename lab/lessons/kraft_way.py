@@ -16,7 +16,7 @@ def _durable(run: Run[Raft]) -> None:
     run.wait(300)
     run.caption(f"All three nodes have A, but only {leader} has it on disk. The client still waits.")
     run.until(lambda: raft.acknowledged)
-    run.caption("A second disk has A. Two of three are a majority, so the client gets its answer.")
+    run.caption("A second disk has A. Two of three are a majority, so the client gets its response.")
     run.wait(1)
     for name in raft.voters:
         run.click("crash", name)
@@ -60,7 +60,7 @@ def _local_read(run: Run[Raft]) -> None:
     run.click("cut", behind)
     write(run, "new")
     run.caption(
-        f"{behind} is cut off. The other two have committed the value new, and the writer has its answer."
+        f"{behind} is cut off. The other two have committed the value new, and the writer has its response."
     )
     run.wait(200)
     run.click("read", behind)
@@ -91,22 +91,22 @@ def _confirmed_read(run: Run[Raft]) -> None:
     at_old, at_new = raft.requests[-2:]
     run.wait(15)
     run.caption(
-        "Both get a confirmed read. Before a leader answers it, a majority must agree that it still leads."
+        "Both get a confirmed read. Before a leader responds, a majority must agree that it still leads."
     )
     run.until(lambda: at_new.value and at_old.tone == "bad")
     run.caption(
-        f"{new} answered after one round trip. {old} found no majority and refused: an error, not an old value."
+        f"{new} responded after one round trip. {old} found no majority, and returned an error, not an old value."
     )
 
 
 LESSON: Final = Lesson(
     name="kraft-way",
     title="etcd's and KRaft's way",
-    question="What may a client believe when the cluster answers?",
+    question="What may a client believe when the cluster responds?",
     steps=(
         Step(
-            title="Disk first, answer second",
-            text="etcd and Kafka's KRaft put every change into one Raft log. They answer when a majority has the "
+            title="Disk first, response second",
+            text="etcd and Kafka's KRaft put every change into one Raft log. They respond when a majority has the "
             "change on disk.\n\nThese nodes run Quorate's code. Both followers have a disk that needs a second.",
             model=lambda seed, options: Raft(seed, {"voters": 3}),
             script=_durable,
@@ -120,7 +120,7 @@ LESSON: Final = Lesson(
         ),
         Step(
             title="A read that may be old",
-            text="Any node can answer from its own copy without a single message. Kafka's brokers answer Metadata "
+            text="Any node can serve a read from its own copy without a single message. Kafka's brokers serve Metadata "
             "requests like this, and etcd calls it a serializable read.",
             model=lambda seed, options: Raft(seed, {"voters": 3}),
             script=_local_read,
@@ -135,6 +135,6 @@ LESSON: Final = Lesson(
     ),
     answer="An acknowledged write survives the loss of any minority. Observers see committed changes in order. "
     "A local read may be old; a confirmed read includes every write acknowledged before it.",
-    challenge="Crash the new leader's only follower, then try a write and both reads. Which still gets an answer?",
+    challenge="Crash the new leader's only follower, then try a write and both reads. Which still gets a response?",
     words=(("observer", "A node that copies committed entries and has no vote."), *WORDS),
 )

@@ -25,11 +25,11 @@ def _one_value(run: Run[Paxos]) -> None:
     _until_sent(run, "P1", "Prepare")
     run.begin()
     run.caption(
-        "Phase 1: P1 sends Prepare with ballot 1.1. It asks the acceptors to refuse all lower ballots."
+        "Phase 1: P1 sends Prepare with ballot 1.1. It asks the acceptors to reject all lower ballots."
     )
     _until_sent(run, "P1", "Accept")
     run.caption("A majority has promised, and none has voted before. Phase 2: P1 asks them to vote for tea.")
-    run.until(lambda: run.model.laws.chosen)
+    run.until(lambda: run.model.invariants.chosen)
     run.caption(
         "A majority has its vote on disk. From this moment tea is chosen, though no node knows it yet."
     )
@@ -78,7 +78,7 @@ def _forgotten_promise(run: Run[_Forgetful]) -> None:
     run.click("write", "P2", value="milk")
     run.until(lambda: "L2" in model.learned)
     run.caption(
-        "Meanwhile A2 and A3 have promised ballot 1.2 and chosen milk. A2 must now refuse ballot 1.1."
+        "Meanwhile A2 and A3 have promised ballot 1.2 and chosen milk. A2 must now reject ballot 1.1."
     )
     run.wait(20)
     run.click("crash", "A2")
@@ -92,7 +92,7 @@ def _forgotten_promise(run: Run[_Forgetful]) -> None:
     )
     run.until(lambda: "L1" in model.learned)
     if model.learned["L1"] == model.learned["L2"]:
-        run.caption("A2 refused the old ballot. P1 tried a higher one and found milk. Both learners agree.")
+        run.caption("A2 rejected the old ballot. P1 tried a higher one and found milk. Both learners agree.")
     else:
         run.caption(
             "A2 voted in the old ballot. L1 has learned tea and L2 has learned milk: agreement is broken."
@@ -101,7 +101,7 @@ def _forgotten_promise(run: Run[_Forgetful]) -> None:
 
 
 def _duelling(seed: int, options: Options) -> Paxos:
-    """Delays are constant and A2 is near: its refusal starts a ballot in time to overtake the rival's Accept."""
+    """Delays are constant and A2 is near: its rejection starts a ballot in time to overtake the rival's Accept."""
     model = Paxos(seed, options, attrs.evolve(CALM, delay_ms=(25, 25)))
     for proposer in PROPOSERS:
         for acceptor in ("A1", "A3"):
@@ -117,14 +117,14 @@ def _duel(run: Run[Paxos]) -> None:
     run.begin()
     run.click("write", "P2", value="milk")
     run.caption("P1 is collecting its promises. P2 starts a higher ballot before P1 can send Accept.")
-    _until_sent(run, "A2", "Refused")
+    _until_sent(run, "A2", "Rejected")
     run.caption(
-        "P1's Accept comes too late and is refused. P1 will try a higher ballot, which can do the same to P2."
+        "P1's Accept comes too late and is rejected. P1 will try a higher ballot, which can do the same to P2."
     )
     run.until(lambda: model.learned or (model.ballots >= _DUEL_BALLOTS and not model.config.backoff_ms))
     if model.learned:
         run.caption(
-            f"One proposer waited long enough for the other to finish: {model.laws.chosen[0]} is chosen."
+            f"One proposer waited long enough for the other to finish: {model.invariants.chosen[0]} is chosen."
         )
     else:
         run.caption(
@@ -189,7 +189,7 @@ LESSON: Final = Lesson(
         Step(
             title="An acceptor forgets its promise",
             text="The promise keeps an old, slow ballot from finishing after a newer one. An acceptor "
-            "therefore writes each promise and vote to disk before it answers.\n\n"
+            "therefore writes each promise and vote to disk before it responds.\n\n"
             "Here A2 restarts with an empty disk. Afterwards, move the slider and watch the same run "
             "with the disk intact.",
             model=_Forgetful,
@@ -200,8 +200,8 @@ LESSON: Final = Lesson(
             title="Two proposers starve each other",
             text="Paxos never chooses two values, but it may choose none. Here no node fails and no "
             "message is lost. Each Prepare just arrives before the rival's Accept, and the promises "
-            "climb for ever.\n\n"
-            "Give the proposers a random wait after a refusal, and the duel ends.",
+            "climb forever.\n\n"
+            "Give the proposers a random wait after a rejection, and the duel ends.",
             model=_duelling,
             script=_duel,
             sliders=(Slider("backoff_ms", "Random wait, up to", (0, 200, 1000), 0, "ms"),),
@@ -218,13 +218,13 @@ LESSON: Final = Lesson(
         ),
     ),
     answer="Each ballot first asks a majority what may already be chosen, and makes it promise to "
-    "refuse older ballots. That keeps Paxos safe with any number of proposers. A leader is "
+    "reject older ballots. That keeps Paxos safe with any number of proposers. A leader is "
     "needed only for progress and speed.",
     challenge="Restart the crashed node and cut the leader off. When a second leader appears, write a "
     "different value at each, and heal the cut. Which value gets the slot?",
     words=(
         ("ballot", "One numbered attempt of a proposer to get a value chosen."),
-        ("promise", "An acceptor's word that it will refuse all lower ballots."),
+        ("promise", "An acceptor's word that it will reject all lower ballots."),
         ("chosen", "A majority has voted for the value in one ballot. Raft says committed."),
         ("slot", "A position in the log."),
     ),

@@ -75,7 +75,7 @@ def _calm(run: Both) -> dict[str, Pair]:
     await_leaders(run)
     run.begin()
     run.caption(
-        "The Paxos leader pushes Accept to its followers. The Raft leader answers their waiting fetches."
+        "The Paxos leader pushes Accept to its followers. The Raft leader responds to their waiting fetches."
     )
     paxos, raft = _write_all(run)
     run.caption(
@@ -119,7 +119,7 @@ def _loss(run: Both) -> dict[str, Pair]:
     await_leaders(run)
     run.begin()
     run.click("loss", value="30")
-    run.caption("Both networks lose 30% of their messages. One follower's answer is enough for a majority.")
+    run.caption("Both networks lose 30% of their messages. One follower's response is enough for a majority.")
     paxos, raft = _write_all(run)
     run.click("loss", value="0")
     run.caption(
@@ -200,7 +200,7 @@ LESSON: Final = Lesson(
             "The same work",
             "Multi-Paxos runs on p1 to p3, and Quorate's Raft on n1 to n3. Their networks and disks "
             "are equally fast. Each leader needs one follower to store a value. Raft sends more "
-            "messages here, because its followers fetch again after every answer.",
+            "messages here, because its followers fetch again after every response.",
             _calm,
         ),
         _step(
@@ -219,7 +219,7 @@ LESSON: Final = Lesson(
         ),
         _step(
             "Lost messages, and all figures",
-            "This Paxos leader repeats an unanswered Accept with a later heartbeat. A Raft follower "
+            "This Paxos leader repeats an unacknowledged Accept with a later heartbeat. A Raft follower "
             "repeats a fetch only after two seconds, because it is built for TCP, which resends lost "
             "packets itself. Again the timers decide. The table collects all measurements.",
             _loss,
@@ -235,7 +235,7 @@ LESSON: Final = Lesson(
     challenge="On each side, crash a follower and write a value. Then crash the leader and restart that "
     "follower. Can the node that missed the value become the leader?",
     words=(
-        ("round trip", "A message and its answer."),
+        ("round trip", "A message and its response."),
         ("flush", "The wait until a write is on disk."),
         ("pre-vote", "A trial vote that a Raft node holds before an election."),
     ),

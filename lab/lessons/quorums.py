@@ -38,14 +38,16 @@ def write_then_read(run: Run[Register]) -> None:
     run.caption('All replicas hold "old". The writer sends "new" to all of them, but some links are slow.')
     write = _ask(run, "new")
     run.caption(
-        f"The write is acknowledged: {model.responders(write)} answered. Only now does the reader ask."
+        f"The write is acknowledged: {model.responders(write)} responded. Only now does the reader ask."
     )
     read = _ask(run)
     shared = ", ".join(f"n{one}" for one in read.replicas if one in write.replicas)
     if model.old_reads:
         outcome = 'The write had not arrived there, so the read returns "old".'
     elif shared:
-        outcome = f'{shared} answered the writer too. The highest version wins, so the read returns "new".'
+        outcome = (
+            f'{shared} responded to the writer too. The highest version wins, so the read returns "new".'
+        )
     else:
         outcome = 'The read returns "new" by luck: no replica is in both quorums.'
     run.caption(f"The reader has heard {model.responders(read)}. {outcome}")
@@ -135,20 +137,20 @@ def _percent(share: float) -> str:
 def _sliders(quorum: int) -> tuple[Slider, ...]:
     return (
         Slider("n", "N, replicas", (3, 4, 5), 5),
-        Slider("w", "W, answers for a write", (1, 2, 3, 4, 5), quorum),
-        Slider("r", "R, answers for a read", (1, 2, 3, 4, 5), quorum),
+        Slider("w", "W, responses for a write", (1, 2, 3, 4, 5), quorum),
+        Slider("r", "R, responses for a read", (1, 2, 3, 4, 5), quorum),
     )
 
 
 LESSON: Final = Lesson(
     name="quorums",
     title="Quorums",
-    question="A value lives on five replicas. How many must answer so that a read finds the last write?",
+    question="A value lives on five replicas. How many must respond so that a read finds the last write?",
     steps=(
         Step(
             title="Quorums that overlap",
             text="There is no leader here. The writer sends a value and its version to all N replicas, and "
-            "waits for W answers. The reader asks all, waits for R answers, and takes the highest "
+            "waits for W responses. The reader asks all, waits for R responses, and takes the highest "
             "version.\n\n"
             "Two groups of three among five must share a replica. That holds whenever R + W > N.",
             model=_uneven,
@@ -167,10 +169,10 @@ LESSON: Final = Lesson(
             tables=_search,
         ),
         Step(
-            title="An old answer or no answer",
+            title="An old value or an error",
             text="A cut separates the reader from every replica that has the new value. No protocol can "
-            "return that value now. Small quorums answer with the old value. Overlapping quorums "
-            "refuse to answer.\n\n"
+            "return that value now. Small quorums return the old value. Overlapping quorums "
+            "return an error.\n\n"
             "Watch it with W = R = 1, and then set both to 3.",
             model=Register,
             script=_cut,
@@ -195,7 +197,7 @@ LESSON: Final = Lesson(
     "and n3, crash n4 and n5, and read again. Why does the value go back?",
     words=(
         ("replica", "A node that stores a copy of the value."),
-        ("quorum", "The replicas whose answers a client waits for."),
+        ("quorum", "The replicas whose responses a client waits for."),
         ("old read", "A read that misses a write that was acknowledged before the read began."),
     ),
 )

@@ -50,7 +50,7 @@ def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[i
     def find(first: int) -> int:
         for seed in range(first, first + 200):
             with contextlib.suppress(LabError):
-                with contextlib.suppress(InvariantViolated):  # a broken law is worth showing too
+                with contextlib.suppress(InvariantViolated):  # a broken invariant is worth showing too
                     script(Run(Raft(seed, options)))
                 return seed
         raise LabError(f"None of the 200 seeds from {first} shows this step. Draw another seed.")
@@ -75,7 +75,7 @@ def _election(run: Run[Raft]) -> None:
     run.until(raft.settled)
     run.wait(1200)
     run.caption(
-        "The followers keep fetching from the leader. Each answer is a heartbeat that refills their timers."
+        "The followers keep fetching from the leader. Each response is a heartbeat that refills their timers."
     )
 
 
@@ -90,10 +90,10 @@ def _replication(run: Run[Raft]) -> None:
     run.caption("Each follower writes A to its disk first, and reports that with its next fetch.")
     run.until(lambda: raft.acknowledged)
     run.caption(
-        f"{leader} knows that a majority has A on disk. A is committed, and the client gets its answer."
+        f"{leader} knows that a majority has A on disk. A is committed, and the client gets its response."
     )
     run.until(raft.settled)
-    run.caption("The followers learn of the commit from the leader's next answer.")
+    run.caption("The followers learn of the commit from the leader's next response.")
 
 
 def _failover(run: Run[Raft]) -> None:
@@ -129,7 +129,7 @@ def _split_vote(run: Run[Raft]) -> None:
     one, other = raft.in_role("candidate")
     epoch = raft.epoch(one)
     run.caption(
-        f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must refuse the other."
+        f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must reject the other."
     )
     run.until(lambda: not _vote_is_split(raft))
     run.caption(
@@ -224,7 +224,7 @@ LESSON: Final = Lesson(
         Step(
             title="Lose the leader",
             text="A committed entry is on a majority, and a new leader needs the votes of a majority. Two majorities "
-            "always share a node, and that node refuses a candidate that lacks the entry.",
+            "always share a node, and that node rejects a candidate that lacks the entry.",
             model=search(_failover, calm_elections=1),
             script=_failover,
             transitions=ROLES,

@@ -72,7 +72,7 @@ def _herd_sizes(seed: int, options: Options) -> list[Table]:
     ]
 
 
-def _sleeper(run: Election) -> None:
+def _paused_leader(run: Election) -> None:
     model = run.model
     run.until(model.settled)
     run.click("write", "c1", value="old")
@@ -90,10 +90,10 @@ def _sleeper(run: Election) -> None:
     run.caption('c2 has written "new". Now c1 wakes and continues where it stopped: it sends its write.')
     run.wait(100)
     run.click("resume", "c1")
-    run.until(lambda: model.refused or model.damage())
-    if model.refused:
-        old, new = model.refused[0].token, model.puts()[0].token
-        run.caption(f'The store has seen token {new}, so it refuses token {old}. The value stays "new".')
+    run.until(lambda: model.rejected or model.damage())
+    if model.rejected:
+        old, new = model.rejected[0].token, model.puts()[0].token
+        run.caption(f'The store has seen token {new}, so it rejects token {old}. The value stays "new".')
     else:
         run.caption(
             'The store takes "old" after "new". The election was correct, and the data is still wrong.'
@@ -148,23 +148,23 @@ LESSON: Final = Lesson(
             "Another check before the write does not help: the freeze can come just after the last "
             "check.",
             model=ZooKeeperElection,
-            script=_sleeper,
+            script=_paused_leader,
             sliders=(_FENCE,),
         ),
         Step(
             title="The fence",
             text="Each leader sends a token with its writes: the id of the ZooKeeper transaction that "
             "created its znode. A later leader always has a higher token. The store remembers the "
-            "highest token and refuses lower ones.\n\n"
+            "highest token and rejects lower ones.\n\n"
             "Kafka's controller epoch and Raft's epoch are such tokens too.",
             model=ZooKeeperElection,
-            script=_sleeper,
+            script=_paused_leader,
             sliders=(attrs.evolve(_FENCE, default=1),),
         ),
     ),
     answer="ZooKeeper puts the candidates in one order, and the first leads for as long as its "
     "session lasts. A session can end while its owner lives, so the protected resource must "
-    "refuse the tokens of old leaders.",
+    "reject the tokens of old leaders.",
     challenge="Cut the leader off instead of freezing it. Does it stop leading before the next "
     "candidate starts? Then crash zk: can any candidate lead without it?",
     words=(

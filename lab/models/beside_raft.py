@@ -59,9 +59,9 @@ class BesideRaft(Model):
         views = (*self.other.views(), *self.raft.scene().nodes)
         nodes = tuple(attrs.evolve(view, at=at) for view, at in zip(views, _PLACES, strict=True))
         damage = self.other.damage()
-        # The simulator's laws end the run if Raft loses a write or its logs conflict.
-        left = damage or _sound("left", self.other.acknowledged)
-        right = _sound("right", self.raft.acknowledged)
+        # The simulator's invariants end the run if Raft loses a write or its logs conflict.
+        left = damage or _no_conflict("left", self.other.acknowledged)
+        right = _no_conflict("right", self.raft.acknowledged)
         return Scene(
             nodes,
             f"{left} {right}",
@@ -72,7 +72,7 @@ class BesideRaft(Model):
         )
 
 
-def _sound(side: str, acknowledged: list[str]) -> str:
+def _no_conflict(side: str, acknowledged: list[str]) -> str:
     return f"No conflict on the {side} ({len(acknowledged)} acknowledged)."
 
 

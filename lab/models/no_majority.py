@@ -19,7 +19,7 @@ class NoMajority(ReplicatedLog[Server]):
         return Server(node_id, self.ids, disk, self.schedule.now_ms)
 
     def observe(self, host: Host[Server], effects: Effects) -> None:
-        self.acknowledged += map(str, effects.answers)
+        self.acknowledged += map(str, effects.results)
 
     def leaders(self) -> list[str]:
         return [host.name for host in self.hosts if host.process.leads]

@@ -7,7 +7,7 @@ import attrs
 
 from quorate.lab.model import FAULTS, WRITE, Action, Click, Options
 from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, in_row
-from quorate.lab.models.paxos_laws import PaxosLaws
+from quorate.lab.models.paxos_invariants import PaxosInvariants
 from quorate.lab.models.replicated_log import ReplicatedLog
 from quorate.lab.protocols.paxos.acceptor import Acceptor
 from quorate.lab.protocols.paxos.messages import (
@@ -19,7 +19,7 @@ from quorate.lab.protocols.paxos.messages import (
     Heartbeat,
     Prepare,
     Promise,
-    Refused,
+    Rejected,
     Vote,
 )
 from quorate.lab.protocols.paxos.multi import MultiConfig, Replica
@@ -64,11 +64,11 @@ class Paxos(Cluster[Role]):
             DUPLICATE,
             REORDER,
         )
-        self.laws = PaxosLaws(count)
+        self.invariants = PaxosInvariants(count)
         self.learned: dict[str, str] = {}
         self.ballots = 0
         self._erased = False
-        """The laws assume that disks last. After an erased one, the scene shows the damage and the run goes on."""
+        """The invariants assume that disks last. After an erasure the scene shows the damage, and the run goes on."""
         super().__init__(seed, (*PROPOSERS, *acceptors, *LEARNERS), world)
 
     def boot(self, node_id: NodeId, disk: Sequence[object]) -> Role:
@@ -85,17 +85,17 @@ class Paxos(Cluster[Role]):
             self.say(host.name, "loses its disk, with its promise and its vote", "bad")
             return
         if click.action == "write":
-            self.laws.requested.add(click.value)
+            self.invariants.requested.add(click.value)
         super().apply(click)
 
     def observe(self, host: Host[Role], effects: Effects) -> None:
         if host.name in PROPOSERS:
             self.ballots += len(effects.store)
-        for answer in effects.answers:
-            if isinstance(answer, Vote):
-                self.learned[host.name] = answer.value
+        for result in effects.results:
+            if isinstance(result, Vote):
+                self.learned[host.name] = result.value
         if not self._erased:
-            self.laws.observe(host.name, effects)
+            self.invariants.observe(host.name, effects)
 
     def label(self, message: object) -> tuple[str, MessageKind]:
         return _label(message)
@@ -128,7 +128,7 @@ class Paxos(Cluster[Role]):
         return NodeView(host.name, "proposer", look, badge=badge, note=note, log=log, at=(x, 0))
 
     def scene(self) -> Scene:
-        values = sorted({*self.learned.values(), *self.laws.chosen.values()})
+        values = sorted({*self.learned.values(), *self.invariants.chosen.values()})
         tone: Tone = "plain"
         summary = f"No value is chosen. Ballots so far: {self.ballots}."
         if len(values) == 1:
@@ -155,9 +155,9 @@ class MultiPaxos(ReplicatedLog[Replica]):
         timeout_ms = options.get("timeout_ms", 1000)
         self._timeout_ms = (timeout_ms, timeout_ms + options.get("jitter_ms", timeout_ms))
         self._waiting: set[tuple[str, int, str]] = set()
-        """Node, slot and value of the writes without an answer."""
+        """Node, slot and value of the writes without a response."""
         super().__init__(seed, options, world, schedule, prefix)
-        self.laws = PaxosLaws(len(self.hosts))
+        self.invariants = PaxosInvariants(len(self.hosts))
 
     def boot(self, node_id: NodeId, disk: Sequence[object]) -> Replica:
         config = MultiConfig(replicas=self.ids, timeout_ms=self._timeout_ms)
@@ -165,7 +165,7 @@ class MultiPaxos(ReplicatedLog[Replica]):
 
     def apply(self, click: Click) -> None:
         if click.action == "write" and (replica := self.host(click.node).process).leads:
-            self.laws.requested.add(click.value)
+            self.invariants.requested.add(click.value)
             self._waiting.add((click.node, replica.proposer.next_slot, click.value))
         super().apply(click)
 
@@ -174,8 +174,8 @@ class MultiPaxos(ReplicatedLog[Replica]):
         super().crash(host)
 
     def observe(self, host: Host[Replica], effects: Effects) -> None:
-        self.laws.observe(host.name, effects)
-        for vote in effects.answers:
+        self.invariants.observe(host.name, effects)
+        for vote in effects.results:
             if isinstance(vote, Vote) and (write := (host.name, vote.slot, vote.value)) in self._waiting:
                 self._waiting.remove(write)
                 self.acknowledged.append(vote.value)
@@ -232,7 +232,7 @@ def _label(message: object) -> tuple[str, MessageKind]:
             return f"{name} {ballot}", "vote"
         case Accept(vote) | Accepted(vote):
             return f"{name} {vote.value or 'no-op'}", "data"
-        case Refused() | Chosen():
+        case Rejected() | Chosen():
             return name, "announce"
         case _:
             return name, "heartbeat" if isinstance(message, Heartbeat) else "data"

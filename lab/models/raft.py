@@ -34,11 +34,11 @@ _SHOWN_REQUESTS: Final = 6
 
 @attrs.define(eq=False)
 class Request:
-    """What a client asked of a node, and the answer so far."""
+    """What a client asked of a node, and the response so far."""
 
     node: SimNode
     text: str
-    answer: str = "waiting for a majority"
+    response: str = "waiting for a majority"
     tone: Tone = "plain"
     batch: RecordBatch | None = None
     value: str | None = None
@@ -65,7 +65,7 @@ class _World(World):
 
 
 class Raft(Model):
-    """Voters are n1, n2, …; observers are n100 and n101. The simulator checks its laws after every event."""
+    """Voters are n1, n2, …; observers are n100 and n101. The simulator checks its invariants after every event."""
 
     actions: tuple[Action, ...] = (
         WRITE,
@@ -178,7 +178,7 @@ class Raft(Model):
     def _write(self, node: SimNode, value: str) -> None:
         request = self._request(node, f"write {value}")
         if not node.core.leads:
-            self._answer(request, "refused: not the leader", "bad")
+            self._respond(request, "rejected: not the leader", "bad")
             return
         epoch = node.core.election.epoch
         record = ConfigRecord(resource_type=2, resource_name="lab", name="value", value=value)
@@ -192,19 +192,19 @@ class Raft(Model):
         committed = max((self.applied(name) for name in self.nodes), key=len)
         newest = max(len(committed), len(self.acknowledged))
 
-        def answer(allowed: bool) -> None:
+        def respond(allowed: bool) -> None:
             if not allowed:
-                self._answer(request, "refused: not the leader", "bad")
+                self._respond(request, "rejected: not the leader", "bad")
                 return
             history = self.applied(node.name)
             request.value = history[-1] if history else "no value"
             is_old = len(history) < newest
-            self._answer(request, request.value + " (out of date)" * is_old, "bad" if is_old else "good")
+            self._respond(request, request.value + " (out of date)" * is_old, "bad" if is_old else "good")
 
         if confirmed:
-            node.confirm_read(answer)
+            node.confirm_read(respond)
         else:
-            answer(True)
+            respond(True)
 
     def _request(self, node: SimNode, text: str) -> Request:
         request = Request(node, text)
@@ -213,10 +213,10 @@ class Raft(Model):
         self.say(node.name, f"a client asks: {text}")
         return request
 
-    def _answer(self, request: Request, answer: str, tone: Tone) -> None:
+    def _respond(self, request: Request, response: str, tone: Tone) -> None:
         self._waiting.remove(request)
-        request.answer, request.tone = answer, tone
-        self.say(request.node.name, f"{request.text}: {answer}", tone)
+        request.response, request.tone = response, tone
+        self.say(request.node.name, f"{request.text}: {response}", tone)
 
     def _settle(self, node: SimNode) -> None:
         """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""
@@ -224,21 +224,21 @@ class Raft(Model):
             node.answer_confirmed()
         for request in [one for one in self._waiting if one.node is node]:
             if not node.up:
-                self._answer(request, "no answer: the node crashed", "bad")
+                self._respond(request, "no response: the node crashed", "bad")
             elif request.batch is None:
                 continue
             elif not node.core.leads:
-                self._answer(request, "not acknowledged: leadership lost", "bad")
+                self._respond(request, "not acknowledged: leadership lost", "bad")
             elif request.batch.end_offset <= node.machine.applied:
                 request.value = value_of(request.batch)
-                self._answer(request, "acknowledged", "good")
+                self._respond(request, "acknowledged", "good")
 
     def scene(self) -> Scene:
         tables = []
         if shown := self.requests[-_SHOWN_REQUESTS:]:
-            rows = tuple((one.text, one.node.name, one.answer) for one in shown)
+            rows = tuple((one.text, one.node.name, one.response) for one in shown)
             tones: tuple[Tone, ...] = tuple(one.tone for one in shown)
-            tables.append(Table("What clients see", ("request", "at", "answer"), rows, tones=tones))
+            tables.append(Table("What clients see", ("request", "at", "response"), rows, tones=tones))
         if observers := [name for name in self.nodes if name not in self.voters]:
             seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
             tables.append(Table("What observers have applied", ("observer", "since its start"), seen))

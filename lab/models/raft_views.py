@@ -63,7 +63,7 @@ class RaftViews:
         leaders = [node for node in self._voters if node.up and node.core.leads]
         if leaders:
             parts = [
-                f"{node.name} leads epoch {node.disk.election.epoch} and {self._power(node)}."
+                f"{node.name} leads epoch {node.disk.election.epoch} and {self._commit_ability(node)}."
                 for node in leaders
             ]
             return " ".join(parts), "good" if all(map(self._can_commit, leaders)) else "plain"
@@ -83,7 +83,7 @@ class RaftViews:
         willing = [one for one in self._reached(leader) if one.disk.election.epoch <= epoch]
         return not leader.paused and len(willing) >= self._majority
 
-    def _power(self, leader: SimNode) -> str:
+    def _commit_ability(self, leader: SimNode) -> str:
         if leader.paused:
             return "is frozen"
         verdict = "it can commit" if self._can_commit(leader) else "it cannot commit"
@@ -97,7 +97,7 @@ class RaftViews:
         if node not in self._voters:
             return "Copies committed entries. It never votes or leads."
         if node.core.leads:
-            return f"Leads and {self._power(node)}."
+            return f"Leads and {self._commit_ability(node)}."
         reached = self._reached(node)
         if len(reached) < self._majority:
             return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."

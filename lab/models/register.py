@@ -48,12 +48,12 @@ class Register(Cluster[Replica | Client]):
         return Client(self.ids[: self.n], self.w if node_id == self.n + 1 else self.r, disk)
 
     def observe(self, host: Host[Replica | Client], effects: Effects) -> None:
-        for result in effects.answers:
+        for result in effects.results:
             if isinstance(result, Result):
                 self.results.append(result)
-                self._judge(result)
+                self._check_result(result)
 
-    def _judge(self, result: Result) -> None:
+    def _check_result(self, result: Result) -> None:
         if result.content is None:
             return
         if isinstance(result.request, Write):
@@ -108,7 +108,7 @@ class Register(Cluster[Replica | Client]):
             "bad" if one in self.old_reads or one.content is None else "plain" for one in latest
         )
         table = Table(
-            "Requests", ("Request", "Answered by", "Result"), tuple(map(self._row, latest)), tones=tones
+            "Requests", ("Request", "Responses from", "Result"), tuple(map(self._row, latest)), tones=tones
         )
         return Scene(
             self.views(),

@@ -13,7 +13,7 @@ class Takeover:
     partitions: int
     """In its image at the end."""
     requests: int
-    """Those that it sent or answered."""
+    """Those that it sent or served."""
     bytes_read: int
     """ZooKeeper's responses, or the batches of the log that it still had to apply."""
     took_ms: int

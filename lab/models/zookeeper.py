@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.transactions import Created, Transaction
 
 Part = Server | Candidate | Store
 
-START_APART_MS: Final = 150
+START_INTERVAL_MS: Final = 150
 
 
 class ZooKeeperElection(Cluster[Part]):
@@ -34,9 +34,9 @@ class ZooKeeperElection(Cluster[Part]):
     def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
         self.names = tuple(f"c{index + 1}" for index in range(options.get("candidates", 4)))
         self.woken = 0
-        self.refused: list[Put] = []
+        self.rejected: list[Put] = []
         self._writers: dict[Put, int] = {}
-        """The number of the znode with which the writer was elected. It judges the tokens."""
+        """The number of the znode with which the writer was elected. It is the reference for the tokens."""
         self._elected_with: dict[str, int] = {}
         self._options = options
         store = ("store",) if "fence" in options else ()
@@ -52,7 +52,7 @@ class ZooKeeperElection(Cluster[Part]):
             )
         if index == len(self.names):
             return Store(disk, fenced=bool(self._options["fence"]))
-        return self.new_candidate(self.names[index], max(now_ms + 1, index * START_APART_MS))
+        return self.new_candidate(self.names[index], max(now_ms + 1, index * START_INTERVAL_MS))
 
     def new_candidate(self, name: str, start_ms: int) -> Candidate:
         return Worker(name, start_ms, self.ids[-1], herd=bool(self._options.get("herd")))
@@ -92,12 +92,12 @@ class ZooKeeperElection(Cluster[Part]):
         self._writers |= {
             one: self._elected_with[host.name] for _, one in effects.send if isinstance(one, Put)
         }
-        for answer in effects.answers:
-            if isinstance(answer, Put):
-                self.refused.append(answer)
-            elif isinstance(answer, str):
-                self._elected_with[host.name] = number_of(answer)
-                is_lowest = all(number_of(answer) <= number_of(znode) for znode in self.queue())
+        for result in effects.results:
+            if isinstance(result, Put):
+                self.rejected.append(result)
+            elif isinstance(result, str):
+                self._elected_with[host.name] = number_of(result)
+                is_lowest = all(number_of(result) <= number_of(znode) for znode in self.queue())
                 check(is_lowest, f"{host.name} leads although a znode with a lower number exists")
 
     def label(self, message: object) -> tuple[str, MessageKind]:
@@ -114,7 +114,7 @@ class ZooKeeperElection(Cluster[Part]):
             )
         if isinstance(part, Store):
             log = tuple(Entry(put.value, put.token) for put in part.puts)
-            note = "It refuses a token below the highest so far." if part.fenced else "It takes every write."
+            note = "It rejects a token below the highest so far." if part.fenced else "It takes every write."
             return NodeView(host.name, "fenced" if part.fenced else "no fence", "client", note=note, log=log)
         if not part.znode:
             return NodeView(
@@ -137,9 +137,9 @@ class ZooKeeperElection(Cluster[Part]):
         summary = f"{leaders[0]} leads." if leaders else "No candidate leads."
         if len(leaders) > 1:
             summary = f"{' and '.join(leaders)} each believe that they lead."
-        refused = f'The store has refused "{self.refused[-1].value}".' if self.refused else ""
-        summary += " " + (damage or refused or f"Watches fired so far: {self.woken}.")
-        tone: Tone = "bad" if damage else "good" if refused else "plain"
+        rejected = f'The store has rejected "{self.rejected[-1].value}".' if self.rejected else ""
+        summary += " " + (damage or rejected or f"Watches fired so far: {self.woken}.")
+        tone: Tone = "bad" if damage else "good" if rejected else "plain"
         rows = tuple(
             (
                 str(number_of(znode)),

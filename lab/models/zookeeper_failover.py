@@ -85,7 +85,7 @@ def _result(response: Reader, path: str) -> Znode | list[str] | None:
 
 
 class Controller(Candidate):
-    """It has an image only while it is active. Its answers include a `Takeover`."""
+    """It has an image only while it is active. Its results include a `Takeover`."""
 
     def __init__(self, name: str, start_ms: int) -> None:
         super().__init__(name, start_ms)
@@ -134,7 +134,7 @@ class Controller(Candidate):
         ).image
         partitions = self.image.topics.partition_count
         effects.notes.append(f"is active: it has read {len(tree):,} znodes with {partitions:,} partitions")
-        effects.answers.append(
+        effects.results.append(
             Takeover(
                 node=self._name,
                 partitions=partitions,
@@ -162,9 +162,9 @@ class ZooKeeperFailover(ZooKeeperElection):
 
     def observe(self, host: Host[Part], effects: Effects) -> None:
         super().observe(host, effects)
-        for answer in effects.answers:
-            if isinstance(answer, Takeover):
-                self.takeovers.append(answer)
+        for result in effects.results:
+            if isinstance(result, Takeover):
+                self.takeovers.append(result)
                 is_complete = _leaders(cast(Controller, host.process).image) == _leaders(self._image)
                 check(is_complete, f"{host.name} is active without knowing the leader of each partition")
 

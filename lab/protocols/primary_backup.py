@@ -46,7 +46,7 @@ def stored_log(disk: Sequence[object]) -> list[str]:
 
 
 class Server:
-    """Its answers are the acknowledged values."""
+    """Its results are the acknowledged values."""
 
     def __init__(self, node_id: NodeId, nodes: Sequence[NodeId], disk: Sequence[object], now_ms: int) -> None:
         self.log = stored_log(disk)
@@ -66,10 +66,10 @@ class Server:
         match event:
             case WriteRequested(value) if self.leads:
                 self._store(len(self.log), (value,), effects)
-                effects.answers.append(value)
+                effects.results.append(value)
                 effects.notes.append(f"acknowledges {value} without asking another node")
             case WriteRequested(value):
-                effects.notes.append(f"refuses to write {value}: it is not the leader")
+                effects.notes.append(f"rejects the write of {value}: it is not the leader")
             case DeadlineReached():
                 self._heartbeat(now_ms, effects)
             case Received(sender, Heartbeat(log)):

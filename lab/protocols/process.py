@@ -38,12 +38,12 @@ Event = Received | DeadlineReached | WriteRequested | ReadRequested
 
 @attrs.define
 class Effects:
-    """Executed in the order of the fields: no message or answer leaves before all earlier records are on disk."""
+    """Executed in the order of the fields: no message or result leaves before all earlier records are on disk."""
 
     store: list[object] = attrs.Factory(list)
     """Records for the disk. A restarted process receives them in this order."""
     send: list[tuple[NodeId, object]] = attrs.Factory(list)
-    answers: list[object] = attrs.Factory(list)
+    results: list[object] = attrs.Factory(list)
     """Results that the user of the process sees."""
     notes: list[str] = attrs.Factory(list)
     """Decisions and their reasons. The process is the subject of each."""

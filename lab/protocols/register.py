@@ -54,7 +54,7 @@ class Response:
 
 @attrs.frozen
 class Result:
-    """The answer of a client."""
+    """The outcome of a client's request."""
 
     request: Write | Read
     began_ms: int
@@ -134,7 +134,7 @@ class Client:
         effects.broadcast(self._replicas, self.request)
 
     def _finish(self, request: Write | Read, content: Versioned | None, effects: Effects) -> None:
-        effects.answers.append(Result(request, self._began_ms, tuple(sorted(self.responses)), content))
+        effects.results.append(Result(request, self._began_ms, tuple(sorted(self.responses)), content))
         if content is None:
             effects.notes.append(f"fails: it needs {self.quorum} responses and has {len(self.responses)}")
         else:

@@ -58,7 +58,7 @@ class Candidate(Session):
             self._list(effects)  # the deleted znode may have been in the middle of the queue
 
     def on_elected(self, effects: Effects) -> None:
-        effects.answers.append(self.znode)
+        effects.results.append(self.znode)
         effects.notes.append(f"leads with token {self.token}: its znode has the lowest number")
 
     def _list(self, effects: Effects) -> None:
@@ -113,7 +113,7 @@ class Worker(Candidate):
     def step(self, event: Event, now_ms: int) -> Effects:
         if isinstance(event, WriteRequested):
             if not self.token:
-                return Effects(notes=[f"refuses to write {event.value}: it is not the leader"])
+                return Effects(notes=[f"rejects the write of {event.value}: it is not the leader"])
             self._work.append((now_ms + WORK_MS, Put(self.token, event.value)))
             return Effects(notes=[f"checks that it leads, and prepares to write {event.value}"])
         effects = super().step(event, now_ms)
@@ -125,7 +125,7 @@ class Worker(Candidate):
 
 
 class Store:
-    """What the leader protects. Its answers are the refused writes."""
+    """What the leader protects. Its results are the rejected writes."""
 
     deadline_ms = None
 
@@ -139,7 +139,7 @@ class Store:
         highest = max((one.token for one in self.puts), default=0)
         if self.fenced and put.token < highest:
             return Effects(
-                answers=[put], notes=[f"refuses {put.value}: token {put.token} is below {highest}"]
+                results=[put], notes=[f"rejects {put.value}: token {put.token} is below {highest}"]
             )
         self.puts.append(put)
         return Effects(store=[put], notes=[f"stores {put.value} with token {put.token}"])

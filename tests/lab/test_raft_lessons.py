@@ -97,7 +97,7 @@ def test_of_two_leaders_only_the_one_with_a_majority_acknowledges(seed):
     model = next(moments)
     assert (model.holders("X"), model.holders("Y")) == (["n1", "n2"], ["n3", "n4", "n5"])
     assert "2 of 5 voters: it cannot commit" in model.scene().summary
-    assert next(moments).requests[1].answer.startswith("not acknowledged")
+    assert next(moments).requests[1].response.startswith("not acknowledged")
     healed = at_end(split_brain.LESSON, 3, seed)
     assert (healed.acknowledged, applied(healed)) == (["A", "Y"], {"AY"})
 
@@ -128,11 +128,11 @@ def test_observers_apply_committed_changes_once_and_in_order(seed):
 
 def test_a_local_read_may_be_old_and_a_confirmed_one_is_not(seed):
     local, confirmed = (
-        [one.answer for one in at_end(kraft_way.LESSON, step, seed).requests[2:]] for step in (3, 4)
+        [one.response for one in at_end(kraft_way.LESSON, step, seed).requests[2:]] for step in (3, 4)
     )
 
     assert local == ["old (out of date)", "new"]
-    assert confirmed == ["old (out of date)", "refused: not the leader", "new"]
+    assert confirmed == ["old (out of date)", "rejected: not the leader", "new"]
 
 
 def test_a_single_voter_answers_alone():
@@ -140,7 +140,7 @@ def test_a_single_voter_answers_alone():
     raft.prepare(run, "A")
     run.click("confirmed-read", "n1")
 
-    assert [one.answer for one in run.model.requests] == ["acknowledged", "A"]
+    assert [one.response for one in run.model.requests] == ["acknowledged", "A"]
 
 
 def test_a_leader_that_counts_old_entries_breaks_a_law_on_the_page():

@@ -1,6 +1,6 @@
 """Paxos and Multi-Paxos, with the roles of Lamport's "Paxos Made Simple" (pure).
 
-    proposer ── Prepare ─▶ acceptors      phase 1: a majority promises to refuse lower ballots,
+    proposer ── Prepare ─▶ acceptors      phase 1: a majority promises to reject lower ballots,
              ◀─ Promise ──                         and reports its votes
              ── Accept ──▶                phase 2: the value of the highest reported vote, or else any value
     learners ◀─ Accepted ─                a value is chosen when a majority has voted for it in one ballot

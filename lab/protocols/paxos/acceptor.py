@@ -1,8 +1,8 @@
-"""The acceptor: the memory of Paxos. It stores each promise and each vote before it answers."""
+"""The acceptor: the memory of Paxos. It stores each promise and each vote before it responds."""
 
 from collections.abc import Iterable
 
-from quorate.lab.protocols.paxos.messages import NO_BALLOT, Accepted, Ballot, Prepare, Promise, Refused, Vote
+from quorate.lab.protocols.paxos.messages import NO_BALLOT, Accepted, Ballot, Prepare, Promise, Rejected, Vote
 from quorate.lab.protocols.process import Effects
 
 
@@ -16,20 +16,20 @@ class Acceptor:
         for record in disk:
             self._apply(record)
 
-    def prepare(self, prepare: Prepare, effects: Effects) -> Promise | Refused:
+    def prepare(self, prepare: Prepare, effects: Effects) -> Promise | Rejected:
         if prepare.ballot < self.promised:
-            effects.notes.append(f"refuses Prepare {prepare.ballot}: it has promised {self.promised}")
-            return Refused(self.promised)
+            effects.notes.append(f"rejects Prepare {prepare.ballot}: it has promised {self.promised}")
+            return Rejected(self.promised)
         if prepare.ballot > self.promised:
             self._store(prepare.ballot, effects)
-            effects.notes.append(f"promises to refuse ballots below {prepare.ballot}")
+            effects.notes.append(f"promises to reject ballots below {prepare.ballot}")
         votes = tuple(vote for slot, vote in self.votes.items() if slot >= prepare.first_slot)
         return Promise(prepare.ballot, votes)
 
-    def accept(self, vote: Vote, effects: Effects) -> Accepted | Refused:
+    def accept(self, vote: Vote, effects: Effects) -> Accepted | Rejected:
         if vote.ballot < self.promised:
-            effects.notes.append(f"refuses Accept {vote.ballot}: it has promised {self.promised}")
-            return Refused(self.promised)
+            effects.notes.append(f"rejects Accept {vote.ballot}: it has promised {self.promised}")
+            return Rejected(self.promised)
         if self.votes.get(vote.slot) != vote:
             self._store(vote, effects)
             effects.notes.append(f"votes for {vote.value or 'a no-op'} in ballot {vote.ballot}")

@@ -6,7 +6,7 @@ from quorate.metadata.ids import NodeId
 
 
 class Learner:
-    """Each learned vote is an answer in the effects."""
+    """Each learned vote is a result in the effects."""
 
     def __init__(self, acceptors: int) -> None:
         self.chosen: dict[int, Vote] = {}
@@ -34,5 +34,5 @@ class Learner:
         self._voters.pop(vote.slot, None)
         while self.end in self.chosen:
             self.end += 1
-        effects.answers.append(vote)
+        effects.results.append(vote)
         effects.notes.append(f"learns that {vote.value or 'a no-op'} is chosen")

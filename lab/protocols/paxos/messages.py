@@ -58,7 +58,7 @@ class Accepted:
 
 
 @value_class
-class Refused:
+class Rejected:
     """The acceptor has promised a higher ballot. Safety does not need this message."""
 
     promised: Ballot

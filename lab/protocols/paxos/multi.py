@@ -19,7 +19,7 @@ from quorate.lab.protocols.paxos.messages import (
     Heartbeat,
     Prepare,
     Promise,
-    Refused,
+    Rejected,
 )
 from quorate.lab.protocols.paxos.proposer import Phase, Proposer
 from quorate.lab.protocols.process import DeadlineReached, Effects, Event, Received, WriteRequested
@@ -62,7 +62,7 @@ class Replica:
             case WriteRequested(value) if self.leads:
                 self.proposer.propose(value, effects)
             case WriteRequested(value):
-                effects.notes.append(f"refuses to write {value}: it is not the leader")
+                effects.notes.append(f"rejects the write of {value}: it is not the leader")
             case DeadlineReached() if self.leads:
                 self._heartbeat(now_ms, effects)
             case DeadlineReached():
@@ -89,10 +89,10 @@ class Replica:
             case Accepted(vote):
                 if self.learner.count(sender, vote, effects):
                     effects.broadcast(self._others, Chosen((vote,)))
-            case Refused(promised):
+            case Rejected(promised):
                 self._defer_to(promised, now_ms, effects)
             case Heartbeat(ballot) if ballot < self.acceptor.promised:
-                effects.send.append((sender, Refused(self.acceptor.promised)))
+                effects.send.append((sender, Rejected(self.acceptor.promised)))
             case Heartbeat(ballot, end):
                 self._defer_to(ballot, now_ms, effects)
                 if self.learner.end < end:

@@ -7,7 +7,7 @@ import attrs
 
 from quorate.lab.protocols.paxos.acceptor import Acceptor
 from quorate.lab.protocols.paxos.learner import Learner
-from quorate.lab.protocols.paxos.messages import Accept, Accepted, Prepare, Promise, Refused
+from quorate.lab.protocols.paxos.messages import Accept, Accepted, Prepare, Promise, Rejected
 from quorate.lab.protocols.paxos.proposer import Phase, Proposer
 from quorate.lab.protocols.process import DeadlineReached, Effects, Event, Received, WriteRequested
 from quorate.metadata.ids import NodeId
@@ -19,7 +19,7 @@ class SingleConfig:
     learners: tuple[NodeId, ...]
     timeout_ms: int = 1500
     backoff_ms: int = 0
-    """The longest random wait after a refusal. Without it, two proposers can overtake each other for ever."""
+    """The longest random wait after a rejection. Without it, two proposers can overtake each other forever."""
 
 
 class ProposerProcess:
@@ -49,7 +49,7 @@ class ProposerProcess:
             case Received(sender, Accepted(vote)) if vote.ballot == self.proposer.ballot:
                 if self.learner.count(sender, vote, effects):
                     self.proposer.phase, self.deadline_ms = Phase.IDLE, None
-            case Received(_, Refused(promised)):
+            case Received(_, Rejected(promised)):
                 if self.proposer.observe(promised, effects):
                     self.deadline_ms = now_ms + self._rng.randint(0, self._config.backoff_ms)
             case _:
@@ -62,7 +62,7 @@ class ProposerProcess:
 
 
 class AcceptorProcess:
-    """Answers the proposer, and sends its votes to the learners too."""
+    """Responds to the proposer, and sends its votes to the learners too."""
 
     deadline_ms = None
 

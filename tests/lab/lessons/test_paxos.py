@@ -33,7 +33,7 @@ def test_the_duel_goes_on_without_a_lost_message() -> None:
     run.wait(30_000)
 
     assert run.model.ballots > 300
-    assert run.model.laws.chosen == {}
+    assert run.model.invariants.chosen == {}
     assert not any(message.lost for message in run.model.messages)
 
 

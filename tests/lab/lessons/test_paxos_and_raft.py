@@ -40,7 +40,11 @@ def test_loss_costs_raft_more_time() -> None:
 def test_both_do_the_same_work(step: Step, values: str) -> None:
     model = step.play().model
 
-    assert list(model.other.laws.chosen.values()) == model.raft.applied(model.raft.leader()) == list(values)
+    assert (
+        list(model.other.invariants.chosen.values())
+        == model.raft.applied(model.raft.leader())
+        == list(values)
+    )
 
 
 def test_only_code_counts_as_lines() -> None:

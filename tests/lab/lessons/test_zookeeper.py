@@ -33,7 +33,7 @@ def test_the_herd_grows_with_the_candidates() -> None:
     assert table.rows == (("3", "1", "2"), ("10", "1", "9"), ("30", "1", "29"))
 
 
-def test_only_the_fence_stops_the_sleeper() -> None:
+def test_only_the_fence_stops_the_paused_leader() -> None:
     for seed in range(10):
         for step, stored, tone in ((SLEEPER, ["new", "old"], "bad"), (FENCE, ["new"], "good")):
             model = step.play(seed).model

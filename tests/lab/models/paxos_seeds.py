@@ -40,7 +40,7 @@ def _one_value(model: Paxos, faults: Faults, hop_ms: int) -> None:
     faults.run(events=120)
     faults.request("write", "P1")
     Run(model).until(lambda: all(model.host(name).process.learner.chosen for name in LEARNERS))
-    assert set(model.learned.values()) == {model.laws.chosen[0]}
+    assert set(model.learned.values()) == {model.invariants.chosen[0]}
 
 
 def _log(model: MultiPaxos, faults: Faults, hop_ms: int) -> None:
@@ -60,7 +60,7 @@ def _log(model: MultiPaxos, faults: Faults, hop_ms: int) -> None:
     run.until(lambda: len(model.leaders()) == 1)
     run.click("write", *model.leaders(), value="last")
     run.until(lambda: "last" in model.acknowledged)
-    run.until(lambda: all(host.process.learner.end == len(model.laws.chosen) for host in model.hosts))
+    run.until(lambda: all(host.process.learner.end == len(model.invariants.chosen) for host in model.hosts))
     first, *others = map(model.applied, model.hosts)
     assert all(log == first for log in others)
     assert set(model.acknowledged) <= set(first)

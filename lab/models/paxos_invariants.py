@@ -1,11 +1,11 @@
-"""The laws of Paxos. They are judged from disks, messages and answers, not from what a core believes."""
+"""The invariants of Paxos. They are checked on disks, messages and results, not from what a core believes."""
 
 from quorate.lab.protocols.paxos.messages import NO_BALLOT, NO_OP, Ballot, Prepare, Promise, Vote
 from quorate.lab.protocols.process import Effects
 from quorate.metadata.errors import check
 
 
-class PaxosLaws:
+class PaxosInvariants:
     def __init__(self, acceptors: int) -> None:
         self.requested = {NO_OP}
         self.chosen: dict[int, str] = {}
@@ -26,11 +26,11 @@ class PaxosLaws:
             elif isinstance(message, Prepare):
                 check((message.ballot, target) not in self._prepared, f"{node} starts one ballot twice")
                 self._prepared.add((message.ballot, target))
-        for answer in effects.answers:
-            if isinstance(answer, Vote):
+        for result in effects.results:
+            if isinstance(result, Vote):
                 check(
-                    self.chosen.get(answer.slot) == answer.value,
-                    f"{node} learns {answer.value!r}, which is not chosen for slot {answer.slot}",
+                    self.chosen.get(result.slot) == result.value,
+                    f"{node} learns {result.value!r}, which is not chosen for slot {result.slot}",
                 )
 
     def _on_vote(self, node: str, vote: Vote) -> None:
