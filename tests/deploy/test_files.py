@@ -31,7 +31,7 @@ def output(program: str, *words: str | pathlib.Path) -> str:
 
 
 @pytest.mark.parametrize("role", ["controller", "broker"])
-def test_the_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
+def test_the_systemd_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
     unit = tmp_path / f"quorate@{role}.service"
     unit.write_text(UNIT.replace("/opt/quorate", sys.prefix))
 
@@ -40,13 +40,13 @@ def test_the_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> No
     assert "exposure level" in output("systemd-analyze", "security", "--offline=true", "--threshold=15", unit)
 
 
-def test_the_manifests_fit_the_schemas() -> None:
+def test_the_kubernetes_manifests_match_their_schemas() -> None:
     said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", "kubernetes.yaml")
 
     assert said.count("passed for resource") == len(MANIFESTS), said
 
 
-def test_a_quorum_without_a_majority_can_start_again() -> None:
+def test_the_statefulset_can_restart_a_quorum_without_a_majority() -> None:
     peers = MANIFESTS["Service", STATEFUL_SET["serviceName"]]["spec"]
     (container,) = POD["containers"]
 
@@ -56,7 +56,7 @@ def test_a_quorum_without_a_majority_can_start_again() -> None:
     assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
 
 
-def test_no_update_or_drain_outruns_the_quorum_or_the_dns_cache() -> None:
+def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache() -> None:
     dns_cache_s = 30
 
     assert STATEFUL_SET["updateStrategy"] == {"type": "OnDelete"}
@@ -64,7 +64,7 @@ def test_no_update_or_drain_outruns_the_quorum_or_the_dns_cache() -> None:
     assert POD["containers"][0]["readinessProbe"]["initialDelaySeconds"] > dns_cache_s
 
 
-def test_clients_and_evictions_follow_readiness() -> None:
+def test_the_client_service_and_the_disruption_budget_follow_readiness() -> None:
     labels = STATEFUL_SET["template"]["metadata"]["labels"]
     clients = MANIFESTS["Service", "quorate"]["spec"]
     spread = POD["topologySpreadConstraints"][0]
@@ -96,7 +96,7 @@ def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib
     }
 
 
-def test_the_pod_fits_the_image() -> None:
+def test_the_pod_spec_matches_the_containerfile() -> None:
     (container,) = POD["containers"]
     claim = STATEFUL_SET["volumeClaimTemplates"][0]["metadata"]["name"]
 

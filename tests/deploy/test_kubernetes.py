@@ -141,7 +141,7 @@ def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane
     assert update.wait() == 0
 
 
-def test_a_bad_image_costs_one_pod_and_the_previous_manifest_repairs_it(plane):
+def test_an_update_to_a_bad_image_stops_after_one_pod_and_can_be_reverted(plane):
     before = plane.pods()
     plane.set_image("quorate:bad")
 
@@ -157,7 +157,7 @@ def test_a_bad_image_costs_one_pod_and_the_previous_manifest_repairs_it(plane):
     assert plane.replaced_since(before) == ["quorate-2"]
 
 
-def test_pods_that_all_are_down_are_all_replaced(plane):
+def test_an_update_replaces_all_pods_if_all_are_down(plane):
     for name in NAMES:
         plane.report(name, ready=False)
     before = plane.pods()

@@ -1,4 +1,4 @@
-"""`quorate quorum` commands given to a cluster of real processes."""
+"""Runs `quorate` commands against a cluster of real processes."""
 
 import json
 import random
@@ -13,7 +13,7 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, format_spare
 
 
 def reach(files: ClusterFiles, servers: str) -> list[str]:
-    """The options with which a command reaches these servers of a cluster, and is let in."""
+    """The options with which a command connects and logs in to these servers."""
     login = [] if files.client_config is None else ["--command-config", str(files.client_config)]
     return ["--bootstrap", servers, *login]
 
@@ -21,14 +21,14 @@ def reach(files: ClusterFiles, servers: str) -> list[str]:
 async def quorum(
     cluster: Cluster[NodeProcess], *words: str, timeout_s: int = 30
 ) -> tuple[int, dict[str, Any]]:
-    """The exit code of such a command, and its document; without one, what it said."""
+    """The exit code and JSON document of a `quorum` command, or its text if it printed no JSON."""
     return await quorate(cluster, "quorum", *words, timeout_s=timeout_s)
 
 
 async def quorate(
     cluster: Cluster[NodeProcess], *words: str, timeout_s: int = 30
 ) -> tuple[int, dict[str, Any]]:
-    """The same of a command of any group."""
+    """As `quorum`, for a command of any group."""
     command = [sys.executable, "-m", "quorate.admin", *words]
     command += [*reach(cluster.files, cluster.files.bootstrap_controllers), "--output", "json"]
     command += ["--timeout", str(timeout_s)]
@@ -38,12 +38,12 @@ async def quorate(
 
 
 def put_new_disk(cluster: Cluster[NodeProcess], node: NodeProcess, rng: random.Random) -> None:
-    """Instead of the one that a controller, which does not run, has lost."""
+    """Gives a stopped controller a newly formatted directory."""
     shutil.rmtree(node.files.data)
     format_spare(node.files, cluster.files.cluster_id, rng)
 
 
 def directory_id(node: NodeProcess) -> str:
-    """Of the disk that it has now."""
+    """The id of the node's current directory."""
     lines = (node.files.data / "meta.properties").read_text().splitlines()
     return next(line.partition("=")[2] for line in lines if line.startswith("directory.id="))

@@ -21,7 +21,7 @@ from tests.secured import Secured, secured
 from tests.sizes import FULL
 
 WITHIN_S = 60.0
-"""Nothing here takes so long on any machine that can be worked on; beyond it something hangs."""
+"""A timeout that only a hang exceeds."""
 
 MakeCluster = Callable[..., AbstractAsyncContextManager[Cluster[NodeProcess]]]
 
@@ -46,20 +46,20 @@ def full() -> bool:
 
 @pytest.fixture(scope="session")
 def security(tmp_path_factory: pytest.TempPathFactory) -> Secured:
-    """What the clusters of this run ask of their clients: TESTS_SECURITY, one of `secured.MODES`."""
+    """The security mode of this run's clusters: TESTS_SECURITY, one of `secured.MODES`."""
     return secured(os.environ.get("TESTS_SECURITY", "plaintext"), tmp_path_factory.mktemp("security"))
 
 
 @pytest.fixture
 def in_the_clear(security: Secured) -> None:
-    """For tests that speak raw bytes, or whose cluster has settings of its own: TLS has tests of its own."""
+    """Plaintext, for tests that send raw bytes or have their own settings. TLS is tested separately."""
     if security.mode != "plaintext":
         pytest.skip("it is about the plain protocol")
 
 
 @contextmanager
 def started(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, Any]]:
-    """`quorate dev` with such a cluster: what it says of itself when it is ready."""
+    """Runs `quorate dev` and yields its JSON document once the cluster is ready."""
     with HeldPorts() as ports:
         lay_out(directory / "c", ports, random.Random(), wanted)
     command = [
@@ -89,7 +89,7 @@ def started(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory: pytest.TempPathFactory, security: Secured) -> Iterator[dict[str, Any]]:
-    """`quorate dev` with 3 controllers and 2 brokers: what it says of itself when it is ready."""
+    """The JSON document of a ready `quorate dev` with 3 controllers and 2 brokers."""
     with started(tmp_path_factory.mktemp("dev"), security.wanted()) as found:
         yield found
 

@@ -17,7 +17,7 @@ _FILLER: Final = "somebody-elses-file"
 
 
 class Impossible(Exception):
-    """This machine cannot do it; the text says why."""
+    """This machine cannot inject the fault; the message says why."""
 
 
 class SmallDisks:
@@ -29,14 +29,14 @@ class SmallDisks:
 
     @staticmethod
     def check() -> None:
-        """Raises Impossible where it is plain that nothing can be mounted."""
+        """Raises Impossible if mounting is certain to fail."""
         if shutil.which("mount") is None:
             raise Impossible("mount is not installed")
         if os.geteuid() != 0:
             raise Impossible("only root may mount a small file system")
 
     def put(self, node: NodeFiles) -> None:
-        """Before the node is started.
+        """Mounts a small file system for a node that has not started yet.
 
         Raises:
             Impossible: the system does not allow it.
@@ -57,7 +57,7 @@ class SmallDisks:
         shutil.rmtree(aside)
 
     def unmount(self, *, keep: bool = False) -> None:
-        """`keep`: what lies on them goes to the directories below."""
+        """`keep`: moves their contents to the directories under the mounts."""
         for path in self._mounted:
             aside = path.with_name(path.name + ".kept")
             if keep:
@@ -71,7 +71,7 @@ class SmallDisks:
 
 
 def fill(directory: pathlib.Path, left_bytes: int) -> pathlib.Path:
-    """Somebody else's file takes the room of a node's disk until only so much is left."""
+    """Fills a node's disk with a foreign file until only this much space is left."""
     found = os.statvfs(directory)
     wanted = found.f_bavail * found.f_frsize - left_bytes
     path = directory / _FILLER
@@ -82,13 +82,13 @@ def fill(directory: pathlib.Path, left_bytes: int) -> pathlib.Path:
 
 
 def empty(directory: pathlib.Path) -> None:
-    """Takes that file away, if it is there."""
+    """Removes the file of `fill`, if it exists."""
     (directory / _FILLER).unlink(missing_ok=True)
 
 
 @attrs.frozen(kw_only=True)
 class FaultyFsync:
-    """A library that nodes are started with, and the directory in which their processes' faults are written down."""
+    """A preloaded library that injects disk faults, and the directory that lists the faults of each process."""
 
     library: pathlib.Path
     told: pathlib.Path
@@ -110,7 +110,7 @@ class FaultyFsync:
 
     @property
     def environment(self) -> dict[str, str]:
-        """What a node must be started with."""
+        """The environment variables that load the library."""
         return {"LD_PRELOAD": str(self.library), "FAULTY_FSYNC": str(self.told)}
 
     def fail(self, pid: int) -> None:
@@ -118,7 +118,7 @@ class FaultyFsync:
         (self.told / f"{pid}.fails").touch()
 
     def slow(self, pid: int, ms: int) -> None:
-        """Every further flush of that process takes so much longer."""
+        """Delays every further flush of that process by this much."""
         self._tell(pid, "slow", ms)
 
     def hang(self, pid: int) -> None:

@@ -1,4 +1,4 @@
-"""A cluster that asks who is there and what they may do: real logins, real processes (SASL_SSL)."""
+"""Authentication and ACLs on real processes (SASL_SSL)."""
 
 import json
 import pathlib
@@ -93,7 +93,7 @@ async def seen(by: ClusterClient) -> list[str]:
 
 
 async def sees(by: ClusterClient, expected: list[str]) -> None:
-    """Asks a broker again until its image has come so far."""
+    """Polls a broker until its image has the change."""
     with trio.fail_after(WITHIN_S):
         while await seen(by) != expected:
             await trio.lowlevel.checkpoint()
@@ -106,7 +106,7 @@ def alices_config(files: ClusterFiles, settings: dict[str, str]) -> pathlib.Path
     return path
 
 
-async def test_who_has_no_right_gets_nothing_and_an_acl_lets_them_in(tmp_path: pathlib.Path) -> None:
+async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: pathlib.Path) -> None:
     mode = secured("sasl_ssl", tmp_path / "security")
     with HeldPorts() as ports:
         files = lay_out(tmp_path / "cluster", ports, random.Random(), mode.wanted(controllers=1, brokers=1))
@@ -143,7 +143,7 @@ async def test_who_has_no_right_gets_nothing_and_an_acl_lets_them_in(tmp_path: p
     assert all(_ALICE in line for line in denials)
 
 
-async def test_networks_count_at_brokers_and_controllers(tmp_path: pathlib.Path) -> None:
+async def test_acls_for_networks_apply_at_brokers_and_controllers(tmp_path: pathlib.Path) -> None:
     mode = secured("sasl_ssl", tmp_path / "security")
     wanted = attrs.evolve(mode.wanted(controllers=1, brokers=1), metadata_version=32)
     with HeldPorts() as ports:

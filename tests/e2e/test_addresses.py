@@ -1,4 +1,4 @@
-"""A quorum whose log has only wrong addresses: the files are put right, the nodes started, and it serves again."""
+"""A quorum whose log has only outdated addresses serves again after its configuration files are corrected."""
 
 import pathlib
 import random
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.e2e
 _WRITTEN_BY_0491D6F = ROOT / "tests" / "artefacts/quorate/wrong-addresses.tar.xz"
 
 
-async def test_directories_with_three_wrong_addresses_make_a_quorum_again(
+async def test_a_quorum_forms_again_after_all_three_addresses_change(
     tmp_path: pathlib.Path, in_the_clear: None, security: Secured
 ) -> None:
     unpack(_WRITTEN_BY_0491D6F, tmp_path)

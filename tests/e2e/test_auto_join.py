@@ -23,7 +23,7 @@ def let_it_join(files: NodeFiles) -> None:
 
 
 async def voting(cluster: Cluster[NodeProcess], node_id: int) -> str:
-    """Waits until it votes; with which disk."""
+    """Waits until the controller is a voter, and returns its directory id."""
     with trio.fail_after(WITHIN_S):
         while True:
             document = await quorum(cluster, "describe")
@@ -33,7 +33,7 @@ async def voting(cluster: Cluster[NodeProcess], node_id: int) -> str:
 
 
 async def said(node: NodeProcess, text: str) -> None:
-    """Waits until it has said that since it was started last."""
+    """Waits until the node has logged this text since its last start."""
     with trio.fail_after(WITHIN_S):
         while True:
             lines = node.files.log.read_text().split("listening")[-1]
@@ -42,7 +42,9 @@ async def said(node: NodeProcess, text: str) -> None:
             await trio.sleep(0.05)
 
 
-async def test_a_new_controller_joins_by_itself_and_once_removed_stays_so(make_cluster: MakeCluster) -> None:
+async def test_a_new_controller_joins_by_itself_and_does_not_rejoin_after_its_removal(
+    make_cluster: MakeCluster,
+) -> None:
     async with make_cluster(controllers=3, brokers=2) as cluster:
         await create_topics(cluster.files)
         with HeldPorts() as ports:
@@ -70,7 +72,7 @@ async def test_a_new_controller_joins_by_itself_and_once_removed_stays_so(make_c
         assert not {one.value for one in writer.acknowledged} - await values_in_log(cluster.files)
 
 
-async def test_a_controller_with_a_new_disk_takes_its_own_place(make_cluster: MakeCluster) -> None:
+async def test_a_controller_with_a_new_disk_replaces_its_old_voter_entry(make_cluster: MakeCluster) -> None:
     async with make_cluster(controllers=3, brokers=0) as cluster:
         lost = cluster.node(2)
         before = await voting(cluster, 2)

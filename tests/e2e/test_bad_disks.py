@@ -1,4 +1,4 @@
-"""Disks that fill up, and disks that fail: under a writing client, and nothing that was acknowledged is lost."""
+"""Full and failing disks under a writing client lose no acknowledged write."""
 
 import pathlib
 import random
@@ -54,7 +54,7 @@ def _fill(node: NodeFiles) -> pathlib.Path:
     return fill(node.data, _FLOOR_MIB * MEBIBYTE // 2)
 
 
-async def test_a_full_disk_refuses_writes_and_loses_none(
+async def test_a_full_disk_rejects_writes_and_loses_no_acknowledged_one(
     tmp_path: pathlib.Path, security: Secured, small_disk: Callable[[NodeFiles], None]
 ) -> None:
     floor = {"quorate.free.space.floor.bytes": str(_FLOOR_MIB * MEBIBYTE)}
@@ -103,7 +103,7 @@ async def _use_with_full_disks(cluster: Cluster[NodeProcess]) -> None:
 
 
 async def _refusal(files: ClusterFiles) -> str:
-    """What a write is told once every disk is known to be full."""
+    """The error of a write once every disk is known to be full."""
     request = CreateTopicsRequest(
         topics=(CreatableTopic(name="one-more", num_partitions=1, replication_factor=1),), validate_only=True
     )
@@ -149,7 +149,7 @@ def fail_fsync(
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
-async def test_a_disk_that_cannot_flush_ends_its_node_and_nobody_else(
+async def test_a_failed_flush_stops_only_its_own_node(
     role: str, fail_fsync: Callable[[NodeProcess], None], make_cluster: MakeCluster
 ) -> None:
     async with make_cluster() as cluster:

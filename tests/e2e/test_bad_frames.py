@@ -1,7 +1,7 @@
-"""What comes over a connection and is no request that can be served here: it costs its sender that connection, no more.
+"""Malformed and unsupported requests cost their sender its connection, and nothing more.
 
-Each kind goes to a real controller and a real broker; while it does, a second client stays connected and is served, and
-the node's log tells why the connection was closed, in a reviewed text.
+Each kind goes to a real controller and a real broker. A second client stays connected and is served meanwhile. The node
+logs why it closed the connection, and the line is compared with a golden file.
 """
 
 import socket
@@ -64,7 +64,7 @@ class Node:
             return file.read()
 
     def says(self, event: str, known: int) -> str:
-        """Waits for one line behind the first `known` characters that tells of the event."""
+        """Waits for a log line about the event, after the first `known` characters."""
         until = time.monotonic() + WITHIN_S
         while time.monotonic() < until:
             found = [line for line in self.said()[known:].splitlines(keepends=True) if event in line]
@@ -83,7 +83,7 @@ def node(request: pytest.FixtureRequest, dev: dict[str, Any]) -> Node:
 
 
 class Client:
-    """A socket, and requests with their answers over it."""
+    """A socket, and requests with their responses over it."""
 
     def __init__(self, address: Address) -> None:
         self.socket = socket.create_connection((address.host, address.port), timeout=WITHIN_S)
@@ -96,7 +96,7 @@ class Client:
         return self._exactly(*struct.unpack(">i", self._exactly(4)))
 
     def is_closed_by_the_node(self) -> bool:
-        """Waits for what the node does next: True if it hangs up without a word."""
+        """Waits for the node's next action: True if it closes the connection without a response."""
         try:
             return self.socket.recv(1) == b""
         except ConnectionResetError:
@@ -113,7 +113,7 @@ class Client:
 
 @pytest.fixture
 def other(node: Node) -> Iterator[Client]:
-    """A client that does nothing wrong, before, meanwhile, and after."""
+    """A well-behaved client that is served before, during and after the test."""
     client = Client(node.address)
     with client.socket:
         assert client.call(MetadataRequest(topics=()), 1).brokers
@@ -126,9 +126,7 @@ def other(node: Node) -> Iterator[Client]:
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_bad_bytes_cost_their_sender_its_connection_and_nobody_else(
-    name: str, node: Node, other: Client
-) -> None:
+def test_a_malformed_frame_closes_only_its_own_connection(name: str, node: Node, other: Client) -> None:
     known = len(node.said())
     bad = Client(node.address)
     with bad.socket:
@@ -141,8 +139,10 @@ def test_bad_bytes_cost_their_sender_its_connection_and_nobody_else(
 
 
 @pytest.mark.parametrize("cut", [2, 4, 11])
-def test_a_frame_that_is_cut_off_ends_in_silence(cut: int, node: Node, other: Client) -> None:
-    """The client left in the middle; there is nobody to tell and nothing to note."""
+def test_a_truncated_frame_closes_the_connection_without_a_log_line(
+    cut: int, node: Node, other: Client
+) -> None:
+    """The client has gone, so there is nothing to send or to log."""
     known = len(node.said())
     bad = Client(node.address)
     with bad.socket:
@@ -152,9 +152,7 @@ def test_a_frame_that_is_cut_off_ends_in_silence(cut: int, node: Node, other: Cl
     assert "connection closed" not in node.said()[known:]
 
 
-def test_requests_before_the_bad_one_may_be_answered_and_those_behind_it_are_not(
-    node: Node, other: Client
-) -> None:
+def test_requests_after_a_malformed_frame_get_no_response(node: Node, other: Client) -> None:
     bad = Client(node.address)
     with bad.socket:
         good = encode_request(ApiVersionsRequest(), 3, 5, "tester")
@@ -163,7 +161,7 @@ def test_requests_before_the_bad_one_may_be_answered_and_those_behind_it_are_not
         assert bad.is_closed_by_the_node()
 
 
-def test_bytes_behind_a_request_are_ignored_as_kafka_does(node: Node, other: Client) -> None:
+def test_trailing_bytes_of_a_request_are_ignored_as_in_kafka(node: Node, other: Client) -> None:
     """librdkafka sends some."""
     client = Client(node.address)
     with client.socket:
@@ -172,8 +170,8 @@ def test_bytes_behind_a_request_are_ignored_as_kafka_does(node: Node, other: Cli
         assert client.call(ApiVersionsRequest(), 3).error_code is ErrorCode.none
 
 
-def test_an_unknown_version_of_api_versions_is_answered_in_version_0(node: Node, other: Client) -> None:
-    """KIP-511: so a newer client learns what is spoken here, and goes on over the same connection."""
+def test_an_unknown_api_versions_version_gets_a_version_0_response(node: Node, other: Client) -> None:
+    """KIP-511: a newer client learns the supported versions, and continues on the same connection."""
     client = Client(node.address)
     with client.socket:
         client.socket.sendall(_request(API_VERSIONS, 99))
@@ -184,7 +182,7 @@ def test_an_unknown_version_of_api_versions_is_answered_in_version_0(node: Node,
         assert again.error_code is ErrorCode.none
 
 
-async def test_a_write_to_a_controller_that_does_not_lead_names_the_one_that_does(
+async def test_a_write_to_a_standby_is_rejected_with_the_leaders_id(
     dev: dict[str, Any],
 ) -> None:
     controllers = {

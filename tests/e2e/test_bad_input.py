@@ -1,8 +1,7 @@
-"""Directories that a node must not, or may only just, start on: each is a copy of one that a killed controller left.
+"""A node's start on damaged directories. Each is a copy of one that a killed controller left.
 
-What needs no used directory (unformatted, half formatted, of Kafka, of another node, of the other role, misspelt keys,
-an occupied port) is tested in `tests/admin/cli/test_errors.py`; what comes over a connection or from a failing disk, in
-`test_bad_frames` and `test_bad_disks`.
+`tests/admin/cli/test_errors.py` has the errors that need no used directory, such as an unformatted one, a misspelt key
+or an occupied port. `test_bad_frames` has bad requests, and `test_bad_disks` failing disks.
 """
 
 import pathlib
@@ -38,7 +37,7 @@ _TORN = b"\xf1Qb1 the beginning of a batch that was never flushed"
 
 
 @attrs.frozen
-class Left:
+class KilledNodeDirectory:
     """A directory that a controller left when it was killed, and which this test may damage."""
 
     node: NodeFiles
@@ -59,7 +58,7 @@ class Left:
         ]
 
     def contents(self) -> dict[str, bytes]:
-        """Of all files but the lock and unfinished snapshots, which nobody needs."""
+        """The contents of all files except the lock and unfinished snapshots."""
         return {
             path.name: path.read_bytes()
             for path in self.node.data.iterdir()
@@ -68,14 +67,14 @@ class Left:
 
 
 @attrs.frozen
-class _Original:
+class _OriginalDirectory:
     files: ClusterFiles
     first_state: bytes
     topics: frozenset[str]
 
 
 @pytest.fixture(scope="module")
-def original(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_Original]:
+def original(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_OriginalDirectory]:
     """One controller that was killed after some work, and whose port stays ours."""
     directory = tmp_path_factory.mktemp("original")
     wanted = ClusterSpec(
@@ -88,7 +87,7 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_Original]:
         files = lay_out(directory / "cluster", ports, random.Random(), wanted)
         first_state = (files.controllers[0].data / QUORUM_STATE).read_bytes()
         topics = trio.run(_use_and_kill, files)
-        yield _Original(files, first_state, topics)
+        yield _OriginalDirectory(files, first_state, topics)
 
 
 async def _use_and_kill(files: ClusterFiles) -> frozenset[str]:
@@ -126,21 +125,21 @@ def _address(node: NodeFiles) -> Address:
 
 
 @pytest.fixture
-def left(original: _Original, tmp_path: pathlib.Path) -> Left:
+def left(original: _OriginalDirectory, tmp_path: pathlib.Path) -> KilledNodeDirectory:
     was = original.files.controllers[0]
     node = attrs.evolve(
         was, data=tmp_path / was.data.name, config=tmp_path / was.config.name, log=tmp_path / was.log.name
     )
     shutil.copytree(was.data, node.data)
     node.config.write_text(was.config.read_text().replace(str(was.data), str(node.data)))
-    return Left(node, original.first_state, original.topics)
+    return KilledNodeDirectory(node, original.first_state, original.topics)
 
 
 Refusing = Callable[..., str]
 
 
 @pytest.fixture
-def refused(left: Left, tmp_path: pathlib.Path) -> Refusing:
+def refused(left: KilledNodeDirectory, tmp_path: pathlib.Path) -> Refusing:
     """Starts the controller, which must refuse with the golden text and leave the directory as it is."""
 
     def start(name: str, **replaced: object) -> str:
@@ -170,7 +169,9 @@ def _flip(path: pathlib.Path, position: int) -> None:
     path.write_bytes(content)
 
 
-def test_a_flipped_bit_in_the_log_is_refused_with_file_byte_and_offset(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_a_flipped_log_bit_and_names_file_byte_and_offset(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     pieces = left.pieces()
     hit = pieces[len(pieces) // 2]
     _flip(hit.path, hit.position + PREFIX_BYTES + len(hit.batch.data) // 2)
@@ -180,7 +181,9 @@ def test_a_flipped_bit_in_the_log_is_refused_with_file_byte_and_offset(left: Lef
     assert f"{hit.path}, byte {hit.position}, offset {hit.batch.base_offset}\n" in said
 
 
-async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(left: Left) -> None:
+async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(
+    left: KilledNodeDirectory,
+) -> None:
     last = left.pieces()[-1]
     end = last.position + PREFIX_BYTES + len(last.batch.data)
     with left.segment.open("r+b") as file:
@@ -193,34 +196,44 @@ async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(
     check_golden("log-torn-tail", "\n".join(log_lines(said, "torn tail")), {str(left.node.data): "DIR"})
 
 
-async def test_a_tail_that_was_acknowledged_is_not_a_torn_one(left: Left, refused: Refusing) -> None:
+async def test_a_node_refuses_to_start_on_a_damaged_acknowledged_tail(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     last = left.pieces()[-1]
     _flip(left.segment, last.position + PREFIX_BYTES + len(last.batch.data) - 1)
 
     refused("log-flipped-tail")
 
 
-def test_a_log_that_was_deleted_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_after_its_log_was_deleted(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     left.segment.unlink()
 
     refused("log-deleted")
 
 
-def test_a_flipped_bit_in_a_snapshot_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_a_flipped_snapshot_bit(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     path = left.node.data / snapshot_name(LogFiles.at(left.node.data).snapshots[-1])
     _flip(path, path.stat().st_size // 2)
 
     assert str(path) in refused("snapshot-flipped-bit")
 
 
-def test_a_snapshot_that_was_cut_off_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_a_truncated_snapshot(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     path = left.node.data / snapshot_name(LogFiles.at(left.node.data).snapshots[-1])
     path.write_bytes(path.read_bytes()[:-20])
 
     refused("snapshot-cut-off")
 
 
-def test_a_vote_that_was_changed_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_an_edited_quorum_state(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     """Valid JSON, but not what was written."""
     path = left.node.data / QUORUM_STATE
     before = path.read_text()
@@ -230,25 +243,33 @@ def test_a_vote_that_was_changed_is_refused(left: Left, refused: Refusing) -> No
     refused("vote-changed")
 
 
-def test_a_vote_that_is_missing_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_without_its_quorum_state(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     (left.node.data / QUORUM_STATE).unlink()
 
     refused("vote-missing")
 
 
-def test_a_vote_from_a_backup_that_is_older_than_the_log_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_a_quorum_state_older_than_its_log(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     (left.node.data / QUORUM_STATE).write_bytes(left.first_state)
 
     refused("vote-older-than-log")
 
 
-def test_data_without_an_identity_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_data_without_meta_properties(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     (left.node.data / META_PROPERTIES).unlink()
 
     refused("identity-missing")
 
 
-def test_another_nodes_directory_is_refused(left: Left, refused: Refusing) -> None:
+def test_a_node_refuses_to_start_on_another_nodes_directory(
+    left: KilledNodeDirectory, refused: Refusing
+) -> None:
     config = left.node.config
     config.write_text(config.read_text().replace('"node.id" = "1"', '"node.id" = "2"'))
 
@@ -256,7 +277,7 @@ def test_another_nodes_directory_is_refused(left: Left, refused: Refusing) -> No
 
 
 async def test_a_second_process_on_a_directory_is_refused_and_the_first_goes_on(
-    left: Left, tmp_path: pathlib.Path
+    left: KilledNodeDirectory, tmp_path: pathlib.Path
 ) -> None:
     first = NodeProcess(left.node)
     await first.start()
@@ -277,7 +298,9 @@ async def test_a_second_process_on_a_directory_is_refused_and_the_first_goes_on(
     assert "Traceback" not in left.node.log.read_text()
 
 
-async def test_a_broker_of_another_cluster_is_rejected(left: Left, tmp_path: pathlib.Path) -> None:
+async def test_a_broker_of_another_cluster_is_rejected(
+    left: KilledNodeDirectory, tmp_path: pathlib.Path
+) -> None:
     """Its directory was formatted with another cluster id than the quorum's."""
     broker = attrs.evolve(
         left.node, role="broker", id=NodeId(102), config=tmp_path / "broker.toml", data=tmp_path / "broker"
@@ -320,7 +343,7 @@ async def test_a_broker_of_another_cluster_is_rejected(left: Left, tmp_path: pat
         await controller.stop()
 
 
-async def test_a_node_that_has_ended_is_reported_even_where_the_others_serve(
+async def test_waiting_for_a_local_cluster_reports_a_node_that_has_exited(
     make_cluster: MakeCluster,
 ) -> None:
     nonsense = {"quorate.controlled.shutdown.grace.ms": "never"}
@@ -329,8 +352,8 @@ async def test_a_node_that_has_ended_is_reported_even_where_the_others_serve(
             pass
 
 
-async def _started(left: Left) -> str:
-    """What the controller says when it is started, has listed every acknowledged topic, and is stopped again."""
+async def _started(left: KilledNodeDirectory) -> str:
+    """Starts the controller, checks that it lists every acknowledged topic, stops it, and returns its log."""
     node = NodeProcess(left.node)
     await node.start()
     try:
@@ -342,8 +365,8 @@ async def _started(left: Left) -> str:
     return said
 
 
-async def _knows_all(left: Left) -> None:
-    """Waits until the controller says that it is the active one: then it knows all that was ever acknowledged."""
+async def _knows_all(left: KilledNodeDirectory) -> None:
+    """Waits until the controller is active: then it has applied every acknowledged write."""
     with trio.fail_after(WITHIN_S):
         while True:
             answer = await call_node(

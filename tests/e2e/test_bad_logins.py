@@ -1,6 +1,6 @@
 """A real controller and broker reject invalid logins and keep serving valid ones.
 
-What each answer says is tested in tests/metadata/network/security; docs/security.md has a table of the answers.
+What each response says is tested in tests/metadata/network/security; docs/security.md has a table of the responses.
 """
 
 import pathlib
@@ -49,7 +49,7 @@ class Caller:
             self.socket = trusting.wrap_socket(self.socket, server_hostname=host)
 
     def call(self, request: Any, version: int) -> Any:
-        """The answer; None where the node hangs up."""
+        """The response; None where the node hangs up."""
         try:
             self.socket.sendall(encode_request(request, version, 1, "stranger"))
             head = self._exactly(4)
@@ -67,7 +67,7 @@ class Caller:
         return found
 
     def log_in(self, token: bytes, mechanism: str = "PLAIN") -> ErrorCode | None:
-        """The code with which it ends; None where the node hangs up."""
+        """The login's error code; None if the node closes the connection."""
         shaken = self.call(SaslHandshakeRequest(mechanism=mechanism), 1)
         if shaken is None or shaken.error_code is not ErrorCode.none:
             return None if shaken is None else shaken.error_code
@@ -100,7 +100,7 @@ BAD: Final[dict[str, tuple[Callable[[Caller], ErrorCode | None], ErrorCode | Non
 
 @pytest.mark.parametrize("where", ["controllers", "brokers"])
 @pytest.mark.parametrize("what", BAD)
-def test_who_does_not_log_in_is_not_let_in(
+def test_a_caller_without_a_valid_login_is_disconnected(
     cluster: dict[str, Any], guard: Secured, what: str, where: str
 ) -> None:
     attempt, code = BAD[what]
@@ -113,7 +113,9 @@ def test_who_does_not_log_in_is_not_let_in(
 
 
 @pytest.mark.parametrize("where", ["controllers", "brokers"])
-def test_plaintext_to_a_tls_port_is_not_answered(cluster: dict[str, Any], guard: Secured, where: str) -> None:
+def test_plaintext_to_a_tls_port_gets_no_response(
+    cluster: dict[str, Any], guard: Secured, where: str
+) -> None:
     address = cluster[where][0]["address"]
     caller = Caller(address, None)
     with caller.socket:
@@ -122,7 +124,7 @@ def test_plaintext_to_a_tls_port_is_not_answered(cluster: dict[str, Any], guard:
 
 
 @pytest.mark.parametrize("where", ["controllers", "brokers"])
-def test_a_node_is_not_believed_under_another_name_or_by_another_authority(
+def test_a_client_rejects_a_certificate_with_another_host_name_or_ca(
     cluster: dict[str, Any], guard: Secured, where: str, tmp_path: pathlib.Path
 ) -> None:
     address = cluster[where][0]["address"]
@@ -133,7 +135,7 @@ def test_a_node_is_not_believed_under_another_name_or_by_another_authority(
     _check_that_others_are_served(address, guard)
 
 
-def test_our_command_says_what_was_wrong(
+def test_the_command_reports_a_wrong_password_without_printing_it(
     cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path
 ) -> None:
     """A wrong password is distinguished from a cluster that is not there."""

@@ -1,4 +1,4 @@
-"""Ordinary Kafka clients against brokers and against controllers: the same walk, the same outcome."""
+"""Ordinary Kafka clients get the same results from brokers and from controllers."""
 
 import json
 import os
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.e2e
 
 @pytest.mark.parametrize("where", ["bootstrap", "bootstrap_controllers"])
 @pytest.mark.parametrize("client", ["confluent", "kafka_python", "aio"])
-def test_the_walk_of_an_administrator(
+def test_each_client_library_administers_topics_with_the_same_results(
     dev: dict[str, Any], security: Secured, client: str, where: str
 ) -> None:
     topic = f"walk-{client.replace('_', '-')}-{where.replace('_', '-')}"

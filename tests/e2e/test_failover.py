@@ -1,4 +1,4 @@
-"""A writing client while leaders are killed, stopped, and told to go: what was acknowledged stays."""
+"""Acknowledged writes survive leaders that are killed, paused and shut down."""
 
 import pytest
 import trio
@@ -51,7 +51,7 @@ async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_on
         await _check_nothing_is_lost(cluster, writer)
 
 
-async def test_a_leader_that_was_paused_follows_when_it_goes_on(make_cluster: MakeCluster) -> None:
+async def test_a_paused_leader_becomes_a_follower_when_it_resumes(make_cluster: MakeCluster) -> None:
     async with make_cluster() as cluster:
         await create_topics(cluster.files)
         async with Writer.writing(cluster.files) as writer:
@@ -85,7 +85,7 @@ async def test_a_leader_hands_over_at_sigterm(make_cluster: MakeCluster) -> None
         await _check_nothing_is_lost(cluster, writer)
 
 
-async def test_followers_that_come_and_go_never_unseat_the_leader(make_cluster: MakeCluster) -> None:
+async def test_restarting_followers_never_unseats_the_leader(make_cluster: MakeCluster) -> None:
     async with make_cluster(brokers=0) as cluster:
         leader = await _leader(cluster)
         for follower in [node for node in cluster.controllers if node is not leader] * 2:

@@ -1,4 +1,4 @@
-"""Who votes, changed by commands while a client writes: a quorum grows, shrinks, moves, and replaces a lost disk."""
+"""Voter changes by command while a client writes: a quorum grows, shrinks, moves, and replaces a lost disk."""
 
 import json
 import random
@@ -32,7 +32,7 @@ async def quorum(cluster: Cluster[NodeProcess], *words: str, code: int = 0) -> d
 
 
 async def spare(cluster: Cluster[NodeProcess], ports: HeldPorts) -> int:
-    """One controller more, following."""
+    """Starts one more controller as an observer."""
     cluster.files, files = with_spare_controller(cluster.files, ports, random.Random())
     node = cluster.nodes[files.id] = NodeProcess(files)
     await node.start()
@@ -55,7 +55,7 @@ async def registered(cluster: Cluster[NodeProcess], node_id: int) -> None:
 
 
 async def forget(cluster: Cluster[NodeProcess], node_id: int) -> None:
-    """Stops a controller that votes no more, for good."""
+    """Stops a removed controller permanently."""
     node = cluster.node(node_id)
     await node.stop()
     del cluster.nodes[node.files.id]
@@ -132,7 +132,9 @@ async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_clus
 
 
 @pytest.mark.parametrize("level", ["21", "33"])
-async def test_a_controller_that_is_gone_for_good_is_forgotten(make_cluster: MakeCluster, level: str) -> None:
+async def test_unregister_controller_accepts_only_a_stopped_non_voter(
+    make_cluster: MakeCluster, level: str
+) -> None:
     async with make_cluster(controllers=1, brokers=0) as cluster:
         with HeldPorts() as ports:
             gone = str(await spare(cluster, ports))
@@ -153,7 +155,7 @@ async def test_a_controller_that_is_gone_for_good_is_forgotten(make_cluster: Mak
             assert again["controllers"][0]["error"]["code"] == "CONTROLLER_ID_NOT_REGISTERED"
 
 
-async def test_the_last_majority_is_not_removed_by_mistake(make_cluster: MakeCluster) -> None:
+async def test_remove_controller_refuses_to_leave_no_running_majority(make_cluster: MakeCluster) -> None:
     async with make_cluster(controllers=3, brokers=0) as cluster:
         dead = cluster.node(1)
         dead.kill()

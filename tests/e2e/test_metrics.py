@@ -68,7 +68,7 @@ async def scrape(address: Address) -> Scrape:
     return Scrape(body)
 
 
-async def test_a_controller_and_a_broker_are_scraped(place: Place) -> None:
+async def test_a_controller_and_a_broker_serve_their_metrics(place: Place) -> None:
     topic = CreatableTopic(name="t", num_partitions=3, replication_factor=1)
     with trio.fail_after(LONGEST_S):
         async with (
@@ -89,7 +89,7 @@ async def test_a_controller_and_a_broker_are_scraped(place: Place) -> None:
             )
 
 
-async def test_a_broker_that_cannot_join_tells_so(place: Place) -> None:
+async def test_the_metrics_of_an_unregistered_broker_show_it_starting(place: Place) -> None:
     with trio.fail_after(LONGEST_S):
         async with running(run_broker, place.broker()) as broker:
             page = await scrape(broker.metrics)
@@ -101,7 +101,7 @@ async def test_a_broker_that_cannot_join_tells_so(place: Place) -> None:
     assert page("quorate_listener_connections", listener="PLAINTEXT") == 0
 
 
-async def test_without_the_setting_nothing_is_served(place: Place) -> None:
+async def test_no_metrics_are_served_without_a_metrics_listener(place: Place) -> None:
     with trio.fail_after(LONGEST_S):
         async with trio.open_nursery() as nursery:
             stop = trio.Event()

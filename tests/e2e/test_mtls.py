@@ -1,4 +1,4 @@
-"""A cluster in which every connection shows a certificate: real clients, a stranger, and a certificate that changes."""
+"""Mutual TLS on every connection: real clients, an untrusted client, and a renewed certificate."""
 
 import json
 import os
@@ -55,7 +55,9 @@ def test_a_client_with_a_certificate_administers_the_cluster(
     assert json.loads(done.stdout)["gone"]
 
 
-def test_a_stranger_sees_nothing(cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path) -> None:
+def test_a_client_with_an_untrusted_certificate_sees_no_metadata(
+    cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path
+) -> None:
     """The certificate has an administrator's name but an untrusted issuer."""
     needs("kcat")
     strangers = Certificates(tmp_path).issue("stranger.pem", "admin@example.org", common_name="admin")
@@ -74,7 +76,7 @@ def test_a_stranger_sees_nothing(cluster: dict[str, Any], guard: Secured, tmp_pa
     assert str(cluster["brokers"][0]["id"]) not in done.stdout
 
 
-def test_new_certificates_of_running_nodes_are_believed_and_the_old_ones_gone(
+def test_running_nodes_switch_to_a_replaced_certificate(
     cluster: dict[str, Any], guard: Secured, tmp_path: pathlib.Path
 ) -> None:
     """The file that all nodes read is replaced by one of the same authority; no node is restarted."""
@@ -95,7 +97,7 @@ def test_new_certificates_of_running_nodes_are_believed_and_the_old_ones_gone(
 
 
 def served_certificate(bootstrap: str, guard: Secured) -> str:
-    """As OpenSSL's own client is shown it."""
+    """The certificate that the node presents to OpenSSL's client."""
     done = subprocess.run(
         ["openssl", "s_client", "-connect", bootstrap.partition(",")[0], "-cert", str(guard.admin_pem)],
         stdin=subprocess.DEVNULL,

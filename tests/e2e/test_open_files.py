@@ -94,7 +94,7 @@ async def test_full_controller_writes_snapshots_and_admits_a_broker(tmp_path, nu
                 await cluster.stop()
 
 
-async def test_zookeeper_answers_among_more_silent_connections_than_open_files(tmp_path):
+async def test_zookeeper_responds_with_more_idle_connections_than_open_files(tmp_path):
     log = tmp_path / "log"
     with HeldPorts() as ports, log.open("wb") as output, contextlib.ExitStack() as stack:
         port = ports.reserve(random.Random())

@@ -1,4 +1,4 @@
-"""No majority is left: a new quorum is made from what is there, from one node's log or from a backup."""
+"""After the loss of a majority, a new quorum is created from one node's log or from a backup."""
 
 import json
 import pathlib
@@ -54,7 +54,7 @@ async def settled(cluster: Cluster[NodeProcess]) -> None:
 
 
 async def topics(cluster: Cluster[NodeProcess]) -> set[str]:
-    """As each broker tells them; all must tell the same."""
+    """The topics that each broker lists; all must agree."""
     told = [
         await command("topics", "list", *reach(cluster.files, node.files.address)) for node in cluster.brokers
     ]
@@ -73,7 +73,9 @@ async def add_back(cluster: Cluster[NodeProcess], node_id: int) -> list[int]:
     return voters(await quorum(cluster, "add-controller", str(node_id)))
 
 
-async def test_two_of_three_disks_are_lost_and_the_third_lags(make_cluster: MakeCluster) -> None:
+async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_loss(
+    make_cluster: MakeCluster,
+) -> None:
     """The third voter was dead while the others went on: the brokers, which run all the time, are ahead of it."""
     async with make_cluster(controllers=3, brokers=2) as cluster:
         await create_topics(cluster.files)
@@ -129,7 +131,7 @@ async def test_two_of_three_disks_are_lost_and_the_third_lags(make_cluster: Make
 
 
 def values_on(directory: pathlib.Path) -> set[str]:
-    """What a directory has of the writer's values."""
+    """The writer's values in a directory's log."""
     return {
         record.value
         for batch in LogFiles.at(directory).batches()
@@ -138,7 +140,7 @@ def values_on(directory: pathlib.Path) -> set[str]:
     }
 
 
-async def test_an_old_voter_that_comes_back_takes_no_part(make_cluster: MakeCluster) -> None:
+async def test_an_old_voter_that_returns_after_a_recovery_is_not_a_voter(make_cluster: MakeCluster) -> None:
     async with make_cluster(controllers=3, brokers=1) as cluster:
         await caught_up(cluster)
         await kill(*(cluster.node(one) for one in (1, 2, 3)))
@@ -159,7 +161,9 @@ async def test_an_old_voter_that_comes_back_takes_no_part(make_cluster: MakeClus
 
 
 @pytest.mark.parametrize("new_id", [False, True])
-async def test_a_backup_is_restored(make_cluster: MakeCluster, tmp_path: pathlib.Path, new_id: bool) -> None:
+async def test_a_restored_backup_serves_the_saved_metadata(
+    make_cluster: MakeCluster, tmp_path: pathlib.Path, new_id: bool
+) -> None:
     async with make_cluster(controllers=1, brokers=2) as cluster:
         await create_topics(cluster.files)
         backup = tmp_path / "backup"

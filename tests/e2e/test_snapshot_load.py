@@ -1,4 +1,4 @@
-"""A broker that comes late gets the state, not the history: a snapshot, and the log behind it."""
+"""A broker that joins late fetches a snapshot, and only the log after it."""
 
 import pathlib
 import random
@@ -31,7 +31,7 @@ _BETWEEN_SNAPSHOTS: Final = {"metadata.log.max.record.bytes.between.snapshots": 
 _PATIENCE_S: Final = WITHIN_S * (10 if full() else 1)
 
 
-async def test_a_late_broker_loads_a_snapshot_and_answers_for_every_partition(
+async def test_a_late_broker_loads_a_snapshot_and_serves_every_partition(
     tmp_path: pathlib.Path, security: Secured
 ) -> None:
     wanted = security.wanted(controllers=3, brokers=1, controller_settings=_BETWEEN_SNAPSHOTS)
@@ -75,7 +75,7 @@ async def _create_all(files: ClusterFiles) -> list[str]:
 
 
 async def _snapshot_of_every_controller(files: ClusterFiles) -> Offset:
-    """Waits until each has one, and says how far the least of them goes: any may be the one that is asked."""
+    """Waits until each controller has a snapshot, and returns the lowest end offset: any of them may be the leader."""
     with trio.fail_after(_PATIENCE_S):
         while True:
             newest = [LogFiles.at(node.data).snapshots[-1].offset for node in files.controllers]
@@ -97,6 +97,6 @@ async def _partitions_told_by(node: NodeFiles, login: ClientSecurity) -> dict[st
 
 
 def _snapshot_that_was_fetched(node: NodeFiles) -> Offset:
-    """This broker takes none of its own: so little has been written since."""
+    """The broker's only snapshot is the fetched one: too little has been written for it to take its own."""
     (snapshot,) = [one for one in LogFiles.at(node.data).snapshots if one.offset > 0]
     return snapshot.offset

@@ -26,11 +26,11 @@ _PLACES: Final = (
     (re.compile(r"\b\d{20}\b"), "OFFSET"),
     (re.compile(r"\b\d+@\d+\b"), "OFFSET@EPOCH"),
 )
-"""Where in a log something stands. A test that cares says so itself."""
+"""Positions in a log. A test that depends on one asserts it separately."""
 
 
 def check_golden(name: str, text: str, replaced: Mapping[str, str] | None = None) -> None:
-    """The text is what golden/<name>.txt says."""
+    """Asserts that the text equals golden/<name>.txt."""
     for found, shown in (replaced or {}).items():
         text = text.replace(found, shown)
     text = _LOOPBACK_PORT.sub("127.0.0.1:PORT", _TIME.sub("TIME", text))
@@ -45,10 +45,10 @@ def check_golden(name: str, text: str, replaced: Mapping[str, str] | None = None
 
 
 def log_lines(said: str, event: str) -> list[str]:
-    """The lines of a node's log (console form) that tell of this event."""
+    """The lines about this event in a node's log (console format)."""
     return [line for line in said.splitlines() if event in line]
 
 
 def last_text(said: str) -> str:
-    """What follows the log (console form): the text with which the node ended."""
+    """The error text that follows the log (console format) when a node exits."""
     return "\n".join(line for line in said.splitlines() if not _TIME.match(line))

@@ -1,4 +1,4 @@
-"""The ways on which a cluster's metadata is carried. Each function gives the image that arrives."""
+"""The routes by which a cluster's metadata is copied. Each function returns the image that arrives."""
 
 import random
 import uuid

@@ -1,6 +1,6 @@
 """For each API that writes: the largest legal values, many of them, and values just beyond the limits.
 
-A scenario also runs during a migration, where much of it is refused. So it does not rely on its own requests' success;
+A scenario also runs during a migration, where much of it is rejected. So it does not rely on its own requests' success;
 `test_extremes.py` checks that each of its APIs wrote records.
 """
 

@@ -1,4 +1,4 @@
-"""Whatever a controller acknowledges arrives whole on every route, or ZooKeeper's limits refuse it beforehand."""
+"""Whatever a controller acknowledges arrives whole on every route, or ZooKeeper's limits reject it beforehand."""
 
 import pathlib
 import tempfile

@@ -37,7 +37,7 @@ def test_first_records_beyond_one_batch_become_visible_together():
     assert len(node.controller.committed_image.credentials.users()) == 100
 
 
-def test_a_batch_of_kafkas_with_more_records_than_ours_is_imported(tmp_path):
+def test_a_kafka_batch_above_the_record_limit_is_imported(tmp_path):
     settings = [
         ConfigRecord(resource_type=4, resource_name="", name=f"{number}", value="v")
         for number in range(MAX_BATCH_RECORDS)

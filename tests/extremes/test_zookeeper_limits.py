@@ -1,4 +1,4 @@
-"""What ZooKeeper cannot hold is refused by name before it is acknowledged: in dual write and in ZooKeeper mode."""
+"""What ZooKeeper cannot hold is rejected by name before it is acknowledged: in dual write and in ZooKeeper mode."""
 
 import pytest
 from hypothesis import given
@@ -65,7 +65,7 @@ def assert_refused(response, words):
 
 
 @each_refusal
-async def test_dual_write_refuses_by_name(words, autojump_clock):
+async def test_dual_write_rejects_what_zookeeper_cannot_hold_and_names_it(words, autojump_clock):
     client = Client((await copied()).quorum.node)
 
     assert_refused(client.ask(REFUSED[words]), words)
@@ -73,7 +73,7 @@ async def test_dual_write_refuses_by_name(words, autojump_clock):
 
 
 @each_refusal
-def test_a_quorum_without_zookeeper_accepts_the_same(words):
+def test_a_quorum_without_zookeeper_accepts_writes_beyond_zookeepers_limits(words):
     client = Client.of_new_cluster()
 
     client.ask(REFUSED[words])
@@ -82,7 +82,7 @@ def test_a_quorum_without_zookeeper_accepts_the_same(words):
 
 
 @pytest.mark.parametrize("words", [words for words in REFUSED if "/config" in words])
-async def test_zookeeper_mode_refuses_by_name_and_keeps_its_controller(words, autojump_clock):
+async def test_zookeeper_mode_rejects_what_zookeeper_cannot_hold_and_stays_active(words, autojump_clock):
     async with world(brokers=(1,)) as cluster:
         leader = await cluster.leader()
 
@@ -90,7 +90,7 @@ async def test_zookeeper_mode_refuses_by_name_and_keeps_its_controller(words, au
         assert leader.controller.is_active
 
 
-async def test_a_token_too_large_for_its_znode_is_refused(autojump_clock):
+async def test_a_token_too_large_for_its_znode_is_rejected(autojump_clock):
     client = Client((await copied(settings=SETTINGS)).quorum.node)
     renewers = (tokens.TokenPrincipal(principal_type="User", principal_name=LONG),) * 32
 
@@ -100,7 +100,7 @@ async def test_a_token_too_large_for_its_znode_is_refused(autojump_clock):
     assert not client.wrote
 
 
-async def test_a_topic_that_outgrows_its_znode_is_refused(autojump_clock):
+async def test_a_topic_that_outgrows_its_znode_is_rejected(autojump_clock):
     made = await copied()
     ids = tuple(range(2**31 - 100, 2**31))
     made.quorum.register(*ids, migrating=False)

@@ -23,7 +23,7 @@ class Campaign:
         self.inputs = 0
         self.accepted = 0
         self.valid: dict[tuple[int, int], bytes] = {}
-        """The newest accepted input of each parser and length. Most of libFuzzer's corpus is refused early."""
+        """The newest accepted input of each parser and length. Most of libFuzzer's corpus is rejected early."""
         self.faults: dict[str, tuple[Finding, str]] = {}
         """Title -> the finding and its traceback."""
         self._name = name

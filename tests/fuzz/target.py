@@ -60,7 +60,7 @@ def load(name: str) -> Target:
 
 
 def outcome(read: Callable[[], object], *errors: type[Exception]) -> object:
-    """The result, or the class of the error: what a fast path and its general twin must agree on."""
+    """The result, or the class of the error. A fast path and the general codec must agree on it."""
     try:
         return read()
     except errors as error:

@@ -21,7 +21,7 @@ def campaign_after(directory: Path, *inputs: bytes, max_cpu_s: float = 60) -> Ca
     return campaign
 
 
-def test_a_foreign_error_is_kept_with_its_shortest_input(tmp_path: Path) -> None:
+def test_an_unexpected_exception_is_kept_with_its_shortest_input(tmp_path: Path) -> None:
     campaign = campaign_after(tmp_path, b"12", b"xy", b"1  ", b"1", b"1 ")
 
     assert (campaign.inputs, campaign.accepted) == (5, 1)

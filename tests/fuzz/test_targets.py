@@ -19,7 +19,9 @@ def test_every_parser_accepts_its_seeds(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("finding", findings.read(), ids=lambda finding: finding.title)
-def test_a_kept_input_raises_no_foreign_error(finding: findings.Finding, tmp_path: Path) -> None:
+def test_an_input_that_once_broke_a_parser_raises_no_unexpected_exception(
+    finding: findings.Finding, tmp_path: Path
+) -> None:
     load(finding.target).parser(finding.parser).accepts(finding.data, tmp_path)
 
 

@@ -1,6 +1,6 @@
-"""`python -m tests.kafka_says [RELEASE ...]`: what Kafka's archives say and our tables do not, beyond differences.toml.
+"""`python -m tests.kafka_says [RELEASE ...]`: where Quorate's tables differ from Kafka's, beyond differences.toml.
 
-Ends with 1 if there is any, or an entry of that file that no release needs any more.
+The exit code is 1 if there is such a difference, or an unused entry in that file.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""What Kafka's archives say beside what our tables say, and which differences are known (differences.toml)."""
+"""Compares Quorate's tables with Kafka's archives, and sorts out the known differences (differences.toml)."""
 
 import json
 import pathlib
@@ -26,7 +26,7 @@ class Compared:
     """Entries without any difference left; only known once all releases were compared."""
 
     def wrong(self) -> list[str]:
-        """What is to be done: a line each."""
+        """One line for each new difference and each unused entry."""
         needless = [
             f"differences.toml  nothing differs so any more: {entry.facts}" for entry in self.needless
         ]
@@ -77,7 +77,7 @@ def kafka_says(release: str) -> dict[str, str]:
 
 
 def differences(release: str, ours: Mapping[str, str], kafka: Mapping[str, str]) -> tuple[Difference, ...]:
-    """All of them, known or not, by fact."""
+    """All differences, known or not, sorted by fact."""
     return tuple(
         Difference(release, fact, ours.get(fact, ABSENT), kafka.get(fact, ABSENT))
         for fact in sorted({*ours, *kafka})

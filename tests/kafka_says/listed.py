@@ -19,7 +19,7 @@ _LIST: Final = pathlib.Path(__file__).with_name("differences.toml")
 
 @attrs.frozen
 class Difference:
-    """One fact of which a release says something else than we do."""
+    """One fact on which a Kafka release and Quorate differ."""
 
     release: str
     fact: str
@@ -53,7 +53,7 @@ class Known:
 
 
 def known_differences() -> tuple[Known, ...]:
-    """The list."""
+    """The entries of differences.toml."""
     rows = tomllib.loads(_LIST.read_text())["difference"]
     return tuple(Known(**row) for row in rows)
 

@@ -1,4 +1,4 @@
-"""Our tables beside what Kafka's archives say: once with every release, and that a new difference would be seen."""
+"""Quorate's tables agree with each Kafka release, and a new difference would be detected."""
 
 from tests import ROOT
 from tests.e2e.conftest import full, needs
@@ -8,21 +8,21 @@ from tests.kafka_says.ours import facts
 
 if full():  # it reads the archives of three releases
 
-    def test_only_what_is_listed_differs_from_kafka() -> None:
+    def test_quorates_tables_differ_from_kafkas_only_as_listed() -> None:
         needs("java")
         needs("mvn")
 
         assert compare().wrong() == []
 
 
-def test_the_page_of_differences_has_the_list() -> None:
+def test_the_differences_page_lists_the_known_feature_differences() -> None:
     page = ROOT / "docs" / "differences.md"
 
     assert for_readers("feature") in page.read_text()
 
 
-def test_every_changed_fact_is_new() -> None:
-    """The list explains differences of today; the same fact with another value is another difference."""
+def test_a_changed_fact_is_reported_as_a_new_difference() -> None:
+    """A known difference covers only its listed values; another value is a new difference."""
     ours = facts()
     of_each_kind = (
         "error 3",
@@ -37,7 +37,7 @@ def test_every_changed_fact_is_new() -> None:
     assert sort_out(found, known_differences(), newest=kafka).new == list(found)
 
 
-def test_what_kafka_has_changed_since_is_known_only_where_we_have_followed() -> None:
+def test_a_difference_from_an_old_release_is_known_only_if_we_match_the_newest() -> None:
     rule = Known(facts="config .*", as_newest=True, releases=["3.9.2"], why="changed since")
     found = differences("3.9.2", {"config a": "2", "config b": "2"}, {"config a": "1", "config b": "1"})
     sorted_out = sort_out(found, [rule], newest={"config a": "2", "config b": "3"})
@@ -45,7 +45,7 @@ def test_what_kafka_has_changed_since_is_known_only_where_we_have_followed() -> 
     assert [one.fact for one in sorted_out.new] == ["config b"]
 
 
-def test_an_entry_that_nothing_needs_is_reported() -> None:
+def test_an_unused_known_difference_is_reported() -> None:
     entry = Known(facts="error 1", ours=ABSENT, why="no more")
 
     assert sort_out([], [entry], newest={}).wrong() == [

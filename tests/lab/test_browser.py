@@ -69,7 +69,7 @@ def test_the_first_page_plays_an_election_by_itself(lab, page):
 
 
 @pytest.mark.parametrize("lesson", lessons()[:-1], ids=lambda lesson: lesson.name)
-def test_every_lesson_plays_through_on_a_telephone(lab, page, lesson):
+def test_every_lesson_plays_through_on_a_phone_screen(lab, page, lesson):
     page.add_init_script(FAST_FRAMES)
     page.set_viewport_size({"width": 380, "height": 800})
     page.goto(lab.entry_url(lesson.name))
@@ -98,7 +98,7 @@ def test_a_written_value_stays_text_and_is_committed(cluster):
     assert cluster.locator("img").count() == 0
 
 
-def test_by_keyboard_a_click_in_the_past_drops_what_followed(cluster):
+def test_a_keyboard_action_in_the_past_drops_later_actions(cluster):
     node(cluster, "n1").press("Enter")
     cluster.press("#action-crash", "Enter")
     expect(node(cluster, "n1")).to_contain_text("down")
@@ -109,7 +109,7 @@ def test_by_keyboard_a_click_in_the_past_drops_what_followed(cluster):
     assert clicks(cluster) == [("pause", "n1")]
 
 
-def test_a_drawn_cut_is_shared_with_a_window_that_then_goes_its_own_way(lab, cluster):
+def test_a_shared_link_reproduces_a_drawn_cut_in_an_independent_window(lab, cluster):
     box = cluster.locator("#stage").bounding_box()
     cluster.mouse.move(box["x"] + 5, box["y"] + box["height"] * 0.62)
     cluster.mouse.down()

@@ -25,11 +25,11 @@ def scenario(tmp_path):
     return path
 
 
-def test_the_manual_lists_the_menu():
+def test_the_manual_lists_every_lesson():
     assert [lesson.name for lesson in lessons() if f"| `{lesson.name}` |" not in MANUAL] == []
 
 
-def test_the_menu_does_not_wait_for_the_import_of_the_controller():
+def test_the_menu_loads_without_importing_the_controller():
     program = "import sys, quorate.lab.lessons.menu as menu; menu.lessons(); print(*sys.modules)"
 
     assert (
@@ -64,7 +64,7 @@ def test_an_export_overwrites_no_other_page(scenario, tmp_path):
         ("", "neither a function"),
         ("def scenario(run)\n", "SyntaxError.*line 1"),
         ("def scenario(run):\n    run.click('crash', 'n9')", "line 2\n.*no node 'n9'"),
-        ("def scenario(run):\n    run.until(lambda: False, 50)", "line 2\n.*did not happen"),
+        ("def scenario(run):\n    run.until(lambda: False, 50)", "line 2\n.*did not hold"),
         ("OPTIONS = {'voters': 50}\ndef scenario(run): pass", "from 1 to 7, not 50"),
     ],
 )

@@ -1,4 +1,4 @@
-"""What the lessons on the real Raft core claim, checked on their runs; and a planted bug in each shows."""
+"""The statements of the lessons on the real Raft core hold in their runs, and planted bugs show on the page."""
 
 from unittest.mock import patch
 
@@ -53,7 +53,7 @@ def test_a_pre_vote_raises_no_epoch_and_a_majority_elects(seed):
     assert len(next(moments).in_role("follower")) == 4
 
 
-def test_a_write_is_answered_after_a_majority_has_it(seed):
+def test_a_write_is_acknowledged_after_a_majority_has_it(seed):
     seen = [(len(model.holders("A")) >= 3, model.acknowledged) for model in at_captions(raft.LESSON, 2, seed)]
 
     assert seen == [(False, []), (True, []), (True, ["A"]), (True, ["A"])]
@@ -108,7 +108,7 @@ def test_without_a_majority_an_acknowledged_write_is_lost(seed):
     assert (sorted(model.acknowledged), model.lost) == (["A", "X", "Y"], ["Y"])
 
 
-def test_an_answer_waits_for_two_disks_and_survives_a_power_failure(seed):
+def test_an_acknowledgement_waits_for_two_disks_and_survives_a_power_failure(seed):
     moments = at_captions(kraft_way.LESSON, 1, seed)
     model = next(moments)
     assert sorted(node.log[-1].state for node in model.scene().nodes) == ["disk", "memory", "memory"]
@@ -135,7 +135,7 @@ def test_a_local_read_may_be_old_and_a_confirmed_one_is_not(seed):
     assert confirmed == ["old (out of date)", "rejected: not the leader", "new"]
 
 
-def test_a_single_voter_answers_alone():
+def test_a_single_voter_serves_writes_and_confirmed_reads_alone():
     run = Run(Raft(1, {"voters": 1}))
     raft.prepare(run, "A")
     run.click("confirmed-read", "n1")
@@ -143,12 +143,12 @@ def test_a_single_voter_answers_alone():
     assert [one.response for one in run.model.requests] == ["acknowledged", "A"]
 
 
-def test_a_leader_that_counts_old_entries_breaks_a_law_on_the_page():
+def test_a_leader_that_counts_old_entries_shows_a_violation_on_the_page():
     with planted_bugs.old_epoch_committed_by_counting():
         assert replay([raft.LESSON], State("raft", 6))["violation"]
 
 
-def test_two_of_five_as_a_majority_break_a_law_on_the_page():
+def test_two_of_five_as_a_majority_shows_a_violation_on_the_page():
     with patch.object(VoterSet, "majority", 2):
         assert replay([split_brain.LESSON], State("split-brain", 2, seed=5000))["violation"]
 

@@ -22,7 +22,7 @@ each_lesson = pytest.mark.parametrize("lesson", MENU, ids=lambda lesson: lesson.
 
 
 @each_lesson
-def test_a_replay_is_the_run_of_the_script(lesson):
+def test_a_replay_matches_the_run_of_its_script(lesson):
     assert lesson.name == "cluster" or (3 <= len(lesson.steps) <= 6 and lesson.answer and lesson.challenge)
     for step in lesson.steps:
         alone = attrs.evolve(lesson, steps=(attrs.evolve(step, tables=None),))
@@ -63,7 +63,7 @@ def test_a_click_keeps_the_past_and_ends_the_script():
     assert ("X", "committed") in [(entry["text"], entry["state"]) for entry in changed["entries"]]
 
 
-def test_a_run_has_an_end():
+def test_a_run_cannot_continue_beyond_its_time_limit():
     run = replay(MENU, State("cluster", options={"voters": 1}, at_ms=MAX_RUN_MS - 1))
 
     assert (run["end_ms"], run["can_continue"]) == (MAX_RUN_MS, False)
@@ -76,7 +76,7 @@ def test_a_state_text_survives_being_pasted(form):
     assert from_text(form.format(STATE.text()[:20], STATE.text()[20:])) == STATE
 
 
-def test_a_shortened_or_inflated_text_is_refused():
+def test_a_truncated_or_oversized_state_text_is_rejected():
     text = STATE.text()
     inflated = base64.urlsafe_b64encode(zlib.compress(b"[1]" + b" " * 1_000_000)).decode()
     for damaged in ["", "raft.é", f"raft.{inflated}", *(text[:end] for end in range(9, len(text)))]:
@@ -84,7 +84,7 @@ def test_a_shortened_or_inflated_text_is_refused():
             from_text(damaged)
 
 
-def test_a_state_of_another_version_says_so():
+def test_a_state_of_another_version_gets_a_notice():
     assert (
         "the run may differ" in replay(MENU, from_text(attrs.evolve(STATE, version="0.0.1").text()))["notice"]
     )
@@ -112,6 +112,6 @@ def test_a_state_of_another_version_says_so():
         ({"clicks": [[50, "write", ["n1"], "\ud800"]]}, "printable"),
     ],
 )
-def test_a_bad_state_is_refused_in_words(change, words):
+def test_an_invalid_state_is_rejected_with_a_reason(change, words):
     with pytest.raises(LabError, match=words):
         replay(MENU, from_document({"lesson": "cluster"} | change))

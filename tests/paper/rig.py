@@ -1,4 +1,4 @@
-"""One core on a rig: messages in, effects out, nothing else. Replica 1 of three; 4 and 5 are observers."""
+"""One Raft core under test: messages in, effects out. It is replica 1 of three voters; 4 and 5 are observers."""
 
 import random
 import uuid
@@ -39,7 +39,7 @@ from quorate.metadata.records.batch import RecordBatch
 _RNG = random.Random(7)
 KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4, 5)}
 LOG = OffsetAndEpoch(Offset(10), Epoch(3))
-"""Where the log of the replica on the rig ends, unless a test says otherwise."""
+"""The default log end of the replica under test."""
 
 Kind = TypeVar("Kind")
 
@@ -49,7 +49,7 @@ def endpoint(node: int) -> Endpoint:
 
 
 class CoreRig:
-    """The replica, its time, and what it did last."""
+    """A core, its clock, and its last effects."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class CoreRig:
         return self.step(RequestReceived(Token(self._tokens), request, "c"))
 
     def until_timeout(self) -> Effects:
-        """Lets time pass to its own next deadline."""
+        """Advances the clock to the core's next deadline."""
         deadline = self.core.next_deadline()
         assert deadline is not None
         return self.step(TimePassed(), max(0, deadline - self.now_ms))
@@ -138,7 +138,7 @@ class CoreRig:
         ]
 
     def answered(self, kind: type[Kind]) -> Kind:
-        """The last answer, of this kind."""
+        """The last response, of this kind."""
         found = [one.response for one in self.last.send if isinstance(one, SendResponse)]
         assert isinstance(found[-1], kind), found
         return found[-1]
@@ -161,23 +161,23 @@ class CoreRig:
         )
 
     def answer_votes(self, *granting: int) -> None:
-        """Answers every Vote under way: yes from these nodes, no from the others."""
+        """Responds to every outstanding Vote: granted by these nodes, rejected by the others."""
         for asked in self.sent(VoteRequest):
             self.answer_vote(asked, granted=asked[0].peer.id in granting)
 
     def win_votes(self, *nodes: int) -> None:
-        """These say yes, in this order, to the Votes under way; the last effects are what the last yes caused."""
+        """These nodes grant the outstanding Votes, in this order. `last` has the effects of the last response."""
         asked = {one.peer.id: (one, request) for one, request in self.sent(VoteRequest)}
         for node in nodes:
             self.answer_vote(asked[NodeId(node)], granted=True)
 
     def answer_vote(self, asked: tuple[SendRequest, VoteRequest], *, granted: bool) -> None:
-        """Answers one Vote that is under way."""
+        """Responds to one outstanding Vote."""
         answer = VoteResponse(leader=LeaderAndEpoch(asked[1].epoch), granted=granted)
         self.step(ResponseReceived(asked[0].correlation, answer))
 
     def find(self, replica: ReplicaKey, where: Endpoint, incarnation_id: uuid.UUID | None = None) -> None:
-        """Answers the question who is there, asked at an address."""
+        """Responds to the probe of an address with a replica's identity."""
         asked = next(one for one, _ in self.sent(VersionsRequest) if one.peer.endpoint == where)
         answer = VersionsResponse(kraft_versions=(0, 1), replica=replica, incarnation_id=incarnation_id)
         self.step(ResponseReceived(asked.correlation, answer))
@@ -222,7 +222,7 @@ class CoreRig:
         return self.step(LogFlushed(log.end.offset, log.generation))
 
     def fetch(self, node: int, offset: int | None = None, last_epoch: int | None = None) -> Effects:
-        """A Fetch of a replica whose log ends there; None: where ours does."""
+        """A Fetch of a replica whose log ends there; None: at this replica's log end."""
         end = self.core.log.end
         return self.receive(
             FetchRequest(

@@ -1,6 +1,6 @@
 """Figure 2 of the Raft paper, row by row, where `test_raft` has no test of the sentence yet.
 
-Terms are epochs here, AppendEntries is pulled: a follower's Fetch is the call, and its answer carries the entries.
+Terms are epochs here, AppendEntries is pulled: a follower's Fetch is the call, and its response carries the entries.
 """
 
 import attrs
@@ -37,7 +37,7 @@ FIVE = (1, 2, 3, 4, 5)
 
 
 def answer_later(rig: CoreRig, later_ms: int, **fields: object) -> None:
-    """The leader's answer to the Fetch under way, after a while."""
+    """The leader's response to the Fetch under way, after a while."""
     asked = rig.last
     rig.step(TimePassed(), later_ms)
     rig.last = asked
@@ -45,7 +45,7 @@ def answer_later(rig: CoreRig, later_ms: int, **fields: object) -> None:
 
 
 def deadline(rig: CoreRig) -> int:
-    """When it would ask for votes."""
+    """The time at which the replica would start an election."""
     role = rig.core.role
     if isinstance(role, Follower):
         return role.fetch_deadline_ms
@@ -64,7 +64,7 @@ def test_a_first_boot_begins_at_term_zero_without_a_vote() -> None:
     assert rig.core.high_watermark is None
 
 
-def test_a_term_behind_the_log_is_no_state_to_start_from() -> None:
+def test_a_replica_refuses_to_start_with_a_term_behind_its_log() -> None:
     """Figure 2, State: the term "increases monotonically", and was written before any entry of it."""
     rig = CoreRig()
     rig.core.election = ElectionState(Epoch(LOG.epoch - 1))
@@ -93,7 +93,7 @@ def test_after_a_restart_nothing_counts_as_committed() -> None:
     assert CoreRig().core.high_watermark is None
 
 
-def test_a_snapshot_is_proof_of_what_was_committed() -> None:
+def test_after_a_restart_the_newest_snapshot_counts_as_committed() -> None:
     """Section 7: snapshots cover committed entries only, so a restart knows that much."""
     snapshot = OffsetAndEpoch(Offset(6), Epoch(3))
     rig = CoreRig(snapshots=(snapshot,))
@@ -101,7 +101,7 @@ def test_a_snapshot_is_proof_of_what_was_committed() -> None:
     assert rig.last.committed == 6
 
 
-def test_what_a_follower_acknowledged_is_not_taken_back() -> None:
+def test_a_reordered_fetch_does_not_lower_a_followers_match_index() -> None:
     """Figure 2, volatile state on leaders: matchIndex "increases monotonically": calls may be reordered."""
     rig = CoreRig()
     rig.become_leader()
@@ -111,7 +111,7 @@ def test_what_a_follower_acknowledged_is_not_taken_back() -> None:
     assert rig.core.high_watermark == rig.core.log.end.offset
 
 
-def test_a_new_leader_knows_of_nobodys_log() -> None:
+def test_a_new_leader_starts_without_follower_progress() -> None:
     """Figure 2, volatile state on leaders: "Reinitialized after election"."""
     rig = CoreRig()
     rig.become_leader()
@@ -126,7 +126,7 @@ def test_a_new_leader_knows_of_nobodys_log() -> None:
 # ---- AppendEntries, receiver
 
 
-def test_an_answer_of_a_smaller_term_appends_nothing() -> None:
+def test_a_response_of_a_smaller_term_appends_nothing() -> None:
     """Figure 2, AppendEntries 1: "Reply false if term < currentTerm"."""
     rig = following(epoch=4)
     before = deadline(rig)
@@ -150,7 +150,7 @@ def test_an_answer_of_a_smaller_term_appends_nothing() -> None:
         (12, 3, (10, 3)),  # more of the epoch than the leader ever had
     ],
 )
-def test_the_entry_before_must_be_of_the_same_term(
+def test_a_fetch_diverges_unless_the_previous_entry_has_the_same_term(
     offset: int, last_epoch: int, expected: tuple[int, int] | None
 ) -> None:
     """Figure 2, AppendEntries 2: "false if log doesn't contain an entry at prevLogIndex whose term matches"."""
@@ -183,7 +183,7 @@ def test_new_entries_go_to_the_end_of_the_log() -> None:
     assert rig.core.log.end == OffsetAndEpoch(Offset(12), Epoch(4))
 
 
-def test_an_answer_that_comes_twice_appends_once() -> None:
+def test_a_duplicated_response_appends_once() -> None:
     """Figure 2, AppendEntries 4 with 5.5: what is in the log already is not appended again."""
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
@@ -218,7 +218,7 @@ def test_the_commit_index_of_a_follower_never_goes_back() -> None:
 
 
 def higher(epoch: int) -> list[Request]:
-    """What candidates and leaders of an epoch ask replica 1."""
+    """The requests that candidates and leaders of an epoch send to replica 1."""
     return [
         CoreRig().vote_request(3, epoch=epoch),
         BeginQuorumEpochRequest(
@@ -230,7 +230,7 @@ def higher(epoch: int) -> list[Request]:
 
 @pytest.mark.parametrize("index", range(3))
 @pytest.mark.parametrize("begins_as", ["candidate", "leader"])
-def test_a_higher_term_in_a_request_is_joined(index: int, begins_as: str) -> None:
+def test_a_higher_term_in_a_request_is_adopted(index: int, begins_as: str) -> None:
     """Figure 2, all servers: "If RPC request ... contains term T > currentTerm: set currentTerm = T"."""
     rig = CoreRig()
     if begins_as == "leader":
@@ -244,8 +244,8 @@ def test_a_higher_term_in_a_request_is_joined(index: int, begins_as: str) -> Non
     assert rig.role in ("unattached", "follower")
 
 
-def test_a_higher_term_in_a_fetch_is_not_joined() -> None:
-    """KIP-595 differs: UNKNOWN_LEADER_EPOCH. Who fetches proves no election; its leader will announce itself."""
+def test_a_higher_term_in_a_fetch_is_not_adopted() -> None:
+    """KIP-595 differs: UNKNOWN_LEADER_EPOCH. A Fetch proves no election; the new leader will announce itself."""
     rig = CoreRig()
     rig.become_leader()
     rig.receive(
@@ -263,7 +263,7 @@ def test_a_higher_term_in_a_fetch_is_not_joined() -> None:
 
 
 @pytest.mark.parametrize("led", [False, True])
-def test_a_higher_term_in_an_answer_to_a_vote_is_joined(led: bool) -> None:
+def test_a_higher_term_in_a_vote_response_is_adopted(led: bool) -> None:
     """Figure 2, all servers: "If RPC ... response contains term T > currentTerm"."""
     rig = CoreRig()
     rig.become_candidate()
@@ -273,7 +273,7 @@ def test_a_higher_term_in_an_answer_to_a_vote_is_joined(led: bool) -> None:
     assert (rig.role, rig.epoch) == ("follower" if led else "unattached", 9)
 
 
-def test_a_higher_term_in_an_answer_to_an_announcement_is_joined() -> None:
+def test_a_higher_term_in_a_begin_quorum_epoch_response_is_adopted() -> None:
     rig = CoreRig()
     rig.become_leader()
     one, _ = rig.sent(BeginQuorumEpochRequest)[0]
@@ -298,7 +298,7 @@ def test_a_follower_that_hears_nothing_asks_for_votes() -> None:
     assert rig.role == "prospective"
 
 
-def test_a_follower_that_hears_its_leader_waits_on() -> None:
+def test_a_response_from_the_leader_resets_the_fetch_timeout() -> None:
     """5.2: "A server remains in follower state as long as it receives valid RPCs from a leader"."""
     rig = following()
     for _ in range(4):
@@ -307,23 +307,23 @@ def test_a_follower_that_hears_its_leader_waits_on() -> None:
     assert deadline(rig) == rig.now_ms + rig.core.config.fetch_timeout_ms
 
 
-def test_an_error_is_no_sign_of_a_leader() -> None:
-    """Figure 2, followers: only a leader's call puts off the election, not any answer."""
+def test_an_error_response_does_not_reset_the_fetch_timeout() -> None:
+    """Figure 2, followers: only a leader's call puts off the election, not any response."""
     rig = following()
     before = deadline(rig)
     answer_later(rig, 100, error=ErrorCode.not_leader_or_follower)
     assert deadline(rig) == before
 
 
-def test_who_grants_a_vote_waits_an_election_timeout() -> None:
+def test_granting_a_vote_resets_the_election_timeout() -> None:
     """Figure 2, followers: "or granting vote to candidate"."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=4))
     assert deadline(rig) >= rig.now_ms + rig.core.config.election_timeout_ms
 
 
-def test_who_refuses_a_vote_of_a_higher_term_keeps_what_is_left_of_its_time() -> None:
-    """Figure 2, followers: only granting resets the timer: bumped epochs must not keep the best log from standing."""
+def test_rejecting_a_vote_of_a_higher_term_does_not_reset_the_election_timeout() -> None:
+    """Figure 2, followers: only granting resets the timer, so higher epochs cannot hold back the best log."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=4, last=OffsetAndEpoch(Offset(1), Epoch(1))))
     assert not rig.answered(VoteResponse).granted
@@ -350,7 +350,7 @@ def test_a_candidate_draws_a_new_timeout() -> None:
     assert len(drawn) > 4
 
 
-def test_a_candidate_whose_time_is_over_tries_again_in_a_higher_term() -> None:
+def test_a_candidate_that_times_out_tries_again_in_a_higher_term() -> None:
     """Figure 2, candidates: "If election timeout elapses: start new election" (by way of pre-votes, KIP-996)."""
     rig = CoreRig()
     rig.become_candidate()
@@ -372,8 +372,8 @@ def test_votes_of_an_earlier_term_are_not_counted() -> None:
     assert rig.role == "candidate"
 
 
-def test_one_voter_is_counted_once() -> None:
-    """5.2: a majority "of the servers": the same one saying yes twice is no majority."""
+def test_a_repeated_vote_is_counted_once() -> None:
+    """5.2: a majority "of the servers": two grants from one server count once."""
     rig = CoreRig(voters=FIVE)
     while rig.role != "prospective":
         rig.until_timeout()
@@ -406,7 +406,7 @@ def test_a_fetch_that_got_lost_is_sent_again() -> None:
 
 
 def test_at_most_one_fetch_is_under_way() -> None:
-    """5.3: two answers to one question could append an entry twice."""
+    """5.3: two responses to the same Fetch could append an entry twice."""
     rig = following()
     rig.step(TimePassed(), 100)
     assert not rig.sent(FetchRequest)
@@ -415,7 +415,7 @@ def test_at_most_one_fetch_is_under_way() -> None:
 # ---- Rules for Servers: leaders
 
 
-def test_what_a_client_writes_goes_to_the_end_of_the_log() -> None:
+def test_a_proposal_is_appended_at_the_end_of_the_log() -> None:
     """Figure 2, leaders: "If command received from client: append entry to local log"."""
     rig = CoreRig()
     rig.become_leader()
@@ -425,7 +425,7 @@ def test_what_a_client_writes_goes_to_the_end_of_the_log() -> None:
     assert rig.core.log.end.offset == end + 3
 
 
-def test_a_follower_gets_what_follows_its_log() -> None:
+def test_a_fetch_returns_the_entries_after_the_followers_log_end() -> None:
     """Figure 2, leaders: "If last log index ≥ nextIndex ...: send log entries starting at nextIndex"."""
     rig = CoreRig()
     rig.become_leader()
@@ -434,7 +434,7 @@ def test_a_follower_gets_what_follows_its_log() -> None:
     assert rig.answered(FetchResponse).read == LogRead(Offset(4), end, 1_000_000)
 
 
-def test_a_follower_that_waits_gets_what_is_appended_at_once() -> None:
+def test_a_parked_fetch_gets_new_entries_at_once() -> None:
     rig = CoreRig()
     rig.become_leader()
     end = rig.core.log.end.offset
@@ -444,7 +444,7 @@ def test_a_follower_that_waits_gets_what_is_appended_at_once() -> None:
     assert rig.answered(FetchResponse).read == LogRead(end, Offset(end + 1), 1_000_000)
 
 
-def test_the_leader_tells_its_commit_index() -> None:
+def test_a_fetch_response_carries_the_commit_index() -> None:
     """5.3: "it includes that index in future AppendEntries RPCs ... so that the other servers eventually find out"."""
     rig = CoreRig()
     rig.become_leader()
@@ -471,7 +471,9 @@ def test_a_replica_fetches_again_after_a_truncation() -> None:
         ((0, 0), (0, 0)),  # nothing in common
     ],
 )
-def test_how_far_it_cuts(given: tuple[int, int], expected: tuple[int, int]) -> None:
+def test_a_follower_truncates_to_the_last_entry_where_the_logs_agree(
+    given: tuple[int, int], expected: tuple[int, int]
+) -> None:
     """5.3: "the leader must find the latest log entry where the two logs agree" (KIP-595, DivergingEpoch)."""
     starts = (
         EpochStart(Epoch(1), Offset(0)),
@@ -486,8 +488,8 @@ def test_how_far_it_cuts(given: tuple[int, int], expected: tuple[int, int]) -> N
     assert rig.core.log.end == OffsetAndEpoch(Offset(expected[0]), Epoch(expected[1]))
 
 
-def test_an_epoch_that_it_never_heard_of_takes_it_back_to_the_one_before() -> None:
-    """KIP-595, DivergingEpoch: with no record of that epoch, all behind the end of its own last smaller one goes."""
+def test_an_unknown_diverging_epoch_truncates_to_the_end_of_the_previous_one() -> None:
+    """KIP-595, DivergingEpoch: a replica without that epoch truncates to the end of its last smaller one."""
     starts = (EpochStart(Epoch(1), Offset(0)), EpochStart(Epoch(3), Offset(6)))
     rig = CoreRig(epochs=starts)
     rig.receive(
@@ -541,8 +543,8 @@ def test_a_leader_deletes_nothing_whatever_followers_have() -> None:
         assert rig.core.log.end == before
 
 
-def test_what_an_elected_leader_lacks_is_not_on_the_voters_disk() -> None:
-    """Figure 3, Leader Completeness: each yes is a log that the candidate's is at least as up to date as."""
+def test_a_candidate_that_lacks_a_voters_entries_does_not_get_its_vote() -> None:
+    """Figure 3, Leader Completeness: a vote means that the candidate's log is at least as up to date."""
     rig = CoreRig()
     for offset, epoch in ((9, 3), (50, 2)):
         last = OffsetAndEpoch(Offset(offset), Epoch(epoch))

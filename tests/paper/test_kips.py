@@ -32,7 +32,7 @@ from tests.paper.test_raft import answer_fetch, following
 # ---- KIP-595
 
 
-def test_only_the_leader_answers_fetch_and_others_name_it() -> None:
+def test_a_follower_rejects_fetch_and_names_the_leader() -> None:
     """KIP-595, Fetch: NOT_LEADER_OR_FOLLOWER with the leader's id and epoch."""
     rig = following(leader=2, epoch=4)
     rig.fetch(3)
@@ -41,7 +41,7 @@ def test_only_the_leader_answers_fetch_and_others_name_it() -> None:
     assert answer.leader == LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
 
 
-def test_epochs_of_a_fetch_are_fenced_both_ways() -> None:
+def test_a_fetch_with_an_older_or_newer_epoch_is_rejected() -> None:
     rig = CoreRig()
     rig.become_leader()
     request = FetchRequest(
@@ -58,7 +58,7 @@ def test_epochs_of_a_fetch_are_fenced_both_ways() -> None:
     assert rig.answered(FetchResponse).error is ErrorCode.unknown_leader_epoch
 
 
-def test_another_cluster_is_refused() -> None:
+def test_a_request_of_another_cluster_is_rejected() -> None:
     """KIP-595: INCONSISTENT_CLUSTER_ID."""
     rig = CoreRig()
     rig.step(RequestReceived(Token(99), rig.vote_request(2, epoch=9), "another"))
@@ -66,7 +66,7 @@ def test_another_cluster_is_refused() -> None:
     assert type(rig.last.send[0]).__name__ == "RejectClusterId"
 
 
-def test_the_leader_announces_itself_again_and_again() -> None:
+def test_the_leader_repeats_begin_quorum_epoch() -> None:
     """KIP-595, BeginQuorumEpoch; periodic since KIP-853, so that a voter that restarts finds its leader."""
     rig = CoreRig()
     rig.become_leader()
@@ -86,14 +86,14 @@ def test_a_resigning_leader_prefers_the_longest_logs() -> None:
     assert [key.id for key in preferred] == [3, 2]
 
 
-def test_the_first_successor_stands_at_once() -> None:
+def test_the_first_successor_becomes_a_candidate_at_once() -> None:
     rig = following()
     rig.receive(EndQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), preferred=(KEYS[1], KEYS[3])))
     assert rig.role == "candidate"
     assert rig.epoch == 5
 
 
-def test_a_later_successor_waits() -> None:
+def test_a_later_successor_waits_before_its_election() -> None:
     rig = following()
     rig.receive(EndQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), preferred=(KEYS[3], KEYS[1])))
     assert rig.role == "follower"
@@ -110,7 +110,7 @@ def test_a_leader_without_a_majority_resigns() -> None:
     assert rig.role == "resigned"
 
 
-def test_a_fetch_of_one_follower_is_majority_enough_for_three() -> None:
+def test_one_fetching_follower_keeps_a_leader_of_three_in_office() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.step(TimePassed(), 2_000)
@@ -119,7 +119,7 @@ def test_a_fetch_of_one_follower_is_majority_enough_for_three() -> None:
     assert rig.role == "leader"
 
 
-def test_an_observer_is_not_counted() -> None:
+def test_an_observers_fetch_does_not_move_the_high_watermark() -> None:
     """KIP-595: observers "do not participate in leader election" nor in the high watermark."""
     rig = CoreRig()
     rig.become_leader()
@@ -141,7 +141,7 @@ def test_an_observer_gets_committed_records_only() -> None:
     assert read.end == committed
 
 
-def test_a_higher_epoch_in_an_answer_drops_its_payload() -> None:
+def test_a_fetch_response_with_a_higher_epoch_is_not_applied() -> None:
     """KIP-595: the replica first joins the epoch, then fetches again."""
     rig = following(leader=2, epoch=4)
     one, _ = rig.sent(FetchRequest)[0]
@@ -156,8 +156,8 @@ def test_a_higher_epoch_in_an_answer_drops_its_payload() -> None:
 
 
 @pytest.mark.parametrize(("offset", "epoch"), [(9, 4), (11, 4), (10, 2), (10, 5)])
-def test_batches_that_do_not_continue_the_log_are_not_taken(offset: int, epoch: int) -> None:
-    """Whose fault they are, the follower lives, asks again, and will look for another leader if it goes on."""
+def test_batches_that_do_not_continue_the_log_are_not_appended(offset: int, epoch: int) -> None:
+    """The follower survives and fetches again. If the fault persists, it looks for another leader."""
     rig = following(leader=2, epoch=4)
     wrong = RecordBatch.seal(
         [NoOpRecord(version=0)], base_offset=Offset(offset), epoch=Epoch(epoch), append_time_ms=0
@@ -171,7 +171,7 @@ def test_batches_that_do_not_continue_the_log_are_not_taken(offset: int, epoch: 
     assert rig.role == "prospective"
 
 
-def test_a_parked_fetch_of_an_observer_is_answered_when_the_high_watermark_moves() -> None:
+def test_an_observers_parked_fetch_returns_when_the_high_watermark_moves() -> None:
     """KIP-1166 (KAFKA-14145): without it a commit is seen up to half a second late."""
     rig = CoreRig()
     rig.become_leader()
@@ -184,8 +184,8 @@ def test_a_parked_fetch_of_an_observer_is_answered_when_the_high_watermark_moves
     assert answer.read is not None
 
 
-def test_a_new_leader_says_that_it_does_not_know_the_high_watermark() -> None:
-    """A smaller one than an earlier leader reported would end Kafka's brokers."""
+def test_a_new_leader_reports_an_unknown_high_watermark() -> None:
+    """A high watermark below that of an earlier leader would crash Kafka's brokers."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(8))
     rig.become_leader()
@@ -197,7 +197,7 @@ def test_a_new_leader_says_that_it_does_not_know_the_high_watermark() -> None:
 # ---- KIP-853
 
 
-def test_a_vote_request_for_another_directory_is_refused() -> None:
+def test_a_vote_request_for_another_directory_is_rejected() -> None:
     """KIP-853: the addressee's key must match: a wiped disk cannot vote as its old self."""
     rig = CoreRig()
     other = ReplicaKey(NodeId(1), KEYS[4].directory_id)
@@ -206,7 +206,7 @@ def test_a_vote_request_for_another_directory_is_refused() -> None:
     assert rig.core.election.voted is None
 
 
-def test_a_replica_with_another_directory_is_no_voter() -> None:
+def test_a_replica_with_another_directory_id_is_not_a_voter() -> None:
     rig = CoreRig(voters=(2, 3, 4), me=1)
     assert not rig.core.is_voter
     rig.step(TimePassed(), 60_000)
@@ -214,7 +214,7 @@ def test_a_replica_with_another_directory_is_no_voter() -> None:
 
 
 def test_begin_quorum_epoch_for_another_replica_changes_nothing() -> None:
-    """KIP-853 takes the epoch in first; it may be that of another quorum with the same cluster id."""
+    """KIP-853 adopts the epoch first. Quorate does not: it may come from another quorum with the same cluster id."""
     rig = CoreRig()
     wrong = ReplicaKey(NodeId(1), KEYS[4].directory_id)
     rig.receive(
@@ -243,7 +243,7 @@ def test_a_pre_vote_raises_no_epoch_and_persists_nothing() -> None:
     assert all(request.pre_vote and request.epoch == 3 for _, request in rig.sent(VoteRequest))
 
 
-def test_a_granted_pre_vote_is_no_vote() -> None:
+def test_granting_a_pre_vote_records_no_vote() -> None:
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=3, pre_vote=True))
     assert rig.answered(VoteResponse).granted
@@ -263,7 +263,7 @@ def test_a_follower_that_has_fetched_grants_no_pre_vote() -> None:
     assert not rig.answered(VoteResponse).granted
 
 
-def test_a_leader_grants_no_pre_vote_and_its_answer_ends_the_asking() -> None:
+def test_a_leader_rejects_a_pre_vote_and_the_sender_follows_it() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.receive(rig.vote_request(2, epoch=rig.epoch, pre_vote=True, last=rig.core.log.end))
@@ -280,7 +280,7 @@ def test_a_leader_grants_no_pre_vote_and_its_answer_ends_the_asking() -> None:
     assert asker.role == "follower"
 
 
-def test_a_pre_vote_of_a_shorter_log_is_refused() -> None:
+def test_a_pre_vote_with_a_shorter_log_is_rejected() -> None:
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=3, pre_vote=True, last=OffsetAndEpoch(Offset(9), Epoch(3))))
     assert not rig.answered(VoteResponse).granted
@@ -294,7 +294,7 @@ def test_the_loser_of_an_election_returns_to_its_previous_leader() -> None:
     assert rig.role == "follower"
 
 
-def test_a_peer_without_pre_votes_is_a_refusal_and_no_reason_to_stand() -> None:
+def test_a_peer_without_pre_vote_support_counts_as_a_rejection() -> None:
     """Beyond KIP-996, which falls back to a real candidacy."""
     rig = following()
     rig.step(TimePassed(), 2_000)
@@ -307,7 +307,7 @@ def test_a_peer_without_pre_votes_is_a_refusal_and_no_reason_to_stand() -> None:
 # ---- suspicion (ours)
 
 
-def test_one_broken_connection_is_no_suspicion() -> None:
+def test_one_reset_connection_raises_no_suspicion() -> None:
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
     rig.step(RequestFailed(one.correlation, PeerFailure.RESET))
@@ -315,7 +315,7 @@ def test_one_broken_connection_is_no_suspicion() -> None:
     assert rig.core.role.suspect_at_ms is None  # type: ignore[union-attr]
 
 
-def test_a_refused_connection_is() -> None:
+def test_a_refused_connection_raises_suspicion_within_150_ms() -> None:
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
     rig.step(RequestFailed(one.correlation, PeerFailure.REFUSED))
@@ -323,7 +323,7 @@ def test_a_refused_connection_is() -> None:
     assert 10 <= deadline - rig.now_ms <= 150
 
 
-def test_on_suspicion_nobody_stands_before_the_suspect_was_found_silent() -> None:
+def test_a_suspecting_follower_becomes_a_candidate_only_after_the_leader_fails_to_respond() -> None:
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
     rig.step(RequestFailed(one.correlation, PeerFailure.REFUSED))

@@ -45,7 +45,7 @@ def leading(voters: tuple[int, ...] = (1, 2, 3)) -> CoreRig:
 
 
 def ask(rig: CoreRig, request: AddVoterRequest | RemoveVoterRequest) -> ErrorCode | None:
-    """The answer that came at once, if any did."""
+    """The response that came at once, if any did."""
     rig.receive(request)
     answers = [
         one.response.error
@@ -76,12 +76,12 @@ def appended(rig: CoreRig) -> list[VotersRecord]:
 
 
 @pytest.mark.parametrize("request_", [ADD_4, RemoveVoterRequest(voter=KEYS[3])])
-def test_nobody_but_the_leader_changes_voters(request_: AddVoterRequest | RemoveVoterRequest) -> None:
+def test_a_follower_rejects_voter_changes(request_: AddVoterRequest | RemoveVoterRequest) -> None:
     assert ask(following(leader=2, epoch=4), request_) is ErrorCode.not_leader_or_follower
 
 
 @pytest.mark.parametrize("request_", [ADD_4, RemoveVoterRequest(voter=KEYS[3])])
-def test_no_change_before_a_record_of_the_leaders_epoch_is_committed(
+def test_a_voter_change_is_rejected_before_the_first_commit_of_the_epoch(
     request_: AddVoterRequest | RemoveVoterRequest,
 ) -> None:
     rig = CoreRig()
@@ -91,13 +91,13 @@ def test_no_change_before_a_record_of_the_leaders_epoch_is_committed(
     assert appended(rig) == []
 
 
-def test_no_second_change_while_one_is_under_way() -> None:
+def test_a_second_voter_change_is_rejected_while_one_is_in_progress() -> None:
     rig = leading()
     assert ask(rig, ADD_4) is None
     assert ask(rig, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.request_timed_out
 
 
-def test_no_second_change_while_the_last_one_is_not_committed_even_if_nobody_waits_for_it() -> None:
+def test_a_second_voter_change_is_rejected_while_a_timed_out_one_is_uncommitted() -> None:
     rig = leading()
     assert ask(rig, RemoveVoterRequest(voter=KEYS[3], timeout_ms=100)) is None
     rig.step(TimePassed(), later_ms=100)
@@ -108,15 +108,15 @@ def test_no_second_change_while_the_last_one_is_not_committed_even_if_nobody_wai
     assert ask(rig, ADD_4) is None, "committed: the next change may begin"
 
 
-def test_static_voters_are_not_changed_by_records() -> None:
-    """kraft.version 0: they stand in every node's configuration."""
+def test_a_static_quorum_rejects_voter_changes() -> None:
+    """With kraft.version 0 the voters are in every node's configuration."""
     rig = leading()
     rig.core.log.voters = attrs.evolve(rig.core.log.voters, versions=())
     assert ask(rig, ADD_4) is ErrorCode.unsupported_version
     assert ask(rig, RemoveVoterRequest(voter=KEYS[3])) is ErrorCode.unsupported_version
 
 
-def test_a_change_is_over_when_its_own_record_is_committed_and_not_the_one_before() -> None:
+def test_a_voter_change_completes_only_when_its_own_record_is_committed() -> None:
     rig = leading()
     rig.propose()
     before = rig.core.log.end.offset
@@ -143,7 +143,9 @@ def test_a_change_is_over_when_its_own_record_is_committed_and_not_the_one_befor
         (attrs.evolve(ADD_4, voter=ReplicaKey(NodeId(3), KEYS[4].directory_id)), ErrorCode.duplicate_voter),
     ],
 )
-def test_what_cannot_be_added(request_: AddVoterRequest, expected: ErrorCode) -> None:
+def test_add_voter_rejects_duplicate_and_invalid_voters(
+    request_: AddVoterRequest, expected: ErrorCode
+) -> None:
     rig = leading()
     assert ask(rig, request_) is expected
     assert rig.sent(VersionsRequest) == []
@@ -171,7 +173,7 @@ def test_a_new_voter_learns_the_leader_at_once() -> None:
     assert 4 in {sent.peer.id for sent, _ in rig.sent(BeginQuorumEpochRequest)}
 
 
-def test_a_replica_that_does_not_speak_the_kraft_version_is_not_added() -> None:
+def test_a_replica_without_the_kraft_version_is_not_added() -> None:
     rig = leading()
     for spoken in ((0, 0), None):
         ask(rig, ADD_4)
@@ -200,7 +202,7 @@ def test_a_replica_that_never_fetched_is_not_added() -> None:
     assert "does not fetch" in str(rig.answered(AddVoterResponse).message)
 
 
-def test_a_replica_that_fetches_no_more_is_not_added() -> None:
+def test_a_replica_that_stopped_fetching_is_not_added() -> None:
     rig = leading()
     for _ in range(3):
         rig.step(TimePassed(), later_ms=rig.core.config.fetch_timeout_ms // 2)
@@ -226,7 +228,7 @@ def test_a_replica_that_is_far_behind_is_not_added() -> None:
     assert appended(rig) == []
 
 
-def test_an_answer_that_comes_after_the_deadline_changes_nothing() -> None:
+def test_a_versions_response_after_the_deadline_adds_no_voter() -> None:
     rig = leading()
     ask(rig, attrs.evolve(ADD_4, timeout_ms=100))
     ((asked, _),) = rig.sent(VersionsRequest)
@@ -236,8 +238,8 @@ def test_an_answer_that_comes_after_the_deadline_changes_nothing() -> None:
     assert appended(rig) == []
 
 
-def test_what_was_asked_for_an_earlier_change_decides_nothing_in_the_next() -> None:
-    """The first replica is silent, its operator loses patience, and the next change is another one's."""
+def test_a_late_response_for_an_earlier_voter_change_does_not_affect_the_next() -> None:
+    """The first replica does not respond, its change times out, and the next change adds another replica."""
     for late in (RequestFailed, ResponseReceived):
         rig = leading()
         rig.fetch(5)
@@ -256,14 +258,14 @@ def test_what_was_asked_for_an_earlier_change_decides_nothing_in_the_next() -> N
         assert [voter.voter_id for voter in appended(rig)[0].voters] == [1, 2, 3, 5]
 
 
-def test_who_does_not_want_to_wait_is_answered_once_it_is_appended() -> None:
+def test_add_voter_without_ack_when_committed_responds_after_the_append() -> None:
     rig = leading()
     ask(rig, attrs.evolve(ADD_4, ack_when_committed=False))
     say_versions(rig)
     assert outcome(rig) is ErrorCode.none
 
 
-def test_the_only_voter_needs_no_presence_until_it_has_company() -> None:
+def test_check_quorum_starts_when_a_second_voter_is_added() -> None:
     rig = leading((1,))
     role = rig.core.role
     assert isinstance(role, Leader)
@@ -277,15 +279,15 @@ def test_the_only_voter_needs_no_presence_until_it_has_company() -> None:
 
 
 @pytest.mark.parametrize("voter", [KEYS[4], ReplicaKey(NodeId(3), KEYS[4].directory_id)])
-def test_only_a_voter_is_removed_and_only_with_its_own_disk(voter: ReplicaKey) -> None:
+def test_remove_voter_rejects_a_non_voter_and_a_wrong_directory_id(voter: ReplicaKey) -> None:
     assert ask(leading(), RemoveVoterRequest(voter=voter)) is ErrorCode.voter_not_found
 
 
-def test_the_last_voter_stays() -> None:
+def test_remove_voter_rejects_the_last_voter() -> None:
     assert ask(leading((1,)), RemoveVoterRequest(voter=KEYS[1])) is ErrorCode.voter_not_found
 
 
-def test_a_removed_voter_does_not_count_from_the_append_on() -> None:
+def test_a_removed_voter_stops_counting_when_the_record_is_appended() -> None:
     rig = leading()
     ask(rig, RemoveVoterRequest(voter=KEYS[3]))
     rig.flushed()
@@ -296,7 +298,7 @@ def test_a_removed_voter_does_not_count_from_the_append_on() -> None:
     assert outcome(rig) is ErrorCode.none
 
 
-def test_a_removed_voter_is_no_presence_either() -> None:
+def test_a_removed_voter_does_not_count_for_check_quorum() -> None:
     rig = leading()
     ask(rig, ADD_4)
     say_versions(rig)
@@ -312,7 +314,7 @@ def test_a_removed_voter_is_no_presence_either() -> None:
     assert role.fetched_since_check == set()
 
 
-def test_the_last_one_left_needs_nobodys_presence() -> None:
+def test_a_leader_that_removed_all_other_voters_passes_check_quorum() -> None:
     rig = leading((1, 2))
     ask(rig, RemoveVoterRequest(voter=KEYS[2]))
     rig.flushed()
@@ -334,8 +336,8 @@ def test_a_leader_that_removed_itself_leads_on_without_counting_itself_then_resi
     assert {sent.peer.id for sent, _ in rig.sent(EndQuorumEpochRequest)} == {2, 3}
 
 
-def test_a_leader_that_removed_itself_still_says_where_it_is() -> None:
-    """Kafka's brokers exit when an answer names a leader without its address."""
+def test_a_leader_that_removed_itself_still_reports_its_address() -> None:
+    """Kafka's brokers exit when a response names a leader without its address."""
     rig = leading()
     rig.core.config = attrs.evolve(rig.core.config, endpoints=(endpoint(1),))
     ask(rig, RemoveVoterRequest(voter=KEYS[1]))
@@ -365,7 +367,7 @@ def test_a_removed_replica_never_stands_again() -> None:
     assert rig.role == "follower"
 
 
-def test_waiters_are_notified_when_the_leader_changes() -> None:
+def test_a_pending_voter_change_is_rejected_when_the_leader_changes() -> None:
     rig = leading()
     ask(rig, RemoveVoterRequest(voter=KEYS[3]))
     rig.receive(rig.vote_request(2, epoch=rig.epoch + 1))
@@ -375,7 +377,7 @@ def test_waiters_are_notified_when_the_leader_changes() -> None:
 # ---- updating
 
 
-def test_a_follower_has_its_entry_corrected_once_it_follows() -> None:
+def test_a_follower_with_an_outdated_address_sends_update_voter() -> None:
     rig = following(leader=2, epoch=4)
     rig.core.config = attrs.evolve(rig.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
     _append_voters(rig, (1, 2, 3))
@@ -385,7 +387,7 @@ def test_a_follower_has_its_entry_corrected_once_it_follows() -> None:
     assert rig.sent(UpdateVoterRequest) == [], "and does not ask again at once"
 
 
-def test_it_asks_nobody_before_it_knows_that_its_leader_is_there() -> None:
+def test_update_voter_is_not_sent_before_the_leader_has_responded() -> None:
     rig = following(leader=2, epoch=4)
     rig.core.config = attrs.evolve(rig.core.config, endpoints=(Endpoint("CONTROLLER", "new", 1),))
     rig.core._cached_status = None
@@ -394,7 +396,7 @@ def test_it_asks_nobody_before_it_knows_that_its_leader_is_there() -> None:
     assert rig.sent(UpdateVoterRequest) == []
 
 
-def test_an_update_is_answered_when_appended_and_changes_no_majority() -> None:
+def test_update_voter_responds_after_the_append_and_keeps_the_voter_set() -> None:
     rig = leading()
     moved = (Endpoint("CONTROLLER", "elsewhere", 9999),)
     request = UpdateVoterRequest(epoch=rig.epoch, voter=KEYS[3], endpoints=moved, kraft_versions=(0, 1))
@@ -417,7 +419,9 @@ def test_an_update_is_answered_when_appended_and_changes_no_majority() -> None:
         ({"kraft_versions": (0, 0)}, ErrorCode.invalid_request),
     ],
 )
-def test_what_is_no_update(change: dict[str, object], expected: ErrorCode) -> None:
+def test_update_voter_rejects_invalid_requests_and_appends_nothing(
+    change: dict[str, object], expected: ErrorCode
+) -> None:
     rig = leading()
     request = UpdateVoterRequest(
         epoch=rig.epoch, voter=KEYS[3], endpoints=(endpoint(3),), kraft_versions=(0, 1)
@@ -427,7 +431,7 @@ def test_what_is_no_update(change: dict[str, object], expected: ErrorCode) -> No
     assert appended(rig) == []
 
 
-def test_an_update_that_says_nothing_new_writes_nothing() -> None:
+def test_update_voter_without_a_change_appends_nothing() -> None:
     rig = leading()
     known = rig.core.voters.voters[NodeId(3)]
     request = UpdateVoterRequest(
@@ -441,14 +445,14 @@ def test_an_update_that_says_nothing_new_writes_nothing() -> None:
 # ---- in the log
 
 
-def test_sets_without_a_common_majority_are_an_error_in_the_log() -> None:
+def test_a_record_that_changes_several_voters_violates_an_invariant() -> None:
     rig = following(leader=2, epoch=4)
     with pytest.raises(InvariantViolated, match="in one record"):
         _append_voters(rig, (1, 4))
 
 
 def _append_voters(rig: CoreRig, members: tuple[int, ...]) -> None:
-    """The leader's answer to the Fetch under way: a Voters record."""
+    """The leader's response to the Fetch under way: a Voters record."""
     voters = tuple(
         Voter(
             voter_id=NodeId(n),

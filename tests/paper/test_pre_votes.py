@@ -31,7 +31,7 @@ def asking(voters: tuple[int, ...] = (1, 2, 3), election: ElectionState | None =
 # ---- answering
 
 
-def test_a_pre_vote_of_the_same_epoch_changes_nobody() -> None:
+def test_a_pre_vote_of_the_same_epoch_changes_no_state() -> None:
     """KIP-996: no transition: neither role, nor vote, nor timer."""
     rig = following()
     role = rig.core.role
@@ -41,8 +41,8 @@ def test_a_pre_vote_of_the_same_epoch_changes_nobody() -> None:
     assert rig.last.election is None
 
 
-def test_a_pre_vote_of_a_higher_epoch_is_joined_first() -> None:
-    """KIP-996: a higher epoch is a fact, also in a pre-vote; then the logs decide."""
+def test_a_pre_vote_of_a_higher_epoch_raises_the_epoch_before_it_is_decided() -> None:
+    """KIP-996: a higher epoch is adopted from a pre-vote too; then the logs decide."""
     rig = following()
     answer_fetch(rig)
     rig.receive(rig.vote_request(3, epoch=7, pre_vote=True))
@@ -70,7 +70,7 @@ def test_the_log_of_a_prospective_may_end_in_the_epoch_that_it_asks_in(
 
 
 @pytest.mark.parametrize("role", ["unattached", "prospective", "candidate", "resigned", "voted"])
-def test_who_hears_no_leader_grants_pre_votes_to_all_with_as_good_a_log(role: str) -> None:
+def test_a_replica_without_a_leader_grants_pre_votes_to_up_to_date_logs(role: str) -> None:
     """KIP-996: granted by unattached, prospective, candidate and resigned, voted or not, if the log is as good."""
     if role == "resigned":
         rig = resigned()
@@ -91,7 +91,7 @@ def test_who_hears_no_leader_grants_pre_votes_to_all_with_as_good_a_log(role: st
 # ---- asking
 
 
-def test_the_request_says_where_the_log_ends() -> None:
+def test_a_pre_vote_request_carries_the_log_end() -> None:
     rig = asking()
     for sent, request in rig.sent(VoteRequest):
         assert request == VoteRequest(
@@ -101,7 +101,7 @@ def test_the_request_says_where_the_log_ends() -> None:
 
 
 def test_a_majority_of_pre_votes_makes_a_candidate_of_the_next_epoch() -> None:
-    """KIP-996: it turns candidate: epoch + 1, its own vote, and real votes asked for."""
+    """KIP-996: it becomes a candidate: it raises its epoch, votes for itself, and requests real votes."""
     rig = asking(FIVE)
     rig.win_votes(2)
     assert rig.role == "prospective"
@@ -119,7 +119,7 @@ def test_a_majority_of_pre_votes_makes_a_candidate_of_the_next_epoch() -> None:
 
 
 def test_a_pre_vote_is_not_counted_as_a_vote() -> None:
-    """KIP-996: a yes to the question is none in the election."""
+    """KIP-996: a granted pre-vote does not count in the election."""
     rig = asking()
     late = rig.sent(VoteRequest)[1]
     rig.win_votes(2)
@@ -128,8 +128,8 @@ def test_a_pre_vote_is_not_counted_as_a_vote() -> None:
     assert rig.role == "candidate"
 
 
-def test_who_cannot_win_any_more_stops_asking() -> None:
-    """KIP-996: refused by so many that no majority is left: unattached, in the same epoch, its vote kept."""
+def test_a_prospective_rejected_by_a_majority_becomes_unattached() -> None:
+    """KIP-996: rejected by so many that no majority is left: unattached, in the same epoch, its vote kept."""
     rig = asking(election=ElectionState(Epoch(4), None, KEYS[2]))
     rig.answer_votes()
     assert (rig.role, rig.core.election) == ("unattached", ElectionState(Epoch(4), None, KEYS[2]))
@@ -138,7 +138,7 @@ def test_who_cannot_win_any_more_stops_asking() -> None:
     assert rig.core.role.election_deadline_ms > rig.now_ms
 
 
-def test_who_is_not_answered_stops_asking_after_an_election_timeout() -> None:
+def test_a_prospective_without_responses_becomes_unattached_after_a_timeout() -> None:
     rig = asking()
     role = rig.core.role
     assert isinstance(role, Prospective)
@@ -158,7 +158,9 @@ def test_who_is_not_answered_stops_asking_after_an_election_timeout() -> None:
         (LeaderAndEpoch(Epoch(4), NodeId(3), endpoint(3)), "follower"),
     ],
 )
-def test_news_in_an_answer_ends_the_asking(told: LeaderAndEpoch, role: str) -> None:
+def test_a_response_with_a_leader_or_a_higher_epoch_ends_the_pre_vote(
+    told: LeaderAndEpoch, role: str
+) -> None:
     """KIP-996: until it learns of a leader, or of a higher epoch."""
     rig = asking()
     one, _ = rig.sent(VoteRequest)[0]
@@ -166,7 +168,7 @@ def test_news_in_an_answer_ends_the_asking(told: LeaderAndEpoch, role: str) -> N
     assert (rig.role, rig.epoch) == (role, told.epoch)
 
 
-def test_a_leader_that_announces_itself_ends_the_asking() -> None:
+def test_begin_quorum_epoch_turns_a_prospective_into_a_follower() -> None:
     """KIP-996: BeginQuorumEpoch of the same epoch makes a follower of a prospective."""
     rig = following()
     rig.step(TimePassed(), 2_000)
@@ -176,8 +178,8 @@ def test_a_leader_that_announces_itself_ends_the_asking() -> None:
     assert rig.sent(FetchRequest)[0][0].peer.id == 2
 
 
-def test_who_went_back_to_its_leader_grants_until_it_has_fetched() -> None:
-    """kafka#17807: else two followers of a dead leader would refuse each other for ever."""
+def test_a_follower_after_a_failed_pre_vote_grants_pre_votes_until_it_has_fetched() -> None:
+    """kafka#17807: else two followers of a dead leader would reject each other forever."""
     rig = following()
     answer_fetch(rig)
     rig.step(TimePassed(), 2_000)
@@ -187,7 +189,7 @@ def test_who_went_back_to_its_leader_grants_until_it_has_fetched() -> None:
     assert rig.answered(VoteResponse).granted
 
 
-def test_a_candidate_that_lost_asks_before_it_stands_again() -> None:
+def test_a_candidate_that_lost_holds_a_pre_vote_before_the_next_election() -> None:
     """KIP-996: candidate to prospective, after its backoff: the next epoch needs a majority of pre-votes again."""
     rig = CoreRig()
     for _ in range(8):  # the first backoffs may be none at all
@@ -204,7 +206,7 @@ def test_a_candidate_that_lost_asks_before_it_stands_again() -> None:
     assert rig.core.election.voted == KEYS[1]
 
 
-def test_the_backoff_of_who_lost_often_is_bounded() -> None:
+def test_the_backoff_after_many_lost_elections_is_bounded() -> None:
     """KIP-595: binary exponential backoff, up to controller.quorum.election.backoff.max.ms."""
     rig = CoreRig()
     longest = 0
@@ -217,7 +219,7 @@ def test_the_backoff_of_who_lost_often_is_bounded() -> None:
     assert 500 < longest <= rig.core.config.election_backoff_max_ms
 
 
-def test_old_peers_are_no_majority_against_each_other() -> None:
+def test_a_pre_vote_can_be_won_although_one_peer_does_not_support_it() -> None:
     """KIP-996, mixed versions: those that can be asked may still be a majority."""
     rig = asking(FIVE)
     asked = {one.peer.id: one for one, _ in rig.sent(VoteRequest)}
@@ -230,8 +232,8 @@ def test_old_peers_are_no_majority_against_each_other() -> None:
     assert rig.role == "candidate"
 
 
-def test_votes_are_given_to_candidates_that_never_asked_before() -> None:
-    """KIP-996, mixed versions: an older peer stands without pre-votes, and must be able to win."""
+def test_a_candidate_that_held_no_pre_vote_can_get_votes() -> None:
+    """KIP-996, mixed versions: an older peer holds no pre-vote, and must be able to win."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=4))
     assert rig.answered(VoteResponse).granted

@@ -46,7 +46,7 @@ def answer_fetch(rig: CoreRig, **fields: object) -> None:
 # ---- 5.1
 
 
-def test_if_a_servers_term_is_smaller_than_the_others_it_updates_its_own() -> None:
+def test_a_server_with_a_smaller_term_updates_its_term() -> None:
     """5.1: "if one server's current term is smaller than the other's, then it updates its current term"."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=9))
@@ -73,7 +73,7 @@ def test_a_request_with_a_stale_term_is_rejected() -> None:
 # ---- 5.2
 
 
-def test_to_begin_an_election_it_increments_its_term_and_votes_for_itself() -> None:
+def test_a_candidate_increments_its_term_and_votes_for_itself() -> None:
     """5.2: "a follower increments its current term and transitions to candidate state. It then votes for itself"."""
     rig = CoreRig()
     rig.become_candidate()
@@ -82,7 +82,7 @@ def test_to_begin_an_election_it_increments_its_term_and_votes_for_itself() -> N
     assert {one.peer.id for one, _ in rig.sent(VoteRequest)} == {2, 3}
 
 
-def test_it_wins_with_votes_of_a_majority() -> None:
+def test_a_candidate_wins_with_the_votes_of_a_majority() -> None:
     """5.2: "A candidate wins an election if it receives votes from a majority of the servers"."""
     rig = CoreRig()
     rig.become_candidate()
@@ -90,7 +90,7 @@ def test_it_wins_with_votes_of_a_majority() -> None:
     assert rig.role == "leader"
 
 
-def test_it_does_not_win_without_a_majority() -> None:
+def test_a_candidate_does_not_win_without_a_majority() -> None:
     rig = CoreRig()
     rig.become_candidate()
     rig.answer_votes()
@@ -115,7 +115,7 @@ def test_the_same_candidate_is_granted_the_same_vote_again() -> None:
     assert rig.answered(VoteResponse).granted
 
 
-def test_the_vote_is_persistent_before_it_is_answered() -> None:
+def test_a_vote_is_persisted_before_the_response() -> None:
     """Figure 2: "Persistent state on all servers: (Updated on stable storage before responding to RPCs)"."""
     rig = CoreRig()
     effects = rig.receive(rig.vote_request(2, epoch=4))
@@ -158,7 +158,7 @@ def test_election_timeouts_are_random_within_one_to_two_timeouts() -> None:
     assert len(drawn) > 100
 
 
-def test_at_most_one_leader_in_a_term() -> None:
+def test_a_second_leader_in_a_term_violates_an_invariant() -> None:
     """5.2, Election Safety: two leaders of one term end the process that hears of the second."""
     rig = following(leader=2, epoch=4)
     with pytest.raises(InvariantViolated, match="two leaders in epoch 4"):
@@ -190,8 +190,8 @@ def test_an_entry_is_committed_once_a_majority_has_it() -> None:
     assert rig.last.committed == rig.core.log.end.offset
 
 
-def test_a_leader_counts_itself_only_when_its_own_disk_has_it() -> None:
-    """A promise must survive a crash of whoever made it: also the leader's."""
+def test_a_leader_counts_itself_only_after_its_own_flush() -> None:
+    """The leader's copy counts only if it would survive a crash."""
     rig = CoreRig()
     rig.become_leader()
     rig.fetch(2)
@@ -200,7 +200,7 @@ def test_a_leader_counts_itself_only_when_its_own_disk_has_it() -> None:
     assert rig.last.committed == rig.core.log.end.offset
 
 
-def test_a_flush_from_before_a_truncation_proves_nothing() -> None:
+def test_a_flush_from_before_a_truncation_is_ignored() -> None:
     rig = following()
     old = rig.core.log.generation
     answer_fetch(rig, batches=(batch(10, 3),))
@@ -210,7 +210,7 @@ def test_a_flush_from_before_a_truncation_proves_nothing() -> None:
     assert rig.core.log.flushed_end == 10
 
 
-def test_a_follower_tells_of_its_log_only_when_it_is_flushed() -> None:
+def test_a_follower_fetches_again_only_after_its_flush() -> None:
     """Figure 2 again: the next Fetch is the acknowledgement, so it waits for the flush."""
     rig = following()
     answer_fetch(rig, batches=(batch(10, 3),))
@@ -230,7 +230,7 @@ def test_a_diverging_follower_learns_where_the_logs_diverge() -> None:
     assert answer.read is None
 
 
-def test_a_follower_deletes_what_conflicts() -> None:
+def test_a_follower_deletes_conflicting_entries() -> None:
     """Figure 2: "If an existing entry conflicts with a new one, delete the existing entry and all that follow it"."""
     rig = following()
     answer_fetch(rig, diverging=OffsetAndEpoch(Offset(6), Epoch(3)))
@@ -272,7 +272,7 @@ def test_entries_of_previous_terms_are_not_committed_by_counting_replicas() -> N
     assert rig.core.high_watermark is None
 
 
-def test_an_entry_of_its_own_term_commits_all_before_it() -> None:
+def test_an_entry_of_the_leaders_term_commits_all_earlier_entries() -> None:
     """5.4.2: "once an entry from the current term has been committed in this way, then all prior entries are"."""
     rig = CoreRig()
     rig.become_leader()

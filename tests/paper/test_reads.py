@@ -37,7 +37,7 @@ def leading(*, committed: bool = True) -> CoreRig:
 
 
 def read(rig: CoreRig, number: int = 1) -> list[SendRequest]:
-    """A read arrives; the questions that it makes the leader ask."""
+    """Submits a read, and returns the requests that the leader sends to confirm it."""
     rig.step(ReadRequested(ReadId(number)))
     return [sent for sent, _ in rig.sent(BeginQuorumEpochRequest)]
 
@@ -52,7 +52,7 @@ def answers(rig: CoreRig) -> list[tuple[int, int | None]]:
     return [(one.read_id, one.index) for one in rig.last.reads]
 
 
-def test_a_read_is_answered_when_a_majority_says_that_it_follows() -> None:
+def test_a_read_is_confirmed_when_a_majority_acknowledges_the_leader() -> None:
     rig = leading()
     first, _ = read(rig)
     assert answers(rig) == []
@@ -60,7 +60,7 @@ def test_a_read_is_answered_when_a_majority_says_that_it_follows() -> None:
     assert answers(rig) == [(1, rig.core.high_watermark)]
 
 
-def test_it_shows_all_that_earlier_leaders_committed_though_this_one_does_not_know_how_much_that_is() -> None:
+def test_a_new_leaders_read_index_covers_all_earlier_epochs() -> None:
     rig = leading(committed=False)
     role = rig.core.role
     assert isinstance(role, Leader)
@@ -70,7 +70,7 @@ def test_it_shows_all_that_earlier_leaders_committed_though_this_one_does_not_kn
     assert answers(rig) == [(1, role.epoch_start + 1)]
 
 
-def test_an_answer_to_an_earlier_announcement_proves_nothing() -> None:
+def test_a_response_to_an_earlier_announcement_confirms_no_read() -> None:
     rig = leading()
     rig.step(TimePassed(), later_ms=rig.core.config.fetch_timeout_ms // 2)
     announced = [sent for sent, _ in rig.sent(BeginQuorumEpochRequest)]
@@ -81,7 +81,7 @@ def test_an_answer_to_an_earlier_announcement_proves_nothing() -> None:
         assert answers(rig) == []
 
 
-def test_a_fetch_that_arrives_later_proves_nothing() -> None:
+def test_a_fetch_confirms_no_read() -> None:
     """Its sender may have sent it, and then have voted for somebody else."""
     rig = leading()
     read(rig)
@@ -90,7 +90,7 @@ def test_a_fetch_that_arrives_later_proves_nothing() -> None:
         assert answers(rig) == []
 
 
-def test_a_round_that_runs_does_not_serve_reads_that_arrive_later() -> None:
+def test_a_running_confirmation_round_does_not_serve_later_reads() -> None:
     rig = leading()
     first, _ = read(rig, 1)
     assert read(rig, 2) == [], "it waits for the next round"
@@ -101,7 +101,7 @@ def test_a_round_that_runs_does_not_serve_reads_that_arrive_later() -> None:
     assert answers(rig) == [(2, rig.core.high_watermark)]
 
 
-def test_one_round_serves_all_that_wait_for_it() -> None:
+def test_one_confirmation_round_serves_all_waiting_reads() -> None:
     rig = leading()
     first, _ = read(rig, 1)
     for number in (2, 3, 4):
@@ -112,7 +112,7 @@ def test_one_round_serves_all_that_wait_for_it() -> None:
     assert [number for number, _ in answers(rig)] == [2, 3, 4]
 
 
-def test_a_leader_that_was_replaced_refuses() -> None:
+def test_a_deposed_leader_rejects_waiting_reads() -> None:
     rig = leading()
     first, _ = read(rig, 1)
     read(rig, 2)
@@ -121,13 +121,13 @@ def test_a_leader_that_was_replaced_refuses() -> None:
     assert sorted(answers(rig)) == [(1, None), (2, None)]
 
 
-def test_who_does_not_lead_refuses_at_once() -> None:
+def test_a_non_leader_rejects_a_read_at_once() -> None:
     rig = following(leader=2, epoch=4)
     read(rig)
     assert rig.last.reads == [ReadResult(ReadId(1), None)]
 
 
-def test_a_replica_that_is_no_voter_has_no_say() -> None:
+def test_a_replica_with_another_directory_id_confirms_no_read() -> None:
     """INVALID_VOTER_KEY: it has the voter's id, and another disk."""
     rig = leading()
     asked = read(rig)
@@ -136,7 +136,7 @@ def test_a_replica_that_is_no_voter_has_no_say() -> None:
         assert answers(rig) == []
 
 
-def test_who_does_not_know_its_leader_has_no_say() -> None:
+def test_a_voter_that_knows_no_leader_confirms_no_read() -> None:
     rig = leading()
     for sent in read(rig):
         rig.step(
@@ -145,7 +145,7 @@ def test_who_does_not_know_its_leader_has_no_say() -> None:
         assert answers(rig) == []
 
 
-def test_who_votes_no_more_has_no_say() -> None:
+def test_a_removed_voter_confirms_no_read() -> None:
     rig = membership.leading()
     membership.ask(rig, membership.ADD_4)
     membership.say_versions(rig)
@@ -162,7 +162,7 @@ def test_who_votes_no_more_has_no_say() -> None:
     assert [number for number, _ in answers(rig)] == [1]
 
 
-def test_silence_is_asked_again() -> None:
+def test_a_confirmation_without_a_response_is_retried() -> None:
     rig = leading()
     for sent in read(rig):
         rig.step(RequestFailed(sent.correlation, PeerFailure.RESET))
@@ -173,7 +173,7 @@ def test_silence_is_asked_again() -> None:
     assert answers(rig) == [(1, rig.core.high_watermark)]
 
 
-def test_the_next_deadline_is_that_of_the_next_question() -> None:
+def test_the_next_deadline_is_the_retry_of_a_confirmation() -> None:
     rig = leading()
     for sent in read(rig):
         rig.step(RequestFailed(sent.correlation, PeerFailure.RESET))
@@ -182,7 +182,7 @@ def test_the_next_deadline_is_that_of_the_next_question() -> None:
     assert rig.core.next_deadline() == again_ms
 
 
-def test_the_only_voter_need_not_ask() -> None:
+def test_a_sole_voter_confirms_reads_without_messages() -> None:
     rig = CoreRig(voters=(1,))
     rig.until_timeout()
     rig.flushed()
@@ -191,7 +191,7 @@ def test_the_only_voter_need_not_ask() -> None:
 
 
 @pytest.mark.parametrize("nodes", [(2,), (2, 3)])
-def test_a_leader_that_removed_itself_does_not_count_itself(nodes: tuple[int, ...]) -> None:
+def test_a_leader_that_removed_itself_does_not_count_itself_for_reads(nodes: tuple[int, ...]) -> None:
     rig = leading()
     rig.receive(RemoveVoterRequest(voter=KEYS[1]))
     asked = {sent.peer.id: sent for sent in read(rig)}
@@ -202,7 +202,7 @@ def test_a_leader_that_removed_itself_does_not_count_itself(nodes: tuple[int, ..
     assert [number for number, _ in found] == ([1] if len(nodes) == 2 else [])
 
 
-def test_nothing_of_a_former_leadership_is_answered_later() -> None:
+def test_a_read_of_a_former_leadership_is_never_confirmed_later() -> None:
     rig = leading()
     first, _ = read(rig, 1)
     rig.receive(rig.vote_request(2, epoch=rig.epoch + 1))

@@ -1,4 +1,4 @@
-"""The requests of KIP-595, one after the other: what each is refused for, in which order, and what it moves."""
+"""The requests of KIP-595: their errors, the order of their checks, and the state that they change."""
 
 import attrs
 import pytest
@@ -69,8 +69,8 @@ def resigned() -> CoreRig:
         (ElectionState(Epoch(4), NodeId(1), KEYS[1], was_voter=True), "resigned"),
     ],
 )
-def test_the_file_says_how_a_replica_begins(election: ElectionState, role: str) -> None:
-    """Whoever voted for itself asks again from the beginning: KRaft goes on as candidate."""
+def test_the_quorum_state_file_determines_the_initial_role(election: ElectionState, role: str) -> None:
+    """A replica that voted for itself starts its election over. KRaft resumes as a candidate."""
     rig = CoreRig(election=election)
     assert rig.role == role
     assert rig.core.election == election
@@ -85,7 +85,7 @@ def test_the_only_voter_leads_at_once() -> None:
     assert rig.now_ms < 1_000 + rig.core.config.election_timeout_ms
 
 
-def test_a_replica_without_voters_never_stands() -> None:
+def test_a_replica_without_voters_starts_no_election() -> None:
     """KIP-853: an empty voter set elects nobody, so a wiped majority cannot begin a history of its own."""
     rig = CoreRig(voters=(), log=LOG_START, election=ElectionState.primordial(), formatted=True)
     rig.step(TimePassed(), 600_000)
@@ -104,7 +104,7 @@ def test_a_replica_without_voters_never_stands() -> None:
         {"candidate": ReplicaKey(NodeId(-1), KEYS[2].directory_id)},
     ],
 )
-def test_a_vote_request_that_cannot_be_true_is_invalid(change: dict[str, object]) -> None:
+def test_an_impossible_vote_request_gets_invalid_request(change: dict[str, object]) -> None:
     """KIP-595, Vote: INVALID_REQUEST, and before anything else: it moves no epoch."""
     rig = CoreRig()
     rig.receive(attrs.evolve(rig.vote_request(2, epoch=9), **change))  # type: ignore[arg-type]
@@ -114,7 +114,7 @@ def test_a_vote_request_that_cannot_be_true_is_invalid(change: dict[str, object]
 
 @pytest.mark.parametrize("epoch", [2, 9])
 def test_a_vote_request_for_another_replica_changes_nothing(epoch: int) -> None:
-    """KIP-853 looks at the epoch first; it may be that of another quorum with the same cluster id."""
+    """KIP-853 adopts the epoch first. Quorate does not: it may come from another quorum with the same cluster id."""
     rig = CoreRig()
     other = ReplicaKey(NodeId(1), KEYS[4].directory_id)
     last = OffsetAndEpoch(Offset(10), Epoch(1))
@@ -123,8 +123,8 @@ def test_a_vote_request_for_another_replica_changes_nothing(epoch: int) -> None:
     assert (rig.last.election, rig.epoch) == (None, 3)
 
 
-def test_the_voter_must_be_the_one_that_voted_before() -> None:
-    """KIP-853: the vote is given to a replica, its disk included: the same id with another disk is another."""
+def test_a_vote_is_not_repeated_for_the_same_id_with_another_directory() -> None:
+    """KIP-853: a vote goes to a node id and a directory id. Another directory is another replica."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=4))
     request = rig.vote_request(2, epoch=4)
@@ -132,8 +132,8 @@ def test_the_voter_must_be_the_one_that_voted_before() -> None:
     assert not rig.answered(VoteResponse).granted
 
 
-def test_a_vote_given_is_given_again_without_a_look_at_the_log() -> None:
-    """KIP-595, Vote: the same answer to the same candidate, whatever has become of the logs since."""
+def test_a_vote_is_repeated_for_the_same_candidate_regardless_of_its_log() -> None:
+    """KIP-595, Vote: the same response to the same candidate, whatever has become of the logs since."""
     rig = CoreRig()
     rig.receive(rig.vote_request(2, epoch=4))
     rig.receive(rig.vote_request(2, epoch=4, last=OffsetAndEpoch(Offset(0), Epoch(0))))
@@ -141,7 +141,7 @@ def test_a_vote_given_is_given_again_without_a_look_at_the_log() -> None:
 
 
 @pytest.mark.parametrize("role", ["candidate", "leader", "follower", "resigned"])
-def test_who_has_chosen_in_this_epoch_gives_no_vote(role: str) -> None:
+def test_a_replica_with_a_candidate_or_leader_in_this_epoch_grants_no_vote(role: str) -> None:
     """KIP-595, Vote: only a replica without candidate and without leader in this epoch has a vote to give."""
     if role == "candidate":
         rig = CoreRig()
@@ -154,14 +154,14 @@ def test_who_has_chosen_in_this_epoch_gives_no_vote(role: str) -> None:
     assert rig.role == role
 
 
-def test_who_knows_of_a_leader_that_it_cannot_reach_gives_no_vote() -> None:
+def test_a_replica_that_knows_an_unreachable_leader_grants_no_vote() -> None:
     """KIP-595, Vote: a leader known by id only is a leader."""
     rig = CoreRig(election=ElectionState(Epoch(4), NodeId(9)))
     rig.receive(rig.vote_request(3, epoch=4))
     assert not rig.answered(VoteResponse).granted
 
 
-def test_who_asks_for_pre_votes_still_has_its_vote() -> None:
+def test_a_prospective_without_a_leader_grants_a_vote() -> None:
     """KIP-996: a prospective without a leader votes as an unattached replica does, and gives up its own plan."""
     rig = CoreRig(election=ElectionState(Epoch(4)))
     rig.until_timeout()
@@ -171,7 +171,7 @@ def test_who_asks_for_pre_votes_still_has_its_vote() -> None:
     assert (rig.role, rig.core.election.voted) == ("unattached", KEYS[3])
 
 
-def test_an_observer_votes_too() -> None:
+def test_an_observer_grants_a_vote() -> None:
     """KIP-853: a voter whose log lacks its own addition must be able to elect."""
     rig = CoreRig(voters=(2, 3, 4))
     rig.receive(rig.vote_request(2, epoch=4))
@@ -184,7 +184,7 @@ def test_an_observer_votes_too() -> None:
 
 
 @pytest.mark.parametrize("leader", [-1, 1])
-def test_nobody_and_oneself_are_no_leaders(leader: int) -> None:
+def test_begin_quorum_epoch_rejects_a_missing_leader_and_the_receivers_own_id(leader: int) -> None:
     """KIP-595, BeginQuorumEpoch: INVALID_REQUEST."""
     rig = CoreRig()
     rig.receive(attrs.evolve(BEGIN, leader_id=NodeId(leader)))
@@ -200,7 +200,7 @@ def test_a_node_that_learns_of_a_leader_fetches_from_it() -> None:
     assert [(one.peer.id, request.epoch) for one, request in rig.sent(FetchRequest)] == [(2, 4)]
 
 
-def test_the_address_of_a_leader_is_the_one_that_it_says() -> None:
+def test_a_follower_fetches_at_the_announced_address_or_else_the_logged_one() -> None:
     """KIP-853, BeginQuorumEpoch: its endpoints, not those of the log; without any, the log's."""
     rig = CoreRig()
     elsewhere = attrs.evolve(endpoint(2), host="elsewhere")
@@ -211,7 +211,7 @@ def test_the_address_of_a_leader_is_the_one_that_it_says() -> None:
     assert rig.sent(FetchRequest)[0][0].peer.endpoint == endpoint(2)
 
 
-def test_an_announcement_again_changes_nothing() -> None:
+def test_a_repeated_begin_quorum_epoch_changes_nothing() -> None:
     """KIP-853: it is sent all the time; only a Fetch that succeeds shows that its leader serves."""
     rig = following()
     role = rig.core.role
@@ -237,7 +237,9 @@ def test_an_announcement_again_changes_nothing() -> None:
         ({"leader_id": NodeId(1)}, ErrorCode.invalid_request),
     ],
 )
-def test_what_ends_no_epoch(change: dict[str, object], expected: ErrorCode) -> None:
+def test_end_quorum_epoch_rejects_stale_and_invalid_requests(
+    change: dict[str, object], expected: ErrorCode
+) -> None:
     """KIP-595, EndQuorumEpoch: FENCED_LEADER_EPOCH, INVALID_REQUEST."""
     rig = following()
     rig.receive(attrs.evolve(END, preferred=(KEYS[1],), **change))  # type: ignore[arg-type]
@@ -249,7 +251,9 @@ def test_what_ends_no_epoch(change: dict[str, object], expected: ErrorCode) -> N
     ("preferred", "wait_ms"),
     [((2, 1), 500), ((2, 1, 3), 250), ((2, 3, 1), 500), ((2, 3, 4, 1), 500), ((2, 3), 1_000), ((), 1_000)],
 )
-def test_the_further_back_a_successor_the_longer_it_waits(preferred: tuple[int, ...], wait_ms: int) -> None:
+def test_a_successors_backoff_grows_with_its_place_in_the_list(
+    preferred: tuple[int, ...], wait_ms: int
+) -> None:
     """KIP-595, EndQuorumEpoch: the first stands at once, the others back off; one not named waits longest."""
     rig = following()
     rig.receive(attrs.evolve(END, preferred=tuple(KEYS[n] for n in preferred)))
@@ -266,7 +270,7 @@ def test_the_end_of_an_epoch_never_makes_a_follower_wait_longer() -> None:
 
 
 def test_the_end_of_an_epoch_lets_its_followers_grant_pre_votes() -> None:
-    """KIP-996 with KIP-595: a follower that has fetched refuses for its leader's sake; that one is gone."""
+    """KIP-996 with KIP-595: a follower that has fetched rejects pre-votes only while its leader leads."""
     rig = following()
     answer_fetch(rig)
     rig.receive(END)
@@ -275,8 +279,10 @@ def test_the_end_of_an_epoch_lets_its_followers_grant_pre_votes() -> None:
 
 
 @pytest.mark.parametrize("why", ["observer", "disk", "stopping"])
-def test_a_successor_that_cannot_lead_does_not_stand(why: str) -> None:
-    """KIP-595: an observer never stands; nor does (ours) who has no room, or is about to go."""
+def test_a_successor_that_cannot_lead_starts_no_election(why: str) -> None:
+    """KIP-595: an observer starts no election. In Quorate, neither does a voter with a low disk or one that is
+    stopping.
+    """
     rig = CoreRig(voters=(2, 3, 4)) if why == "observer" else CoreRig()
     rig.receive(BEGIN)
     if why != "observer":
@@ -285,8 +291,8 @@ def test_a_successor_that_cannot_lead_does_not_stand(why: str) -> None:
     assert (rig.role, rig.epoch) == ("follower", 4)
 
 
-def test_a_resigned_leader_says_so_until_it_is_heard() -> None:
-    """KIP-595, EndQuorumEpoch: to every voter, again to who did not acknowledge."""
+def test_a_resigned_leader_repeats_end_quorum_epoch_until_it_is_acknowledged() -> None:
+    """KIP-595, EndQuorumEpoch: sent to every voter, and again to each that did not acknowledge it."""
     rig = resigned()
     (first, _), (second, request) = rig.sent(EndQuorumEpochRequest)
     answer = EndQuorumEpochResponse(leader=LeaderAndEpoch(rig.epoch))
@@ -298,7 +304,7 @@ def test_a_resigned_leader_says_so_until_it_is_heard() -> None:
     ]
 
 
-def test_a_resigned_leader_waits_an_election_timeout_then_asks() -> None:
+def test_a_resigned_leader_holds_a_pre_vote_after_an_election_timeout() -> None:
     """KIP-595: resigned until a new leader, or its election timeout."""
     rig = resigned()
     rig.flushed()  # a voter does not stand while its flush is overdue
@@ -311,8 +317,8 @@ def test_a_resigned_leader_waits_an_election_timeout_then_asks() -> None:
     assert (rig.role, rig.epoch) == ("prospective", 4)
 
 
-def test_a_resigned_leader_names_nobody_as_leader() -> None:
-    """KIP-595: NOT_LEADER_OR_FOLLOWER without a leader: it is none any more, and must not be asked again."""
+def test_a_resigned_leader_reports_no_leader() -> None:
+    """KIP-595: NOT_LEADER_OR_FOLLOWER without a leader id, so that replicas stop fetching from it."""
     rig = resigned()
     rig.fetch(2)
     answer = rig.answered(FetchResponse)
@@ -320,7 +326,7 @@ def test_a_resigned_leader_names_nobody_as_leader() -> None:
     assert answer.leader == LeaderAndEpoch(Epoch(4))
 
 
-def test_a_resigned_leader_takes_no_new_part_in_its_epoch() -> None:
+def test_a_resigned_leader_ignores_late_votes_of_its_epoch() -> None:
     """KIP-595: it never leads the same epoch again: late votes count for nothing."""
     rig = CoreRig()
     rig.become_candidate()
@@ -344,8 +350,8 @@ def test_a_resigned_leader_takes_no_new_part_in_its_epoch() -> None:
         {"last_fetched_epoch": Epoch(5)},
     ],
 )
-def test_a_fetch_that_cannot_be_true_is_invalid(change: dict[str, object]) -> None:
-    """KIP-595, Fetch: INVALID_REQUEST, also where it would be refused for its epoch."""
+def test_an_impossible_fetch_gets_invalid_request(change: dict[str, object]) -> None:
+    """KIP-595, Fetch: INVALID_REQUEST, also where it would be rejected for its epoch."""
     rig = leading()
     request = FetchRequest(
         replica=KEYS[2],
@@ -362,8 +368,8 @@ def test_a_fetch_that_cannot_be_true_is_invalid(change: dict[str, object]) -> No
     assert role.progress == {}
 
 
-def test_a_fetch_with_nothing_to_get_waits_as_long_as_it_said() -> None:
-    """KIP-595, Fetch: long polling, as ever in Kafka."""
+def test_a_fetch_at_the_log_end_waits_for_its_max_wait() -> None:
+    """KIP-595, Fetch: long polling, as for any Kafka partition."""
     rig = leading()
     rig.fetch(2)
     assert not rig.last.send
@@ -374,7 +380,7 @@ def test_a_fetch_with_nothing_to_get_waits_as_long_as_it_said() -> None:
     assert (answer.error, answer.read) == (ErrorCode.none, None)
 
 
-def test_a_replica_that_fetches_again_gave_up_its_last_fetch() -> None:
+def test_a_new_fetch_replaces_the_replicas_parked_fetch() -> None:
     rig = leading()
     rig.fetch(2)
     rig.fetch(2)
@@ -382,7 +388,7 @@ def test_a_replica_that_fetches_again_gave_up_its_last_fetch() -> None:
     assert [one.token for one in answers] == [1]
 
 
-def test_waiting_requests_are_answered_when_leadership_ends() -> None:
+def test_parked_fetches_are_rejected_when_leadership_ends() -> None:
     """KIP-595: parked Fetches end with NOT_LEADER_OR_FOLLOWER, and with the epoch that has begun."""
     rig = leading()
     rig.fetch(2)
@@ -392,7 +398,7 @@ def test_waiting_requests_are_answered_when_leadership_ends() -> None:
     assert (answer.error, answer.leader) == (ErrorCode.not_leader_or_follower, LeaderAndEpoch(Epoch(9)))
 
 
-def test_a_reader_that_is_no_replica_is_served_and_not_remembered() -> None:
+def test_a_fetch_with_a_negative_replica_id_is_served_and_not_tracked() -> None:
     """KIP-595, Fetch: a negative id reads, and moves nothing."""
     rig = leading()
     rig.flushed()
@@ -435,7 +441,7 @@ def test_a_voters_id_with_another_disk_is_an_observer() -> None:
     assert role.fetched_since_check == set()
 
 
-def test_a_leader_tells_where_its_log_begins() -> None:
+def test_a_fetch_response_carries_the_log_start_offset() -> None:
     """KIP-630, Fetch: LogStartOffset."""
     rig = CoreRig(snapshots=(OffsetAndEpoch(Offset(6), Epoch(3)),))
     rig.become_leader()
@@ -460,7 +466,7 @@ def test_an_observer_that_learns_the_leader_fetches_from_it() -> None:
 # ---- check quorum (KAFKA-15489)
 
 
-def test_two_followers_and_the_leader_are_a_majority_of_five() -> None:
+def test_check_quorum_of_five_needs_two_fetching_followers() -> None:
     """KIP-595 as amended: the timer begins again with each majority, the leader counted."""
     rig = leading(FIVE)
     rig.step(TimePassed(), 2_000)
@@ -472,7 +478,7 @@ def test_two_followers_and_the_leader_are_a_majority_of_five() -> None:
     assert rig.role == "resigned"
 
 
-def test_the_same_follower_again_and_again_is_no_majority_of_five() -> None:
+def test_check_quorum_counts_repeated_fetches_of_one_follower_once() -> None:
     rig = leading(FIVE)
     for _ in range(3):
         rig.fetch(2)
@@ -480,7 +486,7 @@ def test_the_same_follower_again_and_again_is_no_majority_of_five() -> None:
     assert rig.role == "resigned"
 
 
-def test_who_is_no_voter_is_no_presence() -> None:
+def test_check_quorum_does_not_count_observers() -> None:
     rig = leading()
     for _ in range(3):
         rig.fetch(4)
@@ -488,7 +494,7 @@ def test_who_is_no_voter_is_no_presence() -> None:
     assert rig.role == "resigned"
 
 
-def test_the_only_voter_needs_nobodys_presence() -> None:
+def test_a_sole_voter_always_passes_check_quorum() -> None:
     rig = leading((1,))
     rig.step(TimePassed(), 600_000)
     assert rig.role == "leader"
@@ -497,7 +503,7 @@ def test_the_only_voter_needs_nobodys_presence() -> None:
 # ---- the first records of an epoch
 
 
-def test_the_first_record_says_who_leads_who_votes_and_who_voted() -> None:
+def test_the_leader_change_record_lists_leader_voters_and_granting_voters() -> None:
     """KIP-595, LeaderChangeMessage: leader, voters, granting voters."""
     rig = CoreRig()
     rig.become_candidate()
@@ -518,7 +524,7 @@ def test_the_first_leader_brings_the_formatted_voters_into_the_log() -> None:
     assert rig.core.log.voters.last_offset == 2
 
 
-def test_the_voters_are_written_once() -> None:
+def test_a_later_leader_does_not_write_the_voters_again() -> None:
     rig = CoreRig()
     rig.become_leader()
     assert [type(one) for one in rig.last.append[0].records()] == [LeaderChangeRecord]
@@ -528,7 +534,7 @@ def test_the_voters_are_written_once() -> None:
 
 
 def test_a_prospective_keeps_the_vote_of_its_epoch() -> None:
-    """KIP-996: asking costs nothing that was promised."""
+    """KIP-996: a pre-vote does not release the vote of the epoch."""
     rig = CoreRig(election=ElectionState(Epoch(4), None, KEYS[2]))
     while not isinstance(rig.core.role, Prospective):
         rig.until_timeout()

@@ -92,8 +92,8 @@ def test_a_snapshot_covers_committed_entries_only() -> None:
         rig.step(SnapshotCreated(OffsetAndEpoch(Offset(end.offset + 1), end.epoch)))
 
 
-def test_a_snapshot_covers_only_what_is_on_this_disk() -> None:
-    """A log that ends before its snapshot after a crash would be no proof of anything."""
+def test_a_snapshot_covers_only_locally_flushed_entries() -> None:
+    """Otherwise a crash could leave a log that ends before its snapshot."""
     rig = leading()
     rig.propose()
     for node in (2, 3):
@@ -104,7 +104,7 @@ def test_a_snapshot_covers_only_what_is_on_this_disk() -> None:
         rig.step(SnapshotCreated(end))
 
 
-def test_each_replica_takes_its_own() -> None:
+def test_a_follower_takes_its_own_snapshots() -> None:
     """7: "Each server takes snapshots independently": a follower as well."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(9))
@@ -113,7 +113,7 @@ def test_each_replica_takes_its_own() -> None:
 
 
 def test_the_log_may_begin_where_a_snapshot_ends() -> None:
-    """7: "it may delete all log entries up through the last included index"; how much is kept is the operator's."""
+    """7: "it may delete all log entries up through the last included index"; the operator sets the retention."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(9))
     rig.step(SnapshotCreated(OLD))
@@ -124,7 +124,7 @@ def test_the_log_may_begin_where_a_snapshot_ends() -> None:
     assert rig.core.log.start == OLD.offset
 
 
-def test_older_snapshots_go_with_the_log_before_them() -> None:
+def test_retention_deletes_older_snapshots_with_the_log_prefix() -> None:
     """7: "as well as any prior snapshot"."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(9))
@@ -136,7 +136,7 @@ def test_older_snapshots_go_with_the_log_before_them() -> None:
     assert rig.core.log.snapshots == (NEW, third)
 
 
-def test_a_snapshot_that_is_there_or_older_than_the_log_is_not_added() -> None:
+def test_a_known_snapshot_or_one_before_the_log_start_is_not_added() -> None:
     """KIP-630: one of an offset below the log's start is of no use."""
     rig = CoreRig(snapshots=(OLD, NEW))
     useless = OffsetAndEpoch(Offset(3), Epoch(3))
@@ -160,9 +160,7 @@ def test_a_snapshot_that_is_there_or_older_than_the_log_is_not_added() -> None:
         (8, 3, False),
     ],
 )
-def test_who_cannot_be_served_from_the_log_gets_the_newest_snapshot(
-    offset: int, epoch: int, sent: bool
-) -> None:
+def test_a_fetch_before_the_log_start_gets_the_newest_snapshot(offset: int, epoch: int, sent: bool) -> None:
     """7: "when the leader has already discarded the next log entry"; KIP-630, Fetch: SnapshotId."""
     rig = compacted()
     rig.fetch(2, offset=offset, last_epoch=epoch)
@@ -173,7 +171,7 @@ def test_who_cannot_be_served_from_the_log_gets_the_newest_snapshot(
     assert answer.diverging is None
 
 
-def test_a_log_that_parts_behind_the_start_is_cut_not_replaced() -> None:
+def test_a_log_that_diverges_after_the_log_start_is_truncated_without_a_snapshot() -> None:
     """KIP-630, Fetch: DivergingEpoch where the common point is in the log."""
     rig = CoreRig(
         snapshots=(OffsetAndEpoch(Offset(2), Epoch(1)),),
@@ -185,7 +183,7 @@ def test_a_log_that_parts_behind_the_start_is_cut_not_replaced() -> None:
     assert (answer.snapshot_id, answer.diverging) == (None, OffsetAndEpoch(Offset(6), Epoch(1)))
 
 
-def test_a_fetch_that_is_answered_with_a_snapshot_acknowledges_nothing() -> None:
+def test_a_fetch_that_gets_a_snapshot_acknowledges_nothing() -> None:
     """KIP-630: only a valid Fetch moves the high watermark."""
     rig = compacted()
     rig.fetch(2, offset=9, last_epoch=2)
@@ -209,8 +207,8 @@ def test_the_formatted_snapshot_is_never_sent() -> None:
 # ---- FetchSnapshot at the leader
 
 
-def test_a_part_is_read_at_the_position_asked_for() -> None:
-    """KIP-630, FetchSnapshot: by position, so many bytes at most."""
+def test_fetch_snapshot_reads_at_the_requested_position() -> None:
+    """KIP-630, FetchSnapshot: by position, with a limit in bytes."""
     rig = compacted()
     rig.receive(request_part(rig, position=50))
     answer = rig.answered(FetchSnapshotResponse)
@@ -227,8 +225,10 @@ def test_a_part_is_read_at_the_position_asked_for() -> None:
         ({"position": -1}, ErrorCode.position_out_of_range),
     ],
 )
-def test_what_fetch_snapshot_is_refused_for(change: dict[str, object], expected: ErrorCode) -> None:
-    """KIP-630, FetchSnapshot, errors; a position behind the end is found out where the bytes are read."""
+def test_fetch_snapshot_rejects_invalid_requests_and_names_the_leader(
+    change: dict[str, object], expected: ErrorCode
+) -> None:
+    """KIP-630, FetchSnapshot errors. A position beyond the end is detected when the bytes are read."""
     rig = compacted()
     rig.receive(request_part(rig, **change))
     answer = rig.answered(FetchSnapshotResponse)
@@ -236,7 +236,7 @@ def test_what_fetch_snapshot_is_refused_for(change: dict[str, object], expected:
     assert answer.leader == LeaderAndEpoch(Epoch(4), NodeId(1), endpoint(1))
 
 
-def test_only_the_leader_hands_out_snapshots() -> None:
+def test_a_follower_rejects_fetch_snapshot_and_names_the_leader() -> None:
     """KIP-630, FetchSnapshot: NOT_LEADER_OR_FOLLOWER, and who leads."""
     rig = following()
     rig.receive(request_part(rig))
@@ -245,7 +245,7 @@ def test_only_the_leader_hands_out_snapshots() -> None:
     assert answer.leader.leader_id == 2
 
 
-def test_who_fetches_a_snapshot_is_there() -> None:
+def test_fetch_snapshot_counts_for_check_quorum() -> None:
     """KIP-630 with check quorum: a follower that takes long over a snapshot must not cost its leader the epoch."""
     rig = compacted()
     for _ in range(4):
@@ -257,15 +257,15 @@ def test_who_fetches_a_snapshot_is_there() -> None:
 # ---- FetchSnapshot at the follower
 
 
-def test_who_is_offered_a_snapshot_fetches_it_from_the_beginning() -> None:
-    """7, InstallSnapshot 2: a new snapshot begins at offset 0; KIP-630: and Fetch rests meanwhile."""
+def test_an_offered_snapshot_is_fetched_from_position_zero() -> None:
+    """7, InstallSnapshot 2: a new snapshot begins at offset 0. KIP-630: no Fetch is sent meanwhile."""
     rig = fetching()
     ((one, request),) = rig.sent(FetchSnapshotRequest)
     assert (one.peer.id, request.snapshot_id, request.position) == (2, FETCHED, 0)
     assert not rig.sent(FetchRequest)
 
 
-def test_parts_are_written_where_they_belong_and_the_next_is_asked_for() -> None:
+def test_each_snapshot_chunk_is_written_at_its_position_and_the_next_is_requested() -> None:
     """7, InstallSnapshot 3 and 4: "Write data into snapshot file at given offset", "wait for more data chunks"."""
     rig = fetching()
     answer_part(rig, b"abc", size=5)
@@ -277,7 +277,7 @@ def test_parts_are_written_where_they_belong_and_the_next_is_asked_for() -> None
     assert rig.last.install_snapshot == FETCHED
 
 
-def test_each_part_is_a_sign_of_the_leader() -> None:
+def test_each_snapshot_chunk_resets_the_fetch_timeout() -> None:
     """KIP-630: a chunk resets the fetch timer."""
     rig = fetching()
     for _ in range(4):
@@ -297,7 +297,7 @@ def test_each_part_is_a_sign_of_the_leader() -> None:
         {"position": 1},
     ],
 )
-def test_a_part_that_does_not_come_ends_the_fetching(changes: dict[str, object]) -> None:
+def test_a_missing_or_unexpected_chunk_ends_the_snapshot_fetch(changes: dict[str, object]) -> None:
     """KIP-630: on SNAPSHOT_NOT_FOUND the follower fetches from its log again; what was not asked for is not taken."""
     rig = fetching()
     answer_part(rig, **{"data": b"abc", "size": 5, **changes})  # type: ignore[arg-type]
@@ -306,8 +306,8 @@ def test_a_part_that_does_not_come_ends_the_fetching(changes: dict[str, object])
     assert [request.offset for _, request in rig.sent(FetchRequest)] == [10]
 
 
-def test_a_newer_leader_ends_the_fetching() -> None:
-    """7, InstallSnapshot 1: a smaller term is refused: what an older leader's snapshot holds may have been replaced."""
+def test_a_newer_leader_ends_the_snapshot_fetch() -> None:
+    """7, InstallSnapshot 1: a smaller term is rejected: an older leader's snapshot may be obsolete."""
     rig = fetching()
     one, _ = rig.sent(FetchSnapshotRequest)[0]
     newer = LeaderAndEpoch(Epoch(6), NodeId(3), endpoint(3))
@@ -330,7 +330,7 @@ def test_the_log_restarts_at_the_end_of_the_snapshot() -> None:
     assert (request.offset, request.last_fetched_epoch) == (20, 4)
 
 
-def test_the_voters_are_those_of_the_snapshot() -> None:
+def test_an_installed_snapshot_replaces_the_voters() -> None:
     """7, InstallSnapshot 8: "load snapshot's cluster configuration"."""
     rig = fetching()
     answer_part(rig, b"abc", size=3)
@@ -339,15 +339,15 @@ def test_the_voters_are_those_of_the_snapshot() -> None:
     assert not rig.core.is_voter
 
 
-def test_nothing_happens_while_a_snapshot_is_installed() -> None:
-    """An answer or a vote in between would speak of a log that is being replaced."""
+def test_an_event_during_a_snapshot_install_violates_an_invariant() -> None:
+    """A response or vote during the install would refer to a log that is being replaced."""
     rig = fetching()
     answer_part(rig, b"abc", size=3)
     with pytest.raises(InvariantViolated, match="a snapshot is being installed"):
         rig.receive(rig.vote_request(3, epoch=9))
 
 
-def test_a_flush_of_the_former_log_proves_nothing_of_the_new_one() -> None:
+def test_a_flush_from_before_a_snapshot_install_is_ignored() -> None:
     rig = following()
     answer_fetch(rig, batches=(batch(10, 3),))
     old = LogFlushed(Offset(11), rig.core.log.generation)
@@ -379,7 +379,7 @@ def test_a_snapshot_below_what_is_committed_here_ends_the_process() -> None:
         answer_fetch(rig, snapshot_id=NEW)
 
 
-def test_a_snapshot_is_as_good_as_its_last_record_in_an_election() -> None:
+def test_a_vote_compares_the_candidates_log_with_the_end_of_the_snapshot() -> None:
     """7 with 5.4.1: "last included index and term" stand for the log that they replaced."""
     rig = fetching()
     answer_part(rig, b"abc", size=3)

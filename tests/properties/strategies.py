@@ -148,8 +148,8 @@ class _Partition:
 
 
 @attrs.define
-class _World:
-    """What exists so far: as much as is needed to draw a next record that is allowed."""
+class _DrawnCluster:
+    """The cluster state so far: enough to draw a valid next record."""
 
     draw: _Draw
     level: int
@@ -489,7 +489,7 @@ def histories(draw: _Draw, *, max_steps: int = 25, level: int | None = None) -> 
     starts; drawn if not given.
     """
     start = draw(st.sampled_from(METADATA_VERSIONS)) if level is None else level
-    world = _World(draw, start)
+    world = _DrawnCluster(draw, start)
     world.write(FeatureLevelRecord, name=features.METADATA_VERSION, feature_level=start)
     for _ in range(draw(st.integers(0, max_steps))):
         draw(st.sampled_from(world.allowed()))()

@@ -1,6 +1,4 @@
-"""Whatever administrators ask for, in whatever order: every answer is the one that a simple model expects, and the
-image holds what the model holds. The model is dictionaries and sets, and knows nothing of records, deltas or versions.
-"""
+"""For any sequence of admin requests, every response and the final image agree with a simple model."""
 
 import re
 from typing import Any
@@ -78,7 +76,7 @@ DISTINCT_TOPICS = st.lists(
 
 @attrs.define
 class Model:
-    """What there is."""
+    """The expected state of the cluster."""
 
     topics: dict[str, int] = attrs.Factory(dict)
     """How many partitions each has."""
@@ -204,7 +202,7 @@ class Administrators(RuleBasedStateMachine):
         goal=st.none() | st.lists(st.integers(0, BROKERS + 1), max_size=3),
     )
     def reassign(self, name: str, index: int, goal: list[int] | None) -> None:
-        """KIP-455: the target is what is left when those that are to go have gone; a cancel leaves nobody half-way."""
+        """KIP-455: the target is the replicas without those being removed. A cancellation leaves no partial state."""
         replicas = None if goal is None else tuple(goal)
         partition = ReassignablePartition(partition_index=index, replicas=replicas)
         topic = ReassignableTopic(name=name, partitions=(partition,))
@@ -399,14 +397,14 @@ class Administrators(RuleBasedStateMachine):
         )
         response = self.ask(DeleteAclsRequest(filters=(one,)))
 
-        gone = {acl for acl in self.model.acls if self.is_meant(acl, name, pattern, principal)}
+        gone = {acl for acl in self.model.acls if self.filter_matches(acl, name, pattern, principal)}
         self.model.acls -= gone
         (result,) = response.filter_results
         assert result.error_code is NONE
         assert len(result.matching_acls) == len(gone)
 
     @staticmethod
-    def is_meant(acl: Acl, name: str | None, pattern: int, principal: str | None) -> bool:
+    def filter_matches(acl: Acl, name: str | None, pattern: int, principal: str | None) -> bool:
         """ResourcePatternFilter: MATCH (2) is every pattern that would apply to the name."""
         if principal not in (None, acl.principal):
             return False

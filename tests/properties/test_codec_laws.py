@@ -1,4 +1,4 @@
-"""Laws of the two forms of a record: what goes out comes back, and nothing else is taken in."""
+"""Both record formats: every encoded record decodes to itself, and nothing else is accepted."""
 
 import attrs
 from hypothesis import example, given, settings
@@ -30,7 +30,7 @@ payloads = st.lists(records(), min_size=1, max_size=4).map(encode_payload)
 
 @settings(max_examples=size(100, full=200))
 @given(st.lists(records(), max_size=4))
-def test_what_is_encoded_comes_back(written: list[AnyRecord]) -> None:
+def test_records_survive_a_round_trip_through_cbor(written: list[AnyRecord]) -> None:
     assert decode_payload(encode_payload(written)) == tuple(written)
 
 
@@ -38,16 +38,14 @@ def test_what_is_encoded_comes_back(written: list[AnyRecord]) -> None:
 @example([NoOpRecord()] * 23)
 @example([NoOpRecord()] * 24)
 @example([NoOpRecord()] * 256)
-def test_a_payload_may_grow_piece_by_piece(written: list[AnyRecord]) -> None:
+def test_a_payload_joined_from_pieces_equals_one_encoded_at_once(written: list[AnyRecord]) -> None:
     pieces = [encode_records([record]) for record in written]
     assert join_payload(len(written), pieces) == encode_payload(written)
 
 
 @settings(max_examples=size(100, full=200))
 @given(payloads, st.data())
-def test_a_changed_byte_is_refused_or_is_the_one_encoding_of_something_else(
-    payload: bytes, data: st.DataObject
-) -> None:
+def test_a_payload_with_a_changed_byte_is_rejected_or_canonical(payload: bytes, data: st.DataObject) -> None:
     place = data.draw(st.integers(0, len(payload) - 1))
     other = data.draw(st.integers(0, 255))
     _accepted_only_if_canonical(payload[:place] + bytes((other,)) + payload[place + 1 :])
@@ -55,7 +53,7 @@ def test_a_changed_byte_is_refused_or_is_the_one_encoding_of_something_else(
 
 @settings(max_examples=size(100, full=200))
 @given(payloads, st.data())
-def test_bytes_that_are_missing_or_too_many_are_refused(payload: bytes, data: st.DataObject) -> None:
+def test_a_truncated_or_extended_payload_is_rejected(payload: bytes, data: st.DataObject) -> None:
     place = data.draw(st.integers(0, len(payload)))
     more = data.draw(st.binary(max_size=3))
     _accepted_only_if_canonical(payload[:place] + more + payload[place:])
@@ -65,7 +63,7 @@ def test_bytes_that_are_missing_or_too_many_are_refused(payload: bytes, data: st
 @given(st.binary(max_size=60))
 @example(b"")
 @example(b"\x80")
-def test_any_bytes_are_refused_or_canonical(payload: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_or_canonical(payload: bytes) -> None:
     _accepted_only_if_canonical(payload)
 
 
@@ -79,7 +77,7 @@ def _accepted_only_if_canonical(payload: bytes) -> None:
 
 @settings(max_examples=size(100, full=200))
 @given(records())
-def test_kafkas_form_comes_back_without_what_only_we_have(record: AnyRecord) -> None:
+def test_a_round_trip_through_kafkas_form_drops_only_quorates_own_fields(record: AnyRecord) -> None:
     """Fields of our own come back with their defaults, a record of our own as a NoOp."""
     expected = _as_kafka_knows_it(record)
     if isinstance(record, ControlRecord):
@@ -97,8 +95,10 @@ def _as_kafka_knows_it(record: AnyRecord) -> AnyRecord:
 
 @settings(max_examples=size(100, full=200))
 @given(records(), st.data())
-def test_a_changed_byte_in_kafkas_form_never_fails_otherwise(record: AnyRecord, data: st.DataObject) -> None:
-    """Foreign bytes may be wrong in any way; they are refused with MalformedRecord and nothing else."""
+def test_a_changed_byte_in_kafkas_form_raises_only_malformed_record(
+    record: AnyRecord, data: st.DataObject
+) -> None:
+    """Foreign bytes may be wrong in any way; they are rejected with MalformedRecord and nothing else."""
     if isinstance(record, ControlRecord):
         return
     value = encode_record(record)
@@ -119,7 +119,7 @@ def test_a_changed_byte_in_kafkas_form_never_fails_otherwise(record: AnyRecord, 
         max_size=3,
     )
 )
-def test_batches_of_kafkas_form_come_back(batches: list[tuple[int, list[AnyRecord]]]) -> None:
+def test_batches_survive_a_round_trip_through_kafkas_form(batches: list[tuple[int, list[AnyRecord]]]) -> None:
     written = [
         KafkaBatch(
             base_offset=Offset(base),

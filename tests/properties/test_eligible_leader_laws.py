@@ -27,7 +27,7 @@ STEPS = st.lists(
 )
 
 
-class Data:
+class PartitionLogs:
     """The partition's logs."""
 
     def __init__(self, min_isr: int) -> None:
@@ -40,7 +40,7 @@ class Data:
             self.complete = set(now.isr)
 
     def follow(self, cluster: ClusterState, before: int) -> None:
-        """What a decision made of the partition may not lose anything, unless it says so."""
+        """A decision may lose committed writes only if it is marked as unclean."""
         now = cluster.partition("t")
         if now.leader not in (NO_LEADER, before) and now.leader_recovery_state == RECOVERING:
             self.complete = {now.leader}  # what the new leader has is all there is from now on
@@ -54,8 +54,8 @@ class Data:
 
 @given(min_isr=st.integers(1, 3), steps=STEPS)
 @settings(max_examples=size(100, full=300), deadline=None)
-def test_no_clean_election_loses_what_was_committed(min_isr: int, steps: list[tuple[str, int]]) -> None:
-    cluster, data = cluster_with(min_isr), Data(min_isr)
+def test_no_clean_election_loses_a_committed_write(min_isr: int, steps: list[tuple[str, int]]) -> None:
+    cluster, data = cluster_with(min_isr), PartitionLogs(min_isr)
     for life, (what, broker_id) in enumerate(steps, 1):
         before = cluster.partition("t").leader
         broker = cluster.broker(broker_id)

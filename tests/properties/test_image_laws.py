@@ -1,4 +1,4 @@
-"""Laws of the image: one meaning of a log however it is cut, and nothing lost on the way to records and back."""
+"""A log gives the same image however it is batched, and an image survives a round trip through records."""
 
 import uuid
 from collections.abc import Iterable, Mapping
@@ -45,7 +45,9 @@ def replayed(
 
 @LAW
 @given(histories(), st.data())
-def test_every_cut_of_a_log_gives_the_same_image(history: list[AnyDataRecord], data: st.DataObject) -> None:
+def test_every_split_of_a_log_into_batches_gives_the_same_image(
+    history: list[AnyDataRecord], data: st.DataObject
+) -> None:
     whole = replayed([history])
     assert replayed(data.draw(pieces(history))) == whole
     assert replayed([record] for record in history) == whole
@@ -53,7 +55,7 @@ def test_every_cut_of_a_log_gives_the_same_image(history: list[AnyDataRecord], d
 
 @LAW
 @given(histories())
-def test_an_image_goes_into_records_and_comes_back(history: list[AnyDataRecord]) -> None:
+def test_an_image_survives_a_round_trip_through_records(history: list[AnyDataRecord]) -> None:
     image = replayed([history])
     written = list(image_records(image))
     assert decode_payload(encode_payload(written)) == tuple(written)
@@ -75,7 +77,7 @@ def test_digests_are_equal_exactly_where_images_are(
 
 @LAW
 @given(histories(), st.data())
-def test_the_image_before_is_never_touched(history: list[AnyDataRecord], data: st.DataObject) -> None:
+def test_a_replay_never_changes_the_previous_image(history: list[AnyDataRecord], data: st.DataObject) -> None:
     image = MetadataImage.EMPTY
     for batch in data.draw(pieces(history)):
         before = list(image_records(image))
@@ -86,9 +88,7 @@ def test_the_image_before_is_never_touched(history: list[AnyDataRecord], data: s
 
 @LAW
 @given(histories(), st.data())
-def test_the_index_of_replicas_finds_what_a_walk_finds(
-    history: list[AnyDataRecord], data: st.DataObject
-) -> None:
+def test_the_replica_index_agrees_with_a_full_scan(history: list[AnyDataRecord], data: st.DataObject) -> None:
     image = MetadataImage.EMPTY
     for batch in data.draw(pieces(history)):
         image = replayed([batch], image)
@@ -101,7 +101,9 @@ def test_the_index_of_replicas_finds_what_a_walk_finds(
 
 @LAW
 @given(histories(), st.data())
-def test_counts_are_those_of_a_walk(history: list[AnyDataRecord], data: st.DataObject) -> None:
+def test_topic_and_partition_counts_agree_with_a_full_scan(
+    history: list[AnyDataRecord], data: st.DataObject
+) -> None:
     topics = replayed(data.draw(pieces(history))).topics
     assert topics.topic_count == len(list(topics)) == len(topics.names())
     assert topics.partition_count == sum(len(list(t.partitions())) for t in topics)
@@ -113,10 +115,10 @@ def test_counts_are_those_of_a_walk(history: list[AnyDataRecord], data: st.DataO
 
 @LAW
 @given(histories(), st.data())
-def test_comparing_images_finds_what_the_records_said(
+def test_the_difference_of_two_images_matches_the_replayed_records(
     history: list[AnyDataRecord], data: st.DataObject
 ) -> None:
-    """All of it but what was written with the value that it had."""
+    """Except for writes that did not change a value."""
     image = MetadataImage.EMPTY
     for batch in data.draw(pieces(history)):
         delta = MetadataDelta(image)
@@ -152,7 +154,7 @@ def _parts(image: MetadataImage) -> dict[str, Mapping[Any, Any]]:
 def _news(
     said: Mapping[Any, Mapping[str, Any]], had: Mapping[Any, Mapping[str, Any]]
 ) -> dict[Any, dict[str, Any]]:
-    """What is really new of what was said about nested maps."""
+    """The reported changes of nested maps that really changed a value."""
     news = {
         key: {name: value for name, value in values.items() if had.get(key, {}).get(name) != value}
         for key, values in said.items()
@@ -205,7 +207,7 @@ def test_the_committed_image_shows_a_transaction_whole_or_not_at_all(
 
 @LAW
 @given(histories())
-def test_where_an_image_comes_from_is_not_what_it_says(history: list[AnyDataRecord]) -> None:
+def test_provenance_affects_neither_metadata_equality_nor_the_digest(history: list[AnyDataRecord]) -> None:
     image = replayed([history])
     elsewhere = attrs.evolve(image, provenance=attrs.evolve(HERE, offset=100))
     assert elsewhere != image

@@ -1,8 +1,7 @@
-"""Three replicas, in any order Hypothesis thinks of: messages overtake each other, come twice, are lost; nodes die.
+"""Three replicas under events in any order: reordered, duplicated and lost messages, and crashes.
 
-The simulator draws likely worlds, thousands of them; here every step is a choice, so that what goes wrong shrinks to
-the few steps that matter. After each of them: the laws of each replica (`invariants`, which the driver checks), and
-those of figure 3 of the Raft paper between them.
+Hypothesis chooses every step, so a failure shrinks to the few steps that matter. After each step the invariants of each
+replica and those of figure 3 of the Raft paper are checked.
 
 It proves little: its 20 examples found 6 of 15 planted bugs. Use the simulator to search.
 """
@@ -19,13 +18,13 @@ from tests.scenarios.driver import ScriptedCluster, ScriptedNode
 from tests.sizes import size
 
 NODES = st.sampled_from([None, NodeId(1), NodeId(2), NodeId(3)])
-"""None: whoever leads."""
+"""None: the current leader."""
 PAUSES = st.sampled_from([0, 1, 3, 30, 300, 3_500])
-"""Milliseconds in which things take their course."""
+"""Milliseconds in which events run in their normal order."""
 
 
-class AnyOrder(ScriptedCluster):
-    """What would happen at a set time waits until it is picked."""
+class AnyOrderCluster(ScriptedCluster):
+    """A cluster whose scheduled events wait until they are picked."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -35,7 +34,7 @@ class AnyOrder(ScriptedCluster):
         self.waiting.append((when_ms, action))
 
     def run(self, milliseconds: int) -> None:
-        """The likely course of things, without which nobody would ever be elected."""
+        """Runs events in their normal order; without that no leader would ever be elected."""
         until = self.now_ms + milliseconds
         while self.waiting:
             index = min(range(len(self.waiting)), key=lambda one: self.waiting[one][0])
@@ -55,7 +54,7 @@ class QuorumMachine(RuleBasedStateMachine):
 
     @initialize(twice=st.booleans(), luck=st.tuples(*[st.integers(0, 5)] * 3))
     def begin(self, twice: bool, luck: tuple[int, int, int]) -> None:
-        self.world = AnyOrder()
+        self.world = AnyOrderCluster()
         self.world.nodes(3)
         if twice:
             self.world.twice()
@@ -82,7 +81,7 @@ class QuorumMachine(RuleBasedStateMachine):
 
     @rule(node=NODES, then=PAUSES)
     def one_is_cut_off(self, node: NodeId | None, then: int) -> None:
-        """And whoever was before is not any more: with two of three away nothing happens that could go wrong."""
+        """Reconnects the node that was cut off before: with two of three away, nothing could go wrong."""
         self.world.heal()
         one = self._node(node)
         for other in self.world.replicas:
@@ -131,7 +130,7 @@ class QuorumMachine(RuleBasedStateMachine):
                 _log_matching(mine, other)
 
     def _state_machine_safety(self, one: ScriptedNode) -> None:
-        """What is committed is the same everywhere, and was on two of the three disks when it was first called so."""
+        """Committed records are equal everywhere, and were on two of the three disks when they were committed."""
         for batch in _batches(one):
             if batch.end_offset <= (one.core.high_watermark or 0):
                 if batch.base_offset not in self.committed:
@@ -159,7 +158,7 @@ def _batches(replica: ScriptedNode) -> list[RecordBatch]:
 
 
 def _holds(replica: ScriptedNode, batch: RecordBatch) -> bool:
-    """In its log, or in the snapshot that its log begins behind."""
+    """Whether the batch is in the replica's log or snapshot."""
     return batch.end_offset <= replica.log.start or any(one.data == batch.data for one in _batches(replica))
 
 

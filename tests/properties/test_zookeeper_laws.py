@@ -1,4 +1,4 @@
-"""Laws of the ZooKeeper tree: whatever is asked of it, in whatever order."""
+"""Properties of the ZooKeeper tree under any sequence of requests."""
 
 import contextlib
 from collections.abc import Sequence
@@ -87,7 +87,7 @@ def twin(state: State) -> State:
 
 @given(scripts)
 def test_replaying_the_journal_gives_the_tree(script: Sequence[Any]) -> None:
-    """Through its bytes."""
+    """The journal is encoded and decoded on the way."""
     state = begun()
     done = play(state, script)
     journal = b""
@@ -105,7 +105,7 @@ def test_replaying_the_journal_gives_the_tree(script: Sequence[Any]) -> None:
 
 
 @given(scripts)
-def test_the_tree_is_a_tree(script: Sequence[Any]) -> None:
+def test_parents_and_children_stay_consistent(script: Sequence[Any]) -> None:
     state = begun()
     play(state, script)
 
@@ -127,7 +127,7 @@ def test_the_tree_is_a_tree(script: Sequence[Any]) -> None:
 
 
 @given(scripts, st.sampled_from(SESSIONS_HERE), st.lists(ops, min_size=1, max_size=5))
-def test_a_multi_is_its_ops_one_after_the_other_or_nothing(
+def test_a_multi_applies_all_operations_in_order_or_none(
     script: Sequence[Any], session: int, asked: Sequence[Any]
 ) -> None:
     state = begun()
@@ -168,7 +168,7 @@ def _without_zxids(state: State) -> object:
 
 
 @given(scripts)
-def test_zxids_count_what_was_done_and_nothing_else(script: Sequence[Any]) -> None:
+def test_zxids_are_consecutive_and_count_only_successful_writes(script: Sequence[Any]) -> None:
     state = begun()
     first = state.last_zxid
     done = play(state, script)
@@ -177,7 +177,7 @@ def test_zxids_count_what_was_done_and_nothing_else(script: Sequence[Any]) -> No
 
 
 @given(scripts, scripts, st.integers(1, 5))
-def test_a_snapshot_shows_the_moment_of_its_beginning(
+def test_a_snapshot_shows_the_tree_at_the_time_it_began(
     before: Sequence[Any], during: Sequence[Any], at_once: int
 ) -> None:
     state = begun()
@@ -209,7 +209,7 @@ def test_a_snapshot_shows_the_moment_of_its_beginning(
 
 
 @given(st.lists(st.binary(max_size=40), min_size=1, max_size=5), st.data())
-def test_a_journal_cut_anywhere_loses_its_end_alone(payloads: list[bytes], drawn: st.DataObject) -> None:
+def test_a_truncated_journal_loses_only_its_end(payloads: list[bytes], drawn: st.DataObject) -> None:
     state = begun()
     groups = []
     for index, payload in enumerate(payloads):

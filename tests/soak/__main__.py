@@ -1,4 +1,4 @@
-"""`python -m tests.soak --minutes M`: load with restarts; does anything grow that should not? Exit code 1: it does."""
+"""`python -m tests.soak --minutes M`: load with restarts. The exit code is 1 if a resource keeps growing."""
 
 import argparse
 import pathlib

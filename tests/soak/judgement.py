@@ -1,8 +1,7 @@
-"""What a series of samples amounts to: flat, or growing. Nothing is measured here.
+"""Decides whether a series of samples is flat or growing. Nothing is measured here.
 
-Growth is the slope of a straight line through the samples after warm-up, times the time they span. It must exceed what
-the machine does by chance (`noise`) as well as what is allowed for an hour, so that neither a short nor a long run is
-refused for a single step.
+Growth is the slope of a straight line through the samples after warm-up, times their duration. It must exceed both the
+machine's noise and the hourly allowance, so that a single step fails neither a short nor a long run.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,7 +10,7 @@ from statistics import linear_regression, median
 import attrs
 
 _ENDS = 5
-"""So many samples make the first and the last value that people see."""
+"""The reported first and last values are each taken from this many samples."""
 
 
 @attrs.frozen(kw_only=True)
@@ -23,7 +22,7 @@ class Bound:
     per_hour: float
     noise: float
     at_most: float | None = None
-    """Whatever the slope: no sample may be above."""
+    """An absolute limit for every sample."""
 
 
 @attrs.frozen(kw_only=True)
@@ -87,7 +86,7 @@ def judge(who: str, bound: Bound, series: Sequence[tuple[float, float]], warm_up
 
 
 def table(rows: Iterable[Sequence[str]]) -> str:
-    """For a page or a terminal: columns under their titles."""
+    """The verdicts as a text table."""
     lines = [TITLES, *rows]
     widths = [max(len(line[column]) for line in lines) for column in range(len(TITLES))]
     return "\n".join(

@@ -25,13 +25,13 @@ from quorate.metadata.protocol.topics import (
 
 KEPT = "kept"
 _ALIVE = 20
-"""Topics that come and go: so many are there at a time."""
+"""The number of short-lived topics that exist at one time."""
 _TIMEOUT_MS = 10_000
 
 
 @attrs.define(eq=False)
 class Load:
-    """What was done; a request that fails is tried again with the next one, since servers are restarted."""
+    """The clients and their counts. Failed requests are tolerated, because servers restart."""
 
     writes: int = 0
     topics: int = 0
@@ -85,7 +85,7 @@ class Load:
             await trio.sleep(0.05)
 
     async def _create(self, client: ClusterClient, name: str) -> None:
-        """Until it is there: one that is left out would be missed by its deletion."""
+        """Retries until the topic exists, because its later deletion expects it."""
         topic = CreatableTopic(name=name, num_partitions=3, replication_factor=1)
         request = CreateTopicsRequest(topics=(topic,), timeout_ms=_TIMEOUT_MS)
         while not await self._ask(client, request):  # noqa: ASYNC110  it is asked, not awaited
@@ -93,7 +93,7 @@ class Load:
         self.topics += 1
 
     async def _ask(self, client: ClusterClient, request: object) -> bool:
-        """Whether it was done (or had been)."""
+        """Whether the request succeeded, now or in an earlier attempt."""
         try:
             answer = await client.call_controller(request, _TIMEOUT_MS)
         except NoResponse:  # its outcome may be unknown: then the next one finds out

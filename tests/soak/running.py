@@ -1,4 +1,4 @@
-"""A cluster under load for so many minutes, with nodes that are restarted in turn, and what it took.
+"""Runs a cluster under load, restarts some nodes in turn, and samples their resources.
 
 Clients set configs all the time, topics come and go while twenty are there, and a new client reads all metadata five
 times a second. The last controller and the last broker are restarted in turn, in order and by SIGKILL; the other nodes
@@ -28,7 +28,7 @@ SETTINGS = {
     "metadata.log.segment.bytes": str(8 * MIB),
     "metadata.log.max.record.bytes.between.snapshots": str(2 * MIB),
 }
-"""Small, so that minutes show what hours would: many snapshots, many segments let go."""
+"""Small, so that minutes give as many snapshots and deleted segments as hours would."""
 BOUNDS = (
     Bound(quantity=MEMORY, unit="MiB", per_hour=16, noise=8),
     Bound(quantity=FILES, unit="files", per_hour=6, noise=6),
@@ -101,7 +101,7 @@ async def _sample(cluster: Cluster[NodeProcess], lives: Lives) -> None:
 
 
 async def _restart(cluster: Cluster[NodeProcess], plan: Plan, result: Result) -> None:
-    """In order and by force in turn; the last controller and the last broker only: the others are watched over."""
+    """Restarts the last controller and the last broker, by SIGTERM and SIGKILL in turn."""
     victims = (cluster.controllers[-1], cluster.brokers[-1])
     for number, node in enumerate(itertools.cycle(victims)):
         await trio.sleep(plan.restart_every_s)

@@ -1,4 +1,4 @@
-"""What a process takes, as the kernel tells it."""
+"""The resources of a process, as the kernel reports them."""
 
 import pathlib
 from collections import defaultdict
@@ -38,7 +38,7 @@ def _bytes_in(directory: pathlib.Path) -> int:
 
 @attrs.define(eq=False)
 class Lives:
-    """The samples of each life of each process, since that life began."""
+    """The samples of each run of each process, timed from its start."""
 
     series: dict[tuple[str, int], dict[str, list[tuple[float, float]]]] = attrs.Factory(
         lambda: defaultdict(lambda: defaultdict(list))

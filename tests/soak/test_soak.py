@@ -31,7 +31,7 @@ def judged(
 
 
 @pytest.mark.parametrize("per_hour", [20, 60, 1000])
-def test_growth_is_refused(per_hour: float) -> None:
+def test_a_soak_fails_on_steady_growth(per_hour: float) -> None:
     verdict = judged(series(per_hour))
     assert verdict.problem is not None
     assert "grows" in verdict.problem
@@ -39,38 +39,38 @@ def test_growth_is_refused(per_hour: float) -> None:
 
 
 @pytest.mark.parametrize("per_hour", [-50, 0, 5, 14])
-def test_what_is_flat_within_the_bound_is_not(per_hour: float) -> None:
+def test_a_soak_passes_on_growth_within_the_bound(per_hour: float) -> None:
     assert judged(series(per_hour)).problem is None
 
 
-def test_a_short_run_is_not_refused_for_noise_but_for_a_leak() -> None:
+def test_a_short_soak_fails_on_a_leak_and_not_on_noise() -> None:
     assert judged(series(60, minutes=4), warm_up_s=60).problem is None
     assert judged(series(600, minutes=4), warm_up_s=60).problem is not None
 
 
-def test_what_a_start_takes_does_not_count() -> None:
+def test_growth_during_the_warm_up_is_ignored() -> None:
     samples = [(at, value - (60 if at < 300 else 0)) for at, value in series(0)]
     assert judged(samples, warm_up_s=600).problem is None
     assert judged(samples, warm_up_s=0).problem is not None
 
 
-def test_a_limit_is_a_limit() -> None:
+def test_a_sample_above_the_absolute_limit_fails_the_soak() -> None:
     bound = Bound(quantity="directory", unit="MiB", per_hour=float("inf"), noise=0, at_most=101)
     assert judged(series(0, jitter=0.5), bound).problem is None
     assert judged(series(0, jitter=2.0), bound).problem == "above 101 MiB"
 
 
-def test_too_few_samples_say_nothing() -> None:
+def test_too_few_samples_give_no_verdict() -> None:
     assert judge("one", MEMORY_BOUND, series(1000)[:9], 0) is None
 
 
-def test_the_table_has_a_line_for_each() -> None:
+def test_the_soak_table_has_a_line_for_each_verdict() -> None:
     lines = table([judged(series(0)).row(), judged(series(100)).row()]).splitlines()
     assert [line.split()[-1] for line in lines[:2]] == ["VERDICT", "ok"]
     assert "grows" in lines[2]
 
 
-def test_this_process_is_measured(tmp_path: pathlib.Path) -> None:
+def test_sampling_measures_memory_threads_files_and_directory_size(tmp_path: pathlib.Path) -> None:
     (tmp_path / "file").write_bytes(b"x" * 100_000)
     taken = measure(os.getpid(), tmp_path)
     assert taken[MEMORY] > 5

@@ -1,6 +1,6 @@
-"""The same walk with each client library: `python -m tests.e2e.clients.NAME BOOTSTRAP TOPIC`; prints one JSON object.
+"""The same admin operations with each client library: `python -m tests.e2e.clients.NAME BOOTSTRAP TOPIC`.
 
-Each in a process of its own: what a library does with threads and sockets at exit is its own business.
+Each prints one JSON object. Each runs in its own process, because the libraries leave threads and sockets at exit.
 """
 
 import json
@@ -14,7 +14,7 @@ WITHIN_S = 30.0
 
 
 def eventually(look: Callable[[], object], wanted: object) -> object:
-    """What is seen once it is as wanted, or after a long time: a broker's answer may be older than another broker's."""
+    """Polls until the expected value appears, or a timeout: one broker may lag behind another."""
     end = time.monotonic() + WITHIN_S
     while (seen := look()) != wanted and time.monotonic() < end:
         pass
@@ -22,12 +22,12 @@ def eventually(look: Callable[[], object], wanted: object) -> object:
 
 
 def given() -> dict[str, str]:
-    """How the cluster wants to be spoken to: `secured.Secured.for_clients`."""
+    """The cluster's security settings for clients: `secured.Secured.for_clients`."""
     return dict(json.loads(os.environ.get("CLIENT_SECURITY", '{"mode": "plaintext"}')))
 
 
 def librdkafka(security: dict[str, str]) -> dict[str, str]:
-    """In librdkafka's words, which kcat takes too."""
+    """The settings for librdkafka and kcat."""
     if security["mode"] == "plaintext":
         return {}
     authority = {"ssl.ca.location": security["authority"]}
@@ -47,7 +47,7 @@ def librdkafka(security: dict[str, str]) -> dict[str, str]:
 
 
 def in_python(security: dict[str, str]) -> dict[str, Any]:
-    """In the words of kafka-python and aiokafka."""
+    """The settings for kafka-python and aiokafka."""
     if security["mode"] == "plaintext":
         return {}
     context = ssl.create_default_context(cafile=security["authority"])

@@ -70,7 +70,7 @@ def walk(bootstrap: str, topic: str) -> dict[str, object]:
 
 
 def credentials(admin: AdminClient, user: str) -> list[list[object]]:
-    """What the user has: after one is set, after it is deleted."""
+    """The user's credentials after one is set, and after it is deleted."""
     info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 8192)
     changes = (
         UserScramCredentialUpsertion(user, info, b"a password"),

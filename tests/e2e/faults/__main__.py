@@ -1,7 +1,7 @@
-"""`python -m tests.e2e.faults --minutes M --controllers N`: real processes under fault for so long, and the verdict.
+"""`python -m tests.e2e.faults --minutes M --controllers N`: runs real processes under faults and checks the result.
 
-The seed draws the settings, and what the nemesis and the clients do; what real processes make of it differs from run to
-run. If anything is wrong the exit code is 1, the evidence is printed and the directory is kept.
+The seed fixes the settings and the actions of the nemesis and the clients, but not the timing. On a violation the exit
+code is 1, the evidence is printed and the directory is kept.
 """
 
 import argparse

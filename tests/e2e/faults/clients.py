@@ -1,12 +1,12 @@
-"""Clients over Kafka's protocol, and a record of all that they asked and were told.
+"""Clients that contend for a few topics, and the record of their requests and responses.
 
-They quarrel about a few topics, whose names change now and then so that each one's history stays short. Writes, and
-probes that change nothing (`validate_only`), go to whoever the cluster says is the active controller; reads go to any
-controller, often to one that was active a moment ago. Which reads may not be old is decided by the answers alone:
+The topics' names change now and then, so that each history stays short. Writes, and probes that change nothing
+(`validate_only`), go to the active controller. Reads go to any controller, often to one that was just deposed. A read
+must be fresh if its response shows that the controller was active:
 
-- a Metadata answer in which the asked controller names itself;
-- an answer that names nobody (DescribeConfigs, DescribeTopicPartitions) between two DescribeQuorum answers of the same
-  connection in which the asked controller leads, both times in the same epoch.
+- a Metadata response in which the controller names itself;
+- a response without a controller id (DescribeConfigs, DescribeTopicPartitions), between two DescribeQuorum responses of
+  the same connection in which the controller leads the same epoch.
 
 Some writes carry a config value of the largest legal length. `LongWriter` creates many topics with such values at once.
 """
@@ -33,9 +33,9 @@ from quorate.metadata.network.connection import ClientSecurity, ConnectFailed, C
 from quorate.metadata.protocol import cluster, configs, raft, topics
 
 SLOTS: Final = 6
-"""Topics that exist, or not, at one time."""
+"""The number of topic names in use at one time."""
 ASKED_OF_A_TOPIC: Final = 300
-"""Then its slot goes on with another name."""
+"""After so many operations a topic name is replaced."""
 _KINDS: Final = (
     *[Kind.CREATE] * 4,
     *[Kind.SET] * 8,
@@ -56,26 +56,26 @@ _ABSENT: Final = (ErrorCode.unknown_topic_or_partition, ErrorCode.resource_not_f
 
 @attrs.frozen(kw_only=True)
 class Pace:
-    """How fast clients ask, and how long they wait. Seconds."""
+    """The clients' request rate and timeouts, in seconds."""
 
     think_s: float = 0.15
-    """At most, between an answer and the next question; half of it on average."""
+    """The longest pause between a response and the next request; the mean is half of it."""
     patience_s: tuple[float, float] = (0.5, 5.0)
     patient_s: float = 25.0
-    """What one in five readers waits: longer than anybody is paused."""
+    """The timeout of one reader in five: longer than any pause of a process."""
     long_share: float = 0.05
     """The share of the writes that carry a long value."""
 
 
 class Record:
-    """What all clients went through. Moments count what happened in this process; seconds are monotonic."""
+    """The history of all clients. Moments count events in this process; seconds are monotonic."""
 
     def __init__(self, rng: random.Random) -> None:
         self.history = History()
         self.acknowledged_s: list[float] = []
-        """When each acknowledged write was."""
+        """The time of each acknowledged write."""
         self.endings: Counter[tuple[str, str]] = Counter()
-        """By what was asked, and how it ended."""
+        """Counts by kind of request and outcome."""
         self.problems: list[str] = []
         self.began_s = time.monotonic()
         self.topics_used: set[str] = set()
@@ -91,7 +91,7 @@ class Record:
         return self._moment
 
     async def acknowledges(self, more: int, within_s: float) -> bool:
-        """Whether so many more writes are acknowledged in time."""
+        """Whether this many further writes are acknowledged in time."""
         wanted = len(self.acknowledged_s) + more
         with trio.move_on_after(within_s):
             while len(self.acknowledged_s) < wanted:  # noqa: ASYNC110  others count
@@ -99,7 +99,7 @@ class Record:
         return len(self.acknowledged_s) >= wanted
 
     def topic(self) -> str:
-        """One that clients quarrel about now."""
+        """One of the topics currently in use."""
         slot = self._rng.randrange(SLOTS)
         name = f"topic-{slot}-{self._generation[slot]}"
         self._asked[name] += 1
@@ -112,7 +112,7 @@ class Record:
         return [f"topic-{slot}-{generation}" for slot, generation in enumerate(self._generation)]
 
     def end(self, operation: Operation, ending: Ending, what: str, where: str) -> None:
-        """What became of an operation; `what`: the name under which it is counted."""
+        """Records an operation's outcome; `what`: the name under which it is counted."""
         operation.ending = ending
         if ending is not Ending.UNKNOWN:
             operation.ended = self.moment()
@@ -125,7 +125,7 @@ class Record:
 
 
 class Client:
-    """One of them: asks one thing after the other until `stopping` is set."""
+    """Sends one request after the other until `stopping` is set."""
 
     def __init__(
         self,
@@ -146,7 +146,7 @@ class Client:
         self._controllers, self._brokers = controllers, brokers
         self._connections: dict[Address, Connection] = {}
         self._active = rng.choice(sorted(controllers))
-        """As far as this client has heard."""
+        """The leader that this client last heard of."""
 
     async def run(self) -> None:
         rng = self._rng
@@ -170,7 +170,9 @@ class Client:
         patience_s = rng.uniform(*self._pace.patience_s)
         if kind is Kind.READ:
             patience_s = self._pace.patient_s if rng.random() < 0.2 else patience_s
-            await self.read(operation, self._whom(), rng.choice(_READS), int(patience_s * 1000), nursery)
+            await self.read(
+                operation, self._choose_node(), rng.choice(_READS), int(patience_s * 1000), nursery
+            )
         else:
             await self._write(client, whom, operation, int(patience_s * 1000))
 
@@ -180,8 +182,8 @@ class Client:
         operation.where = f"{time.monotonic() - record.began_s:.3f}"
         return operation
 
-    def _whom(self) -> int:
-        """Mostly who leads; else somebody, who may take itself for the leader."""
+    def _choose_node(self) -> int:
+        """Usually the leader; otherwise any controller, which may be a deposed leader."""
         everybody = sorted(self._controllers) + sorted(self._brokers)
         return self._active if self._rng.random() < 0.6 else self._rng.choice(everybody)
 
@@ -213,14 +215,14 @@ class Client:
                 return [ending_of(response)]
             results = {one.name: attrs.evolve(response, topics=(one,)) for one in response.topics}
             return [ending_of(results[one.topic]) for one in operations]
-        except Exception as error:  # noqa: BLE001  an answer that no client can understand is what is looked for
+        except Exception as error:  # noqa: BLE001  a response that no client can understand is what is looked for
             self._record.problems.append(f"{operations[0]}: {error}")
             return [Ending.UNKNOWN] * len(operations)
 
     # ---- reads
 
     async def final_reads(self, names: Sequence[str], nursery: trio.Nursery) -> bool:
-        """Reads each of these topics at the active controller; whether all reads were answered by it."""
+        """Reads each topic at the active controller. Returns whether it served all reads."""
         for name in names:
             for way in _READS:
                 operation = self._begin(Kind.READ, name)
@@ -232,14 +234,14 @@ class Client:
     async def read(
         self, operation: Operation, node: int, way: str, timeout_ms: int, nursery: trio.Nursery
     ) -> None:
-        """Asks one node, once; not to be answered says nothing."""
+        """Reads once at one node. A missing response is not recorded as a result."""
         name = f"{way} at {'a broker' if node in self._brokers else 'a controller'}"
         where = f"node {node}"
         address = self._brokers[node] if node in self._brokers else self._controllers[node]
         with trio.move_on_after(timeout_ms / 1000):
             connection = await self._connection(address, nursery)
             if connection is not None:
-                answers = await _pipelined(connection, _questions(way, operation.topic), timeout_ms)
+                answers = await _pipelined(connection, _read_requests(way, operation.topic), timeout_ms)
                 self._conclude(operation, node, answers, name, where)
                 return
         self._active = self._rng.choice(sorted(self._controllers))
@@ -317,7 +319,7 @@ def _with_long_values(request: Any, operation: Operation, keys: Sequence[str]) -
 
 @attrs.frozen
 class Seen:
-    """What an answer says of its topic."""
+    """The state of a topic in a response."""
 
     state: tuple[int, str] | None
     observed: Observed
@@ -339,8 +341,8 @@ _QUORUM: Final = raft.DescribeQuorumRequest(
 )
 
 
-def _questions(way: str, topic: str) -> list[Any]:
-    """Asked in one breath; the middle one is the read."""
+def _read_requests(way: str, topic: str) -> list[Any]:
+    """Pipelined requests; the middle one is the read."""
     match way:
         case "Metadata":
             asked = cluster.MetadataRequestTopic(name=topic)
@@ -357,7 +359,7 @@ def _questions(way: str, topic: str) -> list[Any]:
 
 
 async def _pipelined(connection: Connection, questions: Sequence[Any], timeout_ms: int) -> list[Any]:
-    """The answers, or a `Failure` in place of each that is missing."""
+    """The responses, or a `Failure` in place of each that is missing."""
     answers: dict[int, Any] = {}
     done = trio.Event()
 
@@ -373,7 +375,7 @@ async def _pipelined(connection: Connection, questions: Sequence[Any], timeout_m
 
 
 def led_epoch(answer: Any, node: int) -> int | None:
-    """The epoch that this node says it leads; None: it does not say so."""
+    """The epoch that this node reports to lead, or None."""
     if not isinstance(answer, raft.DescribeQuorumResponse) or answer.error_code is not ErrorCode.none:
         return None
     partition = answer.topics[0].partitions[0]
@@ -382,7 +384,7 @@ def led_epoch(answer: Any, node: int) -> int | None:
 
 
 def seen_in(answer: Any) -> Seen | None:
-    """None: it is a refusal that says nothing about the topic."""
+    """None for an error that says nothing about the topic."""
     match answer:
         case cluster.MetadataResponse(topics=(one,)) | topics.DescribeTopicPartitionsResponse(topics=(one,)):
             return _seen(one.error_code, (len(one.partitions), ""), Observed.PARTITIONS)

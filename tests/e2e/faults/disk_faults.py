@@ -12,9 +12,9 @@ from tests.e2e.faults.nemesis import Deed, Nemesis, Stuck, names
 from tests.e2e.faults.nodes import PipedNode
 
 _ENDS_WITHIN_S: Final = 20.0
-"""A node that cannot flush meets that with its next write, if there is one."""
+"""A node notices a failing flush only at its next write."""
 _REPLACED_WITHIN_S: Final = 120.0
-"""The network may be at its worst meanwhile, one fault after the other."""
+"""Long, because network faults may follow each other meanwhile."""
 
 
 async def _failing_fsync(nemesis: Nemesis, hold_s: float) -> None:
@@ -46,16 +46,16 @@ async def _slow_fsync(nemesis: Nemesis, hold_s: float) -> None:
                 nemesis.heal_disk(node)
 
 
-async def _little_room(nemesis: Nemesis, hold_s: float) -> None:
-    """Below the floor: it refuses, and hands over."""
+async def _low_space(nemesis: Nemesis, hold_s: float) -> None:
+    """Free space below the floor: the node rejects writes and hands over."""
     node = nemesis.rng.choice(nemesis.disks.small)
     async with nemesis.doing("disk below its floor", names([node])), nemesis.allowed_to_end(node):
         fill(node.files.data, nemesis.disks.floor_bytes // 2)
         await trio.sleep(max(hold_s, 3.0))
 
 
-async def _no_room(nemesis: Nemesis, hold_s: float) -> None:
-    """Not a byte: if it meets that, it ends; and perhaps it is started again on the full disk."""
+async def _no_space(nemesis: Nemesis, hold_s: float) -> None:
+    """No free space: the node may exit, and may be restarted on the full disk."""
     node = nemesis.rng.choice(nemesis.disks.small)
     async with nemesis.doing("disk full to the last byte", names([node])), nemesis.allowed_to_end(node):
         fill(node.files.data, 0)
@@ -141,8 +141,9 @@ def _replaceable(nemesis: Nemesis) -> list[PipedNode]:
 
 
 async def _replace_disk(nemesis: Nemesis, node: PipedNode, hold_s: float) -> None:
-    """The command moves the controller's vote to a new disk. Until it has, nothing else befalls processes and disks: a
-    majority must keep what it has."""
+    """Moves the controller's vote to a new disk. No other process or disk fault runs meanwhile, so that a majority
+    keeps its data.
+    """
     put_new_disk(nemesis.cluster, node, nemesis.rng)
     await trio.sleep(min(hold_s, 3.0))
     await node.start()
@@ -154,7 +155,7 @@ async def _replace_disk(nemesis: Nemesis, node: PipedNode, hold_s: float) -> Non
 
 
 async def _votes_again(nemesis: Nemesis, node: PipedNode) -> bool:
-    """Gives the command once. If it was not answered it may have been done all the same: then adding it says so."""
+    """Runs the command once. Without a response it may still have succeeded, which `add-controller` then reports."""
     # Which disk must be said: the leader may still count one that was lost before among those that follow it.
     which = (str(node.files.id), "--directory-id", directory_id(node))
     code, _ = await quorum(nemesis.cluster, "replace-controller", *which, timeout_s=10)
@@ -170,4 +171,4 @@ FSYNC_FAULTS: Final[Mapping[str, Deed]] = {
     "fsync-hangs": _hanging_fsync,
     "snapshots-fail": _failing_snapshots,
 }
-ROOM_FAULTS: Final[Mapping[str, Deed]] = {"disk-low": _little_room, "disk-full": _no_room}
+ROOM_FAULTS: Final[Mapping[str, Deed]] = {"disk-low": _low_space, "disk-full": _no_space}

@@ -1,7 +1,7 @@
-"""A cluster of real processes under fault, from its first write to the verdict.
+"""Runs a cluster of real processes under faults, from its first write to the verdict.
 
-While the nemesis works clients ask and their histories are recorded. Then everything is healed, all nodes must serve,
-and with all of them stopped their disks are read (`verdict`).
+Clients record their histories while the nemesis injects faults. Then all faults are healed, and every node must serve.
+Finally the nodes are stopped and their disks are checked (`verdict`).
 """
 
 import os
@@ -31,7 +31,7 @@ from tests.e2e.faults.clients import Client, LongWriter, Pace, Record
 from tests.e2e.faults.disk_faults import FSYNC_FAULTS
 from tests.e2e.faults.kafka_broker import KafkaBroker
 from tests.e2e.faults.kinds import FAULTS, possible
-from tests.e2e.faults.nemesis import Disks, Holding, Nemesis, Stuck
+from tests.e2e.faults.nemesis import Disks, Durations, Nemesis, Stuck
 from tests.e2e.faults.network_faults import NETWORK_FAULTS
 from tests.e2e.faults.nodes import PipedNode
 from tests.e2e.faults.proxy import Network, Party
@@ -42,21 +42,21 @@ HEALED_WITHIN_S: Final = 90.0
 _FLOOR_BYTES: Final = 8 * MEBIBYTE
 _SMALL_DISK_MIB: Final = 256
 _SNAPSHOT_AFTER_BYTES: Final = 256 * 1024
-"""Without drawn settings: so that snapshots are written all the time."""
+"""Frequent snapshots, for runs without drawn settings."""
 _FETCH_TIMEOUT_MS: Final = 2_000
 _SLOW_CLOCK: Final = 3
-"""Times the fetch timeout: for half as long again a leader that nobody fetches from takes itself for one."""
+"""A multiple of the fetch timeout: a leader without fetches resigns only after 1.5 of them."""
 _OPEN_FILES: Final = 256
 """The limit for a script with idle connections and without drawn settings."""
 AFTERWARDS: Final = 40
-"""So many more writes must be acknowledged once all is well."""
+"""The number of writes that must be acknowledged after healing."""
 
 Say = Callable[[str], None]
 
 
 @attrs.frozen(kw_only=True)
 class Plan:
-    """What is to be tried."""
+    """The parameters of a run."""
 
     controllers: int = 3
     brokers: int = 2
@@ -66,16 +66,17 @@ class Plan:
     """How long faults are drawn."""
     kinds: tuple[str, ...] = tuple(FAULTS)
     script: tuple[str, ...] = ()
-    """Exactly these faults, those of the network beside the others, instead of drawn ones for some time."""
+    """A fixed list of faults instead of random ones. Network faults run beside the others."""
     draws_settings: bool = True
     """False: the defaults, with frequent snapshots."""
     small_disks: bool = True
     security: str = "plaintext"
     """One of `secured.MODES`."""
     slow_clock: bool = True
-    """The last controller takes all time for less than it is: it leads on long after the others have replaced it, so
-    that only what it asks a majority keeps its reads from being old."""
-    holding: Holding = attrs.field(factory=Holding)
+    """The last controller's clock runs slow. It keeps leading after it was replaced, so only the read index keeps its
+    reads from being stale.
+    """
+    holding: Durations = attrs.field(factory=Durations)
     pace: Pace = attrs.field(factory=Pace)
 
     def rng(self, purpose: str) -> random.Random:
@@ -85,7 +86,7 @@ class Plan:
 
 @attrs.define
 class Finding:
-    """All that came out. No problems: it stood."""
+    """The result of a run. It passed if there are no problems."""
 
     plan: Plan
     drawn: Drawn
@@ -94,18 +95,18 @@ class Finding:
     kafka_broker: KafkaBroker
     problems: list[str] = attrs.field(factory=list)
     impossible: list[str] = attrs.field(factory=list)
-    """What could not be tried on this machine, and why."""
+    """The faults that this machine cannot inject, with reasons."""
     checked_operations: int = 0
     acknowledged_under_fault: int = 0
     log: Sequence[RecordBatch] = ()
     changes: ClientChanges = attrs.field(factory=ClientChanges)
-    """What the log holds in the end."""
+    """The changes in the final log."""
     images: Sequence[verdict.Image] = ()
-    """Those that were compared with the log."""
+    """The images that were compared with the log."""
 
 
 @attrs.frozen(kw_only=True)
-class _Site:
+class _PreparedCluster:
     """A cluster that is ready to start."""
 
     files: ClusterFiles
@@ -119,7 +120,7 @@ class _Site:
 
 
 async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
-    """All of it, in an empty directory, which then holds the evidence of whatever is in `Finding.problems`."""
+    """Runs the plan in an empty directory, which keeps the evidence for `Finding.problems`."""
     rng = plan.rng("layout")
     impossible: list[str] = []
     small = SmallDisks(_SMALL_DISK_MIB)
@@ -136,7 +137,7 @@ async def under_fault(directory: pathlib.Path, plan: Plan, say: Say) -> Finding:
             for node, port in behind.items():
                 listen_behind_a_proxy(node, port)
             on_small = _on_small_disks(files, plan, small, impossible)
-            site = _Site(
+            site = _PreparedCluster(
                 files=files,
                 drawn=_configure(files, plan, on_small, deletes=fsync is not None),
                 behind=behind,
@@ -188,7 +189,7 @@ def _configure(files: ClusterFiles, plan: Plan, on_small: Sequence[NodeFiles], *
 
 
 def listen_behind_a_proxy(node: NodeFiles, port: int) -> None:
-    """The node listens there, and says that it is where its files say: at its proxy."""
+    """Makes the node listen on this port and advertise its proxy's."""
     listeners = {"listeners": f"{LOOPBACK}:{port}", "advertised.listeners": node.address}
     settings.configure(node, {key: f"CONTROLLER://{address}" for key, address in listeners.items()})
 
@@ -211,7 +212,7 @@ def _faulty_fsync(directory: pathlib.Path, impossible: list[str]) -> FaultyFsync
 def _on_small_disks(
     files: ClusterFiles, plan: Plan, small: SmallDisks, impossible: list[str]
 ) -> tuple[NodeFiles, ...]:
-    """A minority of the controllers; the others keep the disk that is there, which flushes for real."""
+    """Puts a minority of the controllers on small disks. The others keep the real disk, which really flushes."""
     if not plan.small_disks:
         return ()
     chosen = files.controllers[: (len(files.controllers) - 1) // 2]
@@ -226,7 +227,7 @@ def _on_small_disks(
 
 @contextmanager
 def _environment() -> Iterator[None]:
-    """Nodes are started with this process's environment: what is put into it within the block is taken out again."""
+    """Sets environment variables for the nodes that start within the block."""
     before = dict(os.environ)
     try:
         yield
@@ -236,7 +237,7 @@ def _environment() -> Iterator[None]:
 
 
 @asynccontextmanager
-async def _running(site: _Site, network: Network) -> AsyncIterator[Cluster[PipedNode]]:
+async def _running(site: _PreparedCluster, network: Network) -> AsyncIterator[Cluster[PipedNode]]:
     """The proxies, the nodes and the readers of their logs."""
 
     def make_node(files: NodeFiles) -> PipedNode:
@@ -258,7 +259,7 @@ async def _running(site: _Site, network: Network) -> AsyncIterator[Cluster[Piped
         helpers.cancel_scope.cancel()
 
 
-async def _run(site: _Site, plan: Plan, say: Say) -> Finding:
+async def _run(site: _PreparedCluster, plan: Plan, say: Say) -> Finding:
     files, network, record = site.files, Network(plan.rng("network")), Record(plan.rng("topics"))
     kafka_broker = KafkaBroker(
         files.cluster_id,
@@ -312,7 +313,7 @@ def _clients(files: ClusterFiles, finding: Finding) -> list[Client]:
 
 
 async def _ask_under_fault(cluster: Cluster[PipedNode], finding: Finding, say: Say) -> None:
-    """Clients and nemesis, to the first quiet moment afterwards."""
+    """Runs the clients and the nemesis, and waits until the cluster is quiet."""
     plan, record, nemesis = finding.plan, finding.record, finding.nemesis
     clients = _clients(cluster.files, finding)
     async with trio.open_nursery() as background:
@@ -321,7 +322,7 @@ async def _ask_under_fault(cluster: Cluster[PipedNode], finding: Finding, say: S
         async with trio.open_nursery() as asking:
             for client in clients:
                 asking.start_soon(client.run)
-            await _befall(nemesis, plan)
+            await _inject_faults(nemesis, plan)
             finding.acknowledged_under_fault = len(record.acknowledged_s)
             if not plan.script and not finding.acknowledged_under_fault:
                 finding.problems.append("no write was acknowledged until the faults ended")
@@ -338,8 +339,8 @@ async def _ask_under_fault(cluster: Cluster[PipedNode], finding: Finding, say: S
         background.cancel_scope.cancel()
 
 
-async def _befall(nemesis: Nemesis, plan: Plan) -> None:
-    """The script, or for some time what is drawn: on processes and disks, and at once on the network."""
+async def _inject_faults(nemesis: Nemesis, plan: Plan) -> None:
+    """Injects the scripted or random faults: of processes and disks, and concurrently of the network."""
     kinds = possible(plan.script or plan.kinds, nemesis.disks)
     until_s = trio.current_time() + plan.seconds
     async with trio.open_nursery() as loops:
@@ -371,7 +372,7 @@ def _in_time(what: str) -> Iterator[None]:
 
 
 async def _read_at_rest(client: Client, record: Record) -> None:
-    """What nobody changes any more is read once more, at the active controller."""
+    """Reads every topic once more at the active controller, after the last write."""
     with _in_time("reading at the active controller"):
         async with trio.open_nursery() as nursery:
             while not await client.final_reads(record.current_topics(), nursery):  # noqa: ASYNC110

@@ -1,4 +1,4 @@
-"""Faults of a node's surroundings. They may strike every controller at once, and must end none."""
+"""Faults of a node's host. They may hit every controller at once, and none may exit."""
 
 import contextlib
 import pathlib
@@ -20,7 +20,7 @@ _BEYOND_THE_LIMIT: Final = 50
 
 
 async def _started(nemesis: Nemesis) -> Victims:
-    """Some controllers or all nodes, once they answer: an interpreter that is still starting handles no signal."""
+    """Some controllers or all nodes, once they respond: an interpreter that is still starting handles no signal."""
     everybody = nemesis.rng.random() < 0.5
     victims = [*nemesis.cluster.nodes.values()] if everybody else await nemesis.some()
     return [node for node in victims if await nemesis.answers(node, "before a fault of its host")]
@@ -71,7 +71,7 @@ async def _log_full(nemesis: Nemesis, hold_s: float) -> None:
 
 
 async def _idle_connections(nemesis: Nemesis, hold_s: float) -> None:
-    """More of them than the node may open files. It may refuse clients meanwhile."""
+    """Opens more idle connections than the node may open files. It may refuse clients meanwhile."""
     victims = [node for node in await _started(nemesis) if node.open_files is not None]
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -43,7 +43,7 @@ _FETCH_BYTES: Final = (16_384, 1 << 20, 8 << 20, 2**31 - 1)
 def registration(
     broker_id: int, cluster_id: str, port: int, rng: random.Random
 ) -> brokers.BrokerRegistrationRequest:
-    """That of a broker which stores topic data."""
+    """The registration of a broker that stores topic data."""
     return brokers.BrokerRegistrationRequest(
         broker_id=broker_id,
         cluster_id=cluster_id,

@@ -20,7 +20,7 @@ FAULTS: Final[Mapping[str, Deed]] = {
 
 
 def possible(kinds: Sequence[str], disks: Disks) -> list[str]:
-    """Those of them that can be done on this machine."""
+    """The faults that this machine can inject."""
     absent = set(FSYNC_FAULTS) if disks.fsync is None else set()
     absent |= set() if disks.small else set(ROOM_FAULTS)
     return [kind for kind in kinds if kind not in absent]

@@ -1,7 +1,7 @@
-"""What befalls a cluster of real processes: drawn from a seed, healed again, and written down with its times.
+"""Injects faults from a seed into a cluster of real processes, heals them, and records their times.
 
-Two faults are at work at once: one on processes, their disks and their surroundings, one on the network. A node that
-ends itself although no fault of its disk was at work is a finding. The `*_faults` modules have the faults themselves.
+Two faults are active at once: one of processes, disks or hosts, and one of the network. A node that exits without a
+fault of its disk is a violation. The `*_faults` modules define the faults.
 """
 
 import random
@@ -28,7 +28,7 @@ SWALLOWS: Final = Rule(swallows=True)
 _TERMINATES_WITHIN_S: Final = 40.0
 _ANSWERS_WITHIN_S: Final = 60.0
 _ACKNOWLEDGES_WITHIN_S: Final = 120.0
-"""The network may be at its worst meanwhile, one fault after the other."""
+"""Long, because network faults may follow each other meanwhile."""
 _MORE_WRITES: Final = 5
 
 
@@ -38,22 +38,22 @@ class Stuck(Exception):
 
 @attrs.define
 class Fault:
-    """One thing that was done. Seconds are monotonic."""
+    """One injected fault. Seconds are monotonic."""
 
     what: str
     whom: tuple[str, ...]
     """Names of nodes."""
     began_s: float
     ended_s: float | None = None
-    """None: it still is."""
+    """None while the fault is active."""
 
     def __str__(self) -> str:
         return f"{self.what} ({', '.join(self.whom)})"
 
 
 @attrs.frozen(kw_only=True)
-class Holding:
-    """How long a fault is held, and the calm after it. Seconds, between these."""
+class Durations:
+    """The ranges, in seconds, of a fault's duration and of the pause after it."""
 
     short_s: tuple[float, float] = (0.2, 3.0)
     long_s: tuple[float, float] = (4.0, 15.0)
@@ -64,7 +64,7 @@ class Holding:
 
 @attrs.frozen(kw_only=True)
 class Disks:
-    """What can be done to disks here."""
+    """The disk faults that this machine supports."""
 
     fsync: FaultyFsync | None
     small: tuple[PipedNode, ...]
@@ -87,7 +87,7 @@ class Nemesis:
         disks: Disks,
         record: Record,
         *,
-        holding: Holding,
+        holding: Durations,
         rng: random.Random,
         say: Callable[[str], None],
     ) -> None:
@@ -100,7 +100,7 @@ class Nemesis:
         self._may_end: set[PipedNode] = set()
 
     async def run(self, deeds: Sequence[Deed], until_s: float, schedule: random.Random) -> None:
-        """One of them after the other, the last one begun before `until_s` (of trio's clock).
+        """Injects one fault after the other; the last begins before `until_s` of trio's clock.
 
         Nothing else draws from `schedule`, so the order of the faults does not depend on what they meet.
         """
@@ -109,18 +109,18 @@ class Nemesis:
             await trio.sleep(schedule.uniform(*self._holding.calm_s))
 
     async def play(self, deeds: Sequence[Deed], schedule: random.Random) -> None:
-        """Each of them once, without a calm in between."""
+        """Injects each fault once, without pauses."""
         for deed in deeds:
             await self.once(deed, schedule)
 
     async def once(self, deed: Deed, schedule: random.Random) -> None:
-        """This one, held for as long as is drawn."""
+        """Injects one fault for a random time."""
         is_long = schedule.random() < self._holding.long_share
         hold = self._holding.long_s if is_long else self._holding.short_s
         await deed(self, schedule.uniform(*hold))
 
     async def heal(self) -> None:
-        """Everybody runs, everybody reaches everybody, all disks are well."""
+        """Restarts all nodes and repairs the network and the disks."""
         self.network.heal()
         for node in self.cluster.nodes.values():
             node.resume()
@@ -132,7 +132,7 @@ class Nemesis:
             fault.ended_s = fault.ended_s or now_s
 
     async def watch(self) -> None:
-        """Starts who ended by itself, and takes note of it, until cancelled."""
+        """Records and restarts each node that exits, until cancelled."""
         while True:
             await trio.sleep(0.5)
             for node in self.cluster.nodes.values():
@@ -147,7 +147,7 @@ class Nemesis:
     # ---- what must hold during a fault
 
     async def answers(self, node: PipedNode, when: str) -> bool:
-        """Waits until the node answers at its own port, which no fault of the network reaches."""
+        """Waits until the node responds at its own port, which network faults do not affect."""
         options = RequestOptions(timeout_ms=5_000, security=self.cluster.files.login())
         with trio.move_on_after(_ANSWERS_WITHIN_S):
             while failure_text(await call_node(node.address, API_VERSIONS, options)) is not None:  # noqa: ASYNC110
@@ -173,7 +173,7 @@ class Nemesis:
 
     @asynccontextmanager
     async def doing(self, what: str, victims: Sequence[str]) -> AsyncIterator[None]:
-        """For the time of the block this fault is at work."""
+        """Records the fault as active within the block."""
         fault = Fault(what, tuple(victims), time.monotonic())
         self.faults.append(fault)
         self.say(f"{fault}")
@@ -183,7 +183,7 @@ class Nemesis:
             fault.ended_s = time.monotonic()
 
     async def leader(self) -> PipedNode:
-        """Who leads, as far as can be found out in a moment; else who led last, or anybody."""
+        """The current leader if it is found quickly; otherwise the last leader, or any controller."""
         with trio.move_on_after(0.5):
             running = [node.files for node in self.cluster.controllers if node.running]
             found = await poll_readiness(running, [], self.cluster.files.login())
@@ -206,7 +206,7 @@ class Nemesis:
                 return [leader, *rng.sample(others, len(self.cluster.controllers) // 2)]
 
     async def restart(self, node: PipedNode) -> None:
-        """A new process, unless it runs. One that is told to end is waited for, and ended if that takes too long."""
+        """Starts a node unless it runs. A node that is stopping is awaited first, and killed after a timeout."""
         if node.pid is not None and self.disks.fsync is not None:
             self.disks.fsync.heal(node.pid)
         if not node.running:
@@ -233,7 +233,7 @@ class Nemesis:
 
     @asynccontextmanager
     async def allowed_to_end(self, node: PipedNode, *, restart: bool = True) -> AsyncIterator[None]:
-        """Within the block it may exit."""
+        """Within the block the node may exit."""
         self._may_end.add(node)
         try:
             yield

@@ -12,7 +12,7 @@ from tests.e2e.faults.proxy import CLIENTS, Rule
 
 @asynccontextmanager
 async def _network(nemesis: Nemesis, what: str, victims: Sequence[str], hold_s: float) -> AsyncIterator[None]:
-    """The block breaks something; it stays so for a while."""
+    """Holds the fault that the block injects, for a random time."""
     async with nemesis.doing(what, victims):
         yield
         await trio.sleep(hold_s)
@@ -20,7 +20,7 @@ async def _network(nemesis: Nemesis, what: str, victims: Sequence[str], hold_s: 
 
 
 async def _isolate(nemesis: Nemesis, hold_s: float) -> None:
-    """Clients still reach them: whoever leads without knowing that it is replaced must not answer from memory."""
+    """Clients still reach the isolated nodes, so a deposed leader must not serve stale reads."""
     victims, rule = await nemesis.some(), nemesis.broken()
     async with _network(nemesis, f"cut off from other nodes, {_way(rule)}", names(victims), hold_s):
         nemesis.network.separate(nemesis.parties(victims), nemesis.other_nodes(victims), rule)

@@ -34,7 +34,7 @@ async def _kill_all(nemesis: Nemesis, hold_s: float) -> None:
 
 
 async def _kill_in_turn(nemesis: Nemesis, hold_s: float) -> None:
-    """One after the other, and each starts while the next one falls: elections find half-started voters."""
+    """Kills each node while the previous one restarts, so that elections meet half-started voters."""
     victims = nemesis.rng.sample(nemesis.cluster.controllers, len(nemesis.cluster.controllers))
     async with nemesis.doing("kill -9 in turn", names(victims)):
         for node in victims:

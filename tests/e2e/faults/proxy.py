@@ -1,10 +1,10 @@
-"""The network between real processes: a TCP proxy before each controller, which delays, stalls, swallows and cuts.
+"""A TCP proxy in front of each controller, which delays, stalls, drops and resets traffic.
 
-Controllers listen on a port that nobody is told of, and advertise their proxy's. Who connects is known from the client
-id in its first request, so that the way from one party to another can be broken alone, in one direction alone: what A
-sends to B travels on A's connections to B as requests and on B's connections to A as answers, and both obey the rule
-for (A, B). A stalled way keeps what was sent and delivers it late; one that swallows takes it and never delivers it,
-so its connections are reset when it is well again.
+Controllers listen on a hidden port and advertise their proxy's. The client id of the first request identifies the
+caller, so each direction between two parties can fail alone. The rule for (A, B) covers A's requests to B and A's
+responses to B.
+
+A stalled direction delivers its bytes late. One that drops bytes has its connections reset when it is healed.
 """
 
 import contextlib
@@ -28,21 +28,21 @@ CLIENTS: Final = Party("clients")
 
 _CHUNK_BYTES: Final = 64 * 1024
 _CHUNKS: Final = 64
-"""Under way in one direction; then the sender is no longer read from."""
+"""The most bytes in flight in one direction; beyond it the proxy stops reading from the sender."""
 _HEAD: Final = struct.Struct(">ihhih")
 """Of a request: length, API, version, correlation id, length of the client id."""
 
 
 @attrs.frozen(kw_only=True)
 class Rule:
-    """What happens to bytes on the way from one party to another."""
+    """How the proxy treats bytes from one party to another."""
 
     stalled: bool = False
-    """They wait until the rule changes."""
+    """Bytes wait until the rule changes."""
     swallows: bool = False
-    """They are taken, and lost."""
+    """Bytes are read and dropped."""
     delay_s: tuple[float, float] = (0.0, 0.0)
-    """Each piece is late by something between these; the order stays."""
+    """Each chunk is delayed by a time in this range; the order is kept."""
 
 
 WELL: Final = Rule()
@@ -53,7 +53,7 @@ class Network:
 
     def __init__(self, rng: random.Random) -> None:
         self.counts: Counter[str] = Counter()
-        """What has befallen connections."""
+        """Counts of the faults that connections met."""
         self._rng = rng
         self._rules: dict[tuple[Party, Party], Rule] = {}
         self._changed = trio.Event()
@@ -63,7 +63,7 @@ class Network:
         return self._rules.get((sender, receiver), WELL)
 
     def set(self, senders: Iterable[Party], receivers: Iterable[Party], rule: Rule) -> None:
-        """For each of these ways; nobody talks to itself."""
+        """Sets the rule for each of these directions, except from a party to itself."""
         for way in itertools.product(tuple(senders), tuple(receivers)):
             if way[0] != way[1]:
                 self._rules[way] = rule
@@ -76,7 +76,7 @@ class Network:
         self.set(others, ones, rule)
 
     def heal(self) -> None:
-        """Every way is well; connections that have lost something end."""
+        """Clears all rules, and resets the connections that lost bytes."""
         self._rules.clear()
         for link in tuple(self._links):
             if link.torn:
@@ -85,7 +85,7 @@ class Network:
         self._tell()
 
     def reset(self, parties: Iterable[Party]) -> int:
-        """Resets every connection from or to them; how many those were."""
+        """Resets every connection from or to these parties, and returns their number."""
         hit = self._of(parties)
         for link in hit:
             link.reset()
@@ -119,7 +119,7 @@ class Network:
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """The proxy before one node."""
+        """Runs the proxy of one node."""
         async with trio.open_nursery() as nursery:
 
             async def accepted(stream: trio.SocketStream) -> None:
@@ -129,7 +129,7 @@ class Network:
             task_status.started()
 
     async def _carry(self, stream: trio.SocketStream, target: Party, real_port: int) -> None:
-        """One connection, from its first byte to its end."""
+        """Forwards one connection until it ends."""
         async with stream:
             try:
                 first = await _first_request(stream)
@@ -149,7 +149,7 @@ class Network:
                     self._links.discard(link)
 
     async def passable(self, sender: Party, receiver: Party) -> Rule:
-        """The rule for a way, as soon as it lets anything through."""
+        """Waits until a direction is not stalled, and returns its rule."""
         while (rule := self.rule(sender, receiver)).stalled:
             await self._changed.wait()
         return rule
@@ -159,7 +159,7 @@ class Network:
 
 
 async def _first_request(stream: trio.SocketStream) -> bytes:
-    """What came first, at least as far as the client id.
+    """The first bytes of a connection, at least up to the client id.
 
     Raises:
         ValueError: it ended before.
@@ -220,7 +220,7 @@ class _Link:
 
     @property
     def torn(self) -> bool:
-        """Bytes of it were lost, so it cannot go on."""
+        """Whether it lost bytes, and so cannot continue."""
         return bool(self._torn)
 
     async def run(self, first: bytes) -> None:
@@ -237,14 +237,14 @@ class _Link:
         self._life.cancel()
 
     def half_close(self, towards_target: bool) -> None:
-        """That side is told that no more comes, and gets no more."""
+        """Sends EOF to that side and forwards nothing more to it."""
         go = self._upstream if towards_target else self._downstream
         self._half_closed.add(go)
         with contextlib.suppress(OSError):  # it is closed already
             go.socket.shutdown(socket.SHUT_WR)
 
     async def _direction(self, come: trio.SocketStream, go: trio.SocketStream, first: bytes) -> None:
-        """One direction of it. A broken end breaks the other one too, as soon as that can be known there."""
+        """Forwards one direction. A reset of one end is passed to the other as soon as the rule allows."""
         send, receive = trio.open_memory_channel[tuple[float, bytes]](_CHUNKS)
         try:
             async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""What a run under fault came to, for people and for programs."""
+"""The report of a fault run, as text and as JSON."""
 
 import itertools
 from collections import Counter
@@ -30,14 +30,16 @@ class Gap:
     from_s: float
     length_s: float
     well_s: float
-    """The longest stretch of it in which no fault was at work on more than a minority of the controllers. What an
-    earlier fault has left (starting processes, an election) falls into it."""
+    """The longest part of the gap in which faults hit at most a minority of the controllers.
+
+    It includes the aftermath of earlier faults, such as starting processes and elections.
+    """
     causes: tuple[str, ...]
-    """The faults that were at work then."""
+    """The faults that were active during the gap."""
 
 
 def gaps(finding: Finding) -> list[Gap]:
-    """All that are longer than a moment, the longest first."""
+    """The gaps above a threshold, the longest first."""
     times, faults = sorted(finding.record.acknowledged_s), finding.nemesis.faults
     minority = (finding.plan.controllers - 1) // 2
     found = [
@@ -68,7 +70,7 @@ def well_s(faults: Sequence[Fault], from_s: float, until_s: float, minority: int
 
 
 def causes(faults: Sequence[Fault], from_s: float, until_s: float) -> tuple[str, ...]:
-    """Which faults were at work between two moments; else the last that had ended shortly before."""
+    """The faults that were active between two moments, or else the last that ended shortly before."""
     at_work = [one for one in faults if one.began_s < until_s and (one.ended_s or until_s) > from_s]
     if at_work:
         return tuple(map(str, at_work))
@@ -77,7 +79,7 @@ def causes(faults: Sequence[Fault], from_s: float, until_s: float) -> tuple[str,
 
 
 def document(finding: Finding) -> dict[str, Any]:
-    """All of it."""
+    """The report as JSON."""
     plan, record = finding.plan, finding.record
     found = gaps(finding)
     lengths = sorted(later - one for one, later in itertools.pairwise(sorted(record.acknowledged_s)))
@@ -119,12 +121,12 @@ def _percentile(sorted_values: list[float], share: float) -> float | None:
 
 
 def _kind(fault: Fault) -> str:
-    """Without what differs from one to the next."""
+    """The fault's kind, without its details."""
     return " ".join(word for word in fault.what.split() if not word.strip(".").isdigit())
 
 
 def lines(told: dict[str, Any]) -> Iterator[str]:
-    """The same for people."""
+    """The report as text."""
     yield (
         f"{told['operations']} operations on {told['topics']} topics, "
         f"{told['writes_acknowledged']} writes acknowledged, "

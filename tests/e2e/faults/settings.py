@@ -49,7 +49,7 @@ class Key:
     most: int | None = None
     """The working range; None: the legal edge works."""
     off: int | None = None
-    """A value below the working range that turns the thing off."""
+    """A value below the working range that turns the feature off."""
     is_shared: bool = False
     """Whether all nodes get one value."""
 
@@ -93,7 +93,7 @@ KEYS: Final = (
 
 @attrs.frozen(kw_only=True)
 class Drawn:
-    """What a seed makes of a cluster."""
+    """The settings that a seed gives a cluster."""
 
     nodes: Mapping[str, Values] = attrs.field(factory=dict)
     """By the name of the node."""

@@ -10,19 +10,19 @@ def copies(**logs):
     return [(name, one) for name, log in logs.items() for one in log]
 
 
-def test_parts_of_several_nodes_make_one_log() -> None:
+def test_the_archive_joins_the_log_parts_of_several_nodes() -> None:
     log = [batch(0), batch(2), batch(4, 2), batch(6, 2)]
 
     assert whole_log(copies(one=log[2:], two=log[:1], three=log[1:3])) == log
 
 
-def test_a_longer_tail_of_an_earlier_leader_is_left_out() -> None:
+def test_the_archive_omits_a_longer_tail_of_an_earlier_leader() -> None:
     log = [batch(0), batch(2, 2)]
 
     assert whole_log(copies(one=[batch(0), batch(2), batch(4)], two=log)) == log
 
 
-def test_an_overwritten_batch_of_a_later_epoch_is_left_out() -> None:
+def test_the_archive_omits_an_overwritten_batch_of_a_later_epoch() -> None:
     """Figure 8 of the Raft paper."""
     log = [batch(0), batch(2, 2), batch(4, 4)]
 

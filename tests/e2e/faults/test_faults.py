@@ -1,4 +1,4 @@
-"""Short runs of the harness, one a kind of fault; and its verdict is held to notice what it must.
+"""Short runs of the fault harness, and checks that its verdict detects violations.
 
 The long ones are `python -m tests.e2e.faults --minutes 60 --controllers 5`, and five minutes each with TESTS_FULL=1.
 """
@@ -13,21 +13,21 @@ from quorate.lab.sim.history import Ending, Kind, Observed, Operation
 from tests.e2e.conftest import full, skip
 from tests.e2e.faults.clients import Pace
 from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault
-from tests.e2e.faults.nemesis import Fault, Holding
-from tests.e2e.faults.report import causes, document, lines, well_s
+from tests.e2e.faults.nemesis import Durations, Fault
+from tests.e2e.faults.report import causes, document, well_s, lines
 from tests.e2e.faults.verdict import judge_history, judge_images, judge_long_values
 
 pytestmark = pytest.mark.e2e
 
 WITHIN_S = 240.0
-"""Hours of a loaded machine aside; beyond it something hangs."""
-BRIEFLY = Holding(short_s=(0.2, 1.0), long_share=0.0)
+"""A timeout that only a hang exceeds."""
+BRIEFLY = Durations(short_s=(0.2, 1.0), long_share=0.0)
 SHORT_RETENTION = 31769
 """A seed whose settings let every controller delete its log all the time, and whose timeouts suit a loaded machine."""
 
 
-async def stands(directory: pathlib.Path, plan: Plan, within_s: float = WITHIN_S) -> Finding:
-    """Runs it; whatever is wrong fails the test, with the report."""
+async def run_and_check(directory: pathlib.Path, plan: Plan, within_s: float = WITHIN_S) -> Finding:
+    """Runs the plan, and fails the test with the report on any problem."""
     with trio.fail_after(within_s):
         finding = await under_fault(directory, plan, lambda line: None)
     told = document(finding)
@@ -43,12 +43,14 @@ async def stands(directory: pathlib.Path, plan: Plan, within_s: float = WITHIN_S
 
 
 def briefly(*script: str, small_disks: bool = False, seed: int | None = None) -> Plan:
-    """With a seed the settings are drawn."""
+    """A short plan. With a seed its settings are random."""
     plan = Plan(script=script, holding=BRIEFLY, small_disks=small_disks, brokers=1, draws_settings=False)
     return plan if seed is None else attrs.evolve(plan, draws_settings=True, seed=seed)
 
 
-async def test_killed_and_stopped_processes_on_an_unreliable_network(tmp_path: pathlib.Path) -> None:
+async def test_a_cluster_survives_killed_and_paused_processes_on_an_unreliable_network(
+    tmp_path: pathlib.Path,
+) -> None:
     network = (
         "resets",
         "isolate-leader",
@@ -58,15 +60,15 @@ async def test_killed_and_stopped_processes_on_an_unreliable_network(tmp_path: p
         "clients-apart",
         "flapping",
     )
-    finding = await stands(tmp_path, briefly("pause-leader", "kill-all", *network))
+    finding = await run_and_check(tmp_path, briefly("pause-leader", "kill-all", *network))
 
     assert len(finding.nemesis.faults) == 2 + len(network)
     assert finding.nemesis.network.counts["reset"] > 0
-    _check_that_it_bites(finding)
+    _check_that_tampering_is_detected(finding)
 
 
-def _check_that_it_bites(finding: Finding) -> None:
-    """The verdict on a history that was real, and then was doctored."""
+def _check_that_tampering_is_detected(finding: Finding) -> None:
+    """The verdict must reject a real history that was tampered with."""
     record, changes = finding.record, finding.changes
     assert judge_history(record, changes) == []
     topic = max(changes.effects, key=lambda name: len(changes.effects[name]))
@@ -94,7 +96,9 @@ def _check_that_it_bites(finding: Finding) -> None:
     assert "not linearizable" in told[1]
 
 
-async def test_drawn_settings_a_failing_host_and_a_disk_without_room(tmp_path: pathlib.Path) -> None:
+async def test_a_cluster_with_random_settings_survives_host_faults_and_a_full_disk(
+    tmp_path: pathlib.Path,
+) -> None:
     script = (
         "signals",
         "log-closed",
@@ -105,7 +109,7 @@ async def test_drawn_settings_a_failing_host_and_a_disk_without_room(tmp_path: p
         "disk-full",
     )
     plan = briefly(*script, small_disks=True, seed=SHORT_RETENTION)
-    finding = await stands(tmp_path, attrs.evolve(plan, pace=Pace(long_share=0.2)))
+    finding = await run_and_check(tmp_path, attrs.evolve(plan, pace=Pace(long_share=0.2)))
 
     _check_that_other_images_and_values_are_noticed(finding)
     _skip_what_is_impossible(finding)
@@ -118,7 +122,7 @@ async def test_drawn_settings_a_failing_host_and_a_disk_without_room(tmp_path: p
 
 
 def _check_that_other_images_and_values_are_noticed(finding: Finding) -> None:
-    """The verdict on a log that was real, with doctored digests and writes."""
+    """The verdict must reject tampered digests and writes beside a real log."""
     record, changes, log = finding.record, finding.changes, finding.log
     assert {one.whose for one in finding.images} >= {"the Kafka broker", "controller-1", "broker-101"}
     image = finding.images[-1]
@@ -134,16 +138,16 @@ def _check_that_other_images_and_values_are_noticed(finding: Finding) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("kind", ["files-lost", "fsync-hangs", "log-full", "reconfigure"])
-async def test_a_slower_fault_three_times(tmp_path: pathlib.Path, kind: str) -> None:
-    finding = await stands(tmp_path, briefly(kind, kind, kind, seed=SHORT_RETENTION))
+async def test_a_cluster_survives_each_slow_fault_three_times(tmp_path: pathlib.Path, kind: str) -> None:
+    finding = await run_and_check(tmp_path, briefly(kind, kind, kind, seed=SHORT_RETENTION))
 
     _skip_what_is_impossible(finding)
     assert len(finding.nemesis.faults) == 3
 
 
 @pytest.mark.full  # the default run has a failing fsync in test_bad_disks.py
-async def test_a_disk_that_flushes_slowly_or_not_at_all(tmp_path: pathlib.Path) -> None:
-    finding = await stands(tmp_path, briefly("fsync-fails", "fsync-slow"))
+async def test_a_cluster_survives_slow_and_failing_flushes(tmp_path: pathlib.Path) -> None:
+    finding = await run_and_check(tmp_path, briefly("fsync-fails", "fsync-slow"))
 
     _skip_what_is_impossible(finding)
     said = [node.log.read_text() for node in finding.nemesis.cluster.files.controllers]
@@ -158,9 +162,11 @@ def _skip_what_is_impossible(finding: Finding) -> None:
 if full():
 
     @pytest.mark.parametrize("controllers", [3, 5])
-    async def test_everything_at_once_for_five_minutes(tmp_path: pathlib.Path, controllers: int) -> None:
+    async def test_a_cluster_survives_five_minutes_of_all_faults(
+        tmp_path: pathlib.Path, controllers: int
+    ) -> None:
         plan = Plan(controllers=controllers, seconds=300.0, seed=controllers)
-        finding = await stands(tmp_path, plan, within_s=1200.0)
+        finding = await run_and_check(tmp_path, plan, within_s=1200.0)
 
         assert len(finding.nemesis.faults) > 30
 
@@ -168,7 +174,7 @@ if full():
 # --- the report
 
 
-def test_a_gap_is_blamed_on_what_was_at_work_then_or_had_just_ended() -> None:
+def test_a_write_gap_is_attributed_to_the_faults_during_or_just_before_it() -> None:
     kill, pause = Fault("kill", ("a",), 10.0, 12.0), Fault("pause", ("b",), 20.0, 21.0)
     assert causes([kill, pause], 11.0, 20.5) == ("kill (a)", "pause (b)")
     assert causes([kill, pause], 13.0, 14.0) == ("after kill (a)",)
@@ -176,7 +182,7 @@ def test_a_gap_is_blamed_on_what_was_at_work_then_or_had_just_ended() -> None:
     assert causes([attrs.evolve(pause, ended_s=None)], 50.0, 51.0) == ("pause (b)",)
 
 
-def test_a_majority_is_well_as_long_as_faults_strike_a_minority() -> None:
+def test_healthy_time_counts_while_faults_hit_only_a_minority() -> None:
     one = Fault("kill", ("controller-1",), 10.0, 14.0)
     other = Fault("pause", ("controller-2", "broker-101"), 12.0, 13.0)
     again = Fault("late", ("controller-1",), 12.0, 20.0)

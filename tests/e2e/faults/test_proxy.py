@@ -1,4 +1,4 @@
-"""The proxies themselves: who is whom, and what each rule does to the bytes of one connection."""
+"""How the proxies identify callers, and what each rule does to the bytes of a connection."""
 
 import random
 from collections.abc import AsyncIterator
@@ -33,11 +33,11 @@ def first_request(client_id: str) -> bytes:
         ("", CLIENTS),
     ],
 )
-def test_who_connects_is_known_by_its_client_id(client_id: str, party: str) -> None:
+def test_the_proxy_identifies_a_caller_by_its_client_id(client_id: str, party: str) -> None:
     assert party_of(first_request(client_id)) == party
 
 
-class Carried:
+class ProxiedConnection:
     """A connection from controller 1 to controller 2, seen from both ends."""
 
     def __init__(self, network: Network, near: trio.SocketStream, far: trio.SocketStream) -> None:
@@ -57,7 +57,7 @@ class Carried:
 
 
 @asynccontextmanager
-async def carried() -> AsyncIterator[Carried]:
+async def proxied_connection() -> AsyncIterator[ProxiedConnection]:
     network = Network(random.Random(1))
     (behind,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
     (free,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
@@ -70,7 +70,7 @@ async def carried() -> AsyncIterator[Carried]:
             hello = first_request("raft-client-1")
             await near.send_all(hello)
             far = await behind.accept()
-            one = Carried(network, near, far)
+            one = ProxiedConnection(network, near, far)
             async with near, far:
                 await one.gets(far, hello)
                 yield one
@@ -78,21 +78,21 @@ async def carried() -> AsyncIterator[Carried]:
 
 
 async def is_silent(stream: trio.SocketStream, for_s: float = 0.05) -> bool:
-    """Whether nothing comes. That something came later than this would make a test pass, never fail."""
+    """Whether no bytes arrive in time. A slow machine can only make a test pass, never fail."""
     with trio.move_on_after(for_s):
         await stream.receive_some(1)
         return False
     return True
 
 
-async def test_what_is_well_passes_in_both_directions() -> None:
-    async with carried() as one:
+async def test_a_healthy_proxy_forwards_in_both_directions() -> None:
+    async with proxied_connection() as one:
         await one.arrives(one.near, one.far, b"question")
         await one.arrives(one.far, one.near, b"answer")
 
 
-async def test_a_stalled_way_delivers_late_and_only_that_way_is_stalled() -> None:
-    async with carried() as one:
+async def test_a_stall_delays_only_its_own_direction() -> None:
+    async with proxied_connection() as one:
         one.network.set([ONE], [TWO], Rule(stalled=True))
         await one.near.send_all(b"question")
         await one.arrives(one.far, one.near, b"other way")
@@ -101,8 +101,8 @@ async def test_a_stalled_way_delivers_late_and_only_that_way_is_stalled() -> Non
         await one.gets(one.far, b"question")
 
 
-async def test_a_way_that_swallows_ends_its_connections_when_it_is_well_again() -> None:
-    async with carried() as one:
+async def test_healing_a_direction_that_dropped_bytes_resets_its_connections() -> None:
+    async with proxied_connection() as one:
         one.network.set([TWO], [ONE], Rule(swallows=True))
         await one.far.send_all(b"answer")
         await one.arrives(one.near, one.far, b"other way")
@@ -112,8 +112,8 @@ async def test_a_way_that_swallows_ends_its_connections_when_it_is_well_again() 
             await one.near.receive_some(1)
 
 
-async def test_a_slow_way_is_late_and_keeps_the_order() -> None:
-    async with carried() as one:
+async def test_a_slow_direction_delays_bytes_and_keeps_their_order() -> None:
+    async with proxied_connection() as one:
         one.network.set([ONE], [TWO], Rule(delay_s=(0.2, 0.3)))
         await one.near.send_all(b"first ")
         await one.near.send_all(b"second")
@@ -122,7 +122,7 @@ async def test_a_slow_way_is_late_and_keeps_the_order() -> None:
 
 
 async def test_a_half_closed_connection_still_carries_the_other_direction() -> None:
-    async with carried() as one:
+    async with proxied_connection() as one:
         one.network.half_close([TWO])
         streams = [one.near, one.far]
         ended: list[trio.SocketStream] = []
@@ -141,14 +141,14 @@ async def test_a_half_closed_connection_still_carries_the_other_direction() -> N
 
 
 async def test_a_reset_connection_breaks_at_both_ends() -> None:
-    async with carried() as one:
+    async with proxied_connection() as one:
         assert one.network.reset([ONE]) == 1
         for stream in (one.near, one.far):
             with pytest.raises(trio.BrokenResourceError):
                 await stream.receive_some(1)
 
 
-async def test_a_node_that_does_not_listen_is_no_connection() -> None:
+async def test_the_proxy_resets_a_connection_to_a_node_that_does_not_listen() -> None:
     network = Network(random.Random(1))
     (free,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
     (other,) = await trio.open_tcp_listeners(0, host=LOOPBACK)

@@ -33,7 +33,7 @@ def test_nodes_accept_the_settings_of_a_run_without_a_warning() -> None:
 
 
 @pytest.mark.parametrize("role", ["controller", "broker"])
-def test_the_edges_are_the_last_values_that_a_node_accepts(role: str) -> None:
+def test_nodes_reject_values_just_beyond_the_drawn_ranges(role: str) -> None:
     ranges = {key.name: found for key in KEYS if (found := legal_range(role, key.name))}
     for side, step in ((0, -1), (1, 1)):
         warnings_of(role, {name: edges[side] for name, edges in ranges.items()})
@@ -54,6 +54,6 @@ def test_both_legal_edges_of_every_key_are_drawn() -> None:
         assert {(key.name, least), (key.name, most)} <= seen
 
 
-def test_nothing_is_deleted_where_deleted_segments_cannot_be_kept() -> None:
+def test_retention_is_off_where_deleted_segments_cannot_be_archived() -> None:
     for values in drawn(1, deletes=False).nodes.values():
         assert values[RETENTION_BYTES] == values[RETENTION_MS] == -1

@@ -1,9 +1,9 @@
-"""The verdict on a run, from the disks of its stopped nodes and from what its clients were told.
+"""Checks a run, from the disks of its stopped nodes and from its clients' responses.
 
 - Every node has the batches of the one log (`archive`), and the image that a replay of it from offset 0 gives.
 - So has the broker that fetched in Kafka's form.
-- One order of all operations explains every answer and every change in the log, topic by topic (`lab/sim/history.py`),
-  with no answer of an active controller allowed to be old.
+- For each topic, one order of all operations explains every response and every change in the log
+  (`lab/sim/history.py`). No response of an active controller may be stale.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +24,7 @@ from tests.e2e.faults.clients import LONG_KEYS, Record, long_value
 
 @attrs.frozen
 class Image:
-    """The digest of somebody's image, and the last offset in it."""
+    """The digest of a node's image, and the last offset in it."""
 
     whose: str
     offset: int
@@ -77,7 +77,7 @@ def judge_long_values(record: Record, changes: ClientChanges, log: Sequence[Reco
 
 
 def judge_history(record: Record, changes: ClientChanges) -> list[str]:
-    """What clients were told against what the log holds."""
+    """Checks the clients' responses against the log."""
     problems = []
     for one in record.history.operations:
         written = changes.written[one.value]
@@ -90,7 +90,7 @@ def judge_history(record: Record, changes: ClientChanges) -> list[str]:
 
 
 def traces(files: ClusterFiles) -> list[str]:
-    """Stack traces, and what nodes themselves call a bug."""
+    """Stack traces and reported bugs in the nodes' logs."""
     return [
         f"{node.log} has {word!r}"
         for node in files.nodes

@@ -25,7 +25,7 @@ QUICK_START: Final = (
 
 _POM: Final = pathlib.Path(__file__).with_name("pom.xml")
 _TRIES: Final = 3
-"""A registry has its bad moments; what was fetched before one is kept."""
+"""Downloads are retried; Maven keeps what it has fetched."""
 _WITHIN_S: Final = 600.0
 """The first time everything is fetched; that is a hundred archives and 110 MB."""
 

@@ -1,4 +1,4 @@
-"""The walk of an administrator through Kafka's own tools, in chapters that need nothing of each other.
+"""Admin operations with Kafka's own tools, in independent chapters.
 
 A step is a command line as a script of Kafka's takes it, without where the cluster is. A chapter uses names of its own
 and leaves nothing that another one would see. `golden/VERSION/WHERE/CHAPTER.txt` is what the tools print on Kafka's own
@@ -329,7 +329,7 @@ CONTROLLERS_ALONE: Final = Chapter(
     ),
     files={"swap": '{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[102,101]}]}'},
 )
-"""What only controllers are asked, and what they are not asked."""
+"""Commands with `--bootstrap-controller`, including those that controllers do not serve."""
 
 ELECTIONS: Final = Chapter(
     name="elections",

@@ -1,4 +1,4 @@
-"""What Kafka's tools print of Quorate and not of Kafka: each difference once, with its reason."""
+"""Where the output of Kafka's tools differs between Quorate and Kafka: each difference once, with its reason."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -90,7 +90,7 @@ ABOUT_MESSAGES: Final = re.compile(
 
 
 def expected(chapter: str, version: str, golden: str) -> str:
-    """What Kafka's tools print of Quorate, from what they print of Kafka."""
+    """The expected output on Quorate, derived from the recorded output on Kafka."""
     for one in DIFFERENCES:
         if chapter in one.chapters and version in one.versions:
             golden = re.sub(f"(?m)^(?:{one.kafka})\n", one.ours, golden)

@@ -47,12 +47,12 @@ _FLAGS: Final = (
     "-Dorg.slf4j.simpleLogger.log.kafka.admin=error",
 )
 _TOOL_WITHIN_S: Final = 90.0
-"""A tool gives up by itself after 60 s without an answer."""
+"""A tool gives up by itself after 60 s without a response."""
 
 
 @attrs.frozen
 class Ran:
-    """What a tool did."""
+    """A tool's exit code and output."""
 
     exit: int
     out: str
@@ -100,7 +100,7 @@ class Jvm:
         self._ask(main=[main], args=args, background=True)
 
     def said(self) -> str:
-        """What servers have printed since this was asked."""
+        """The servers' output since the last call."""
         answer = self._ask(output=True)
         return str(answer["out"] + answer["err"])
 

@@ -58,15 +58,15 @@ def shape(text: str, addresses: Mapping[str, str]) -> str:
     return _ANY_ORDER.sub(_in_order, text)
 
 
-def wording_off(text: str) -> str:
-    """Without the words of errors; which error it is stays. Ours say more, and say it in our words."""
+def without_error_texts(text: str) -> str:
+    """Removes the text of errors and keeps their class: Quorate's messages differ from Kafka's."""
     for pattern in _WORDING:
         text = pattern.sub(r"\1...", text)
     return text
 
 
-def chance_off(text: str) -> str:
-    """Without what a tool draws: `--generate` begins its plan at any of the brokers."""
+def without_random_order(text: str) -> str:
+    """Removes the randomness of `--generate`, which begins its plan at any broker."""
     return _PLANS.sub(lambda plans: _REPLICAS.sub(_sorted_replicas, plans[0]), text)
 
 
@@ -75,7 +75,7 @@ def _sorted_replicas(found: re.Match[str]) -> str:
 
 
 def complaint(err: str) -> str:
-    """What a tool wrote to stderr, without how loud it says it."""
+    """A tool's stderr, without log levels."""
     return "".join(f"{_LOGGER.sub('', line)}\n" for line in err.splitlines() if line.strip())
 
 
@@ -86,7 +86,7 @@ def _padding_off(line: str) -> str:
 
 
 def _in_order(found: re.Match[str]) -> str:
-    """What comes out of a hash table."""
+    """Sorts output whose order comes from a hash table."""
     if found["objects"] is not None:
         return "[" + "}, ".join(sorted(one.rstrip("}") for one in found["objects"].split("}, "))) + "}]"
     return ", ".join(sorted(found[0].split(", ")))

@@ -43,7 +43,7 @@ class Tools:
         assert wanted.items() <= told.items()
 
 
-async def test_who_may_lead_when_the_isr_is_empty(make_cluster: MakeCluster) -> None:
+async def test_kafkas_tools_show_the_eligible_leaders_of_an_empty_isr(make_cluster: MakeCluster) -> None:
     for program in ("java", "mvn"):
         needs(program)
     async with make_cluster(controllers=3, brokers=2) as cluster:

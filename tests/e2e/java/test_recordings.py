@@ -1,4 +1,4 @@
-"""The recordings are of the steps that are run, and whatever we say is different is in one of them."""
+"""The recordings match the steps that run, and contain every listed difference."""
 
 import re
 
@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.chapters import CHAPTERS, Chapter, Where
 from tests.e2e.java.differences import DIFFERENCES, Difference
-from tests.e2e.java.shape import chance_off, complaint, shape, wording_off
+from tests.e2e.java.shape import complaint, shape, without_error_texts, without_random_order
 from tests.e2e.java.walk import golden_path, steps
 
 RECORDED = [
@@ -35,7 +35,7 @@ def test_every_difference_is_in_a_recording(difference: Difference) -> None:
     assert any(re.search(f"(?m)^(?:{difference.kafka})\n", text) for text in texts)
 
 
-def test_the_shape_is_without_what_no_two_clusters_share() -> None:
+def test_shape_masks_ids_addresses_and_times() -> None:
     table = "ID   HOST       PORT\n1    127.0.0.1  9093  \n"
     quorum = "2     \tq0czCFE33vLll6_PExUJ1g\t126  \t0  \t1795724663062 \t1795724663062 \tLeader\t\n"
     words = "errors.VoterNotFoundException --bootstrap-controller\nat 127.0.0.1:9092\n\tat a.b.C(D.java:1)\n"
@@ -47,17 +47,19 @@ def test_the_shape_is_without_what_no_two_clusters_share() -> None:
     )
 
 
-def test_the_wording_of_an_error_is_ours_and_its_class_is_not() -> None:
+def test_comparison_ignores_an_errors_text_and_keeps_its_class() -> None:
     said = complaint("ERROR X - org.apache.kafka.common.errors.TopicExistsException: Topic 'a' is there.\n\n")
 
-    assert wording_off(said) == "X - org.apache.kafka.common.errors.TopicExistsException...\n"
+    assert without_error_texts(said) == "X - org.apache.kafka.common.errors.TopicExistsException...\n"
 
 
-def test_a_plan_that_a_tool_draws_is_compared_without_its_order_and_no_other() -> None:
+def test_comparison_ignores_replica_order_only_in_proposed_plans() -> None:
     said = (
         '$ kafka-reassign-partitions --execute x\n"replicas":[3,1]\n\n'
         '$ kafka-reassign-partitions --generate y\nProposed\n"replicas":[3,1],"replicas":[2]\n\n'
         '$ kafka-reassign-partitions --list\n"replicas":[3,1]\n'
     )
 
-    assert chance_off(said) == said.replace('Proposed\n"replicas":[3,1]', 'Proposed\n"replicas":[1,3]')
+    assert without_random_order(said) == said.replace(
+        'Proposed\n"replicas":[3,1]', 'Proposed\n"replicas":[1,3]'
+    )

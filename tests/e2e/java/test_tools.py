@@ -1,5 +1,7 @@
-"""Kafka's own command line tools, of two versions, against a cluster of real processes: they print what they print
-against Kafka's own servers (golden/, recorded by record.py), but for what differences.py names."""
+"""Kafka's command line tools, in two versions, against a cluster of real processes.
+
+Their output must equal that on Kafka's own servers (golden/, recorded by record.py), except for differences.py.
+"""
 
 import difflib
 import pathlib
@@ -28,7 +30,7 @@ from tests.e2e.java.chapters import (
 )
 from tests.e2e.java.differences import ABOUT_MESSAGES, ELSEWHERE, MORE_TRUTHFUL, OURS, expected
 from tests.e2e.java.jvm import Jvm
-from tests.e2e.java.shape import chance_off, wording_off
+from tests.e2e.java.shape import without_error_texts, without_random_order
 from tests.e2e.java.walk import Place, arguments, golden_path, tell
 from tests.secured import ADMIN, MODES, Secured, secured
 
@@ -40,7 +42,7 @@ SCRAM_PASSWORD: Final = "in-the-log"
 
 @attrs.frozen(kw_only=True)
 class Cell:
-    """Where chapters are run."""
+    """The tools and the cluster on which chapters run."""
 
     version: str
     jvm: Jvm
@@ -80,7 +82,7 @@ def _properties(path: pathlib.Path, settings: Mapping[str, str]) -> pathlib.Path
 
 
 def _by_scram(jvm: Jvm, version: str, place: Place, directory: pathlib.Path, security: Secured) -> Place:
-    """The administrator gives himself a password in the log, and uses that from now on."""
+    """Creates a SCRAM credential for the administrator, and uses it from then on."""
     command = f"kafka-configs --alter --user {ADMIN} --add-config SCRAM-SHA-512=[password={SCRAM_PASSWORD}]"
     ran = jvm.run(*arguments(command, version, "brokers", place))
     assert (ran.exit, ran.err) == (0, ""), ran
@@ -90,7 +92,7 @@ def _by_scram(jvm: Jvm, version: str, place: Place, directory: pathlib.Path, sec
 
 
 CELLS: Final = (("4.4.0", "sasl_ssl"), ("3.9.2", "plaintext"))
-"""Versions of the tools, and what listeners ask; one cell an axis, but for the full matrix."""
+"""Tool versions and security modes. The default run has one cell for each value, the full matrix all pairs."""
 
 COMPARED: Final = tuple(one for one in CHAPTERS if one not in (EVERY_CONFIG, API_VERSIONS))
 
@@ -146,19 +148,19 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     [(chapter, where) for chapter in COMPARED for where in chapter.where],
     ids=lambda one: one if isinstance(one, str) else one.name,
 )
-def test_kafkas_tools_print_what_they_print_of_kafka(cell: Cell, chapter: Chapter, where: Where) -> None:
+def test_kafkas_tools_print_the_same_as_on_kafka(cell: Cell, chapter: Chapter, where: Where) -> None:
     _check(cell, chapter, where)
 
 
-def test_what_is_not_compared_is_a_chapter_of_some_cell() -> None:
+def test_every_exempted_comparison_names_an_existing_chapter_and_cell() -> None:
     assert {chapter for chapter, _ in ELSEWHERE} <= {one.name for one in COMPARED}
     assert {cell for _, cell in ELSEWHERE} <= {*VERSIONS, *MODES}
 
 
 @pytest.mark.parametrize("cell", CELLS[:1], indirect=True, ids="-".join)
 @pytest.mark.parametrize("chapter", [TOPICS, USERS, ELECTIONS], ids=lambda chapter: chapter.name)
-def test_controllers_answer_those_who_take_them_for_brokers(cell: Cell, chapter: Chapter) -> None:
-    """Where Kafka's would refuse: `--bootstrap-server` with the addresses of controllers."""
+def test_controllers_serve_tools_that_use_bootstrap_server(cell: Cell, chapter: Chapter) -> None:
+    """`--bootstrap-server` with the addresses of controllers, which Kafka's controllers would reject."""
     at_controllers = attrs.evolve(cell.place, brokers=cell.place.controllers, controllers="none")
 
     _check(attrs.evolve(cell, place=at_controllers), chapter, "brokers")
@@ -166,9 +168,9 @@ def test_controllers_answer_those_who_take_them_for_brokers(cell: Cell, chapter:
 
 def _check(cell: Cell, chapter: Chapter, where: Where) -> None:
     recorded = golden_path(cell.version, where, chapter).read_text()
-    kafka = wording_off(chance_off(expected(chapter.name, cell.version, recorded)))
+    kafka = without_error_texts(without_random_order(expected(chapter.name, cell.version, recorded)))
 
-    ours = wording_off(chance_off(_said(cell, chapter, where)))
+    ours = without_error_texts(without_random_order(_said(cell, chapter, where)))
 
     differing = difflib.unified_diff(kafka.splitlines(), ours.splitlines(), "Kafka", "Quorate", lineterm="")
     assert ours == kafka, "\n".join(differing)
@@ -176,7 +178,7 @@ def _check(cell: Cell, chapter: Chapter, where: Where) -> None:
 
 @pytest.mark.parametrize("cell", CELLS[:1], indirect=True, ids="-".join)
 def test_every_config_of_a_topic_and_a_broker_is_shown_as_kafka_shows_it(cell: Cell) -> None:
-    """But for what is set in the files of these nodes."""
+    """Except for the keys that these nodes' files set."""
     recorded = golden_path(cell.version, "brokers", EVERY_CONFIG).read_text()
     said = _said(cell, EVERY_CONFIG, "brokers")
     for what in ("--topic plain", "--broker 101"):
@@ -192,7 +194,7 @@ def test_every_config_of_a_topic_and_a_broker_is_shown_as_kafka_shows_it(cell: C
 
 
 @pytest.mark.parametrize("cell", CELLS[:1], indirect=True, ids="-".join)
-def test_brokers_offer_what_kafkas_offer_and_each_in_the_same_versions(cell: Cell) -> None:
+def test_brokers_offer_kafkas_metadata_apis_in_the_same_versions(cell: Cell) -> None:
     recorded = golden_path(cell.version, "brokers", API_VERSIONS).read_text()
     kafka, ours = (_offered(text) for text in (recorded, _said(cell, API_VERSIONS, "brokers")))
 

@@ -1,4 +1,4 @@
-"""A chapter, run on a cluster: what was asked, and what Kafka's tools printed."""
+"""Runs a chapter on a cluster, and returns its commands with their output."""
 
 import pathlib
 import re
@@ -24,15 +24,15 @@ _KNOW_CONTROLLERS: Final = frozenset(
         "kafka-reassign-partitions",
     }
 )
-"""Those that have `--bootstrap-controller` (KIP-919)."""
+"""The tools that have `--bootstrap-controller` (KIP-919)."""
 _TOLD_AGAIN: Final = 100
 _PLACE_LAST: Final = frozenset({"kafka-cluster"})
-"""Those whose commands take the place of the cluster; before the command it is refused."""
+"""The tools that take the bootstrap option after their subcommand, and reject it before."""
 
 
 @attrs.frozen(kw_only=True)
 class Place:
-    """Where a cluster is, and how its tools get in.
+    """A cluster's addresses, and the settings with which tools log in.
 
     brokers, controllers: for the bootstrap options. addresses: HOST:PORT of every node, with its name.
     command_config: client properties for all tools; None where none are needed.
@@ -49,7 +49,7 @@ def golden_path(version: str, where: Where, chapter: Chapter) -> pathlib.Path:
 
 
 def steps(chapter: Chapter, version: str) -> list[Step]:
-    """Those that the tools of this version know."""
+    """The steps that this version's tools support."""
     return [step for step in chapter.steps if _number(step.since) <= _number(version)]
 
 
@@ -62,7 +62,7 @@ def tell(
     directory: pathlib.Path,
     settle: Callable[[], None],
 ) -> str:
-    """All that was asked and said, in the shape that golden files have.
+    """The commands and their output, in the form of the golden files.
 
     directory: for the chapter's files. settle: waits until all nodes have the changes of a step.
     """

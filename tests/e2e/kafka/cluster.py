@@ -23,7 +23,7 @@ from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.e2e.java.jvm import Jvm, Ran
 
 WITHIN_S: Final = 90.0
-"""Nothing that is waited for here takes so long on any machine that can be worked on."""
+"""A timeout that only a hang exceeds."""
 _LOOK_AGAIN_S: Final = 0.05
 FIRST_ID: Final = 201
 _SESSION_MS: Final = 6_000
@@ -109,7 +109,7 @@ class KafkaCluster:
         return await until(look, "an active controller", self)
 
     async def unfenced(self) -> set[int]:
-        """The brokers that serve, in the eyes of the first controller that answers."""
+        """The unfenced brokers, according to the first controller that responds."""
         for node in self.quorum.controllers:
             found = await self._ask(node, DescribeClusterRequest(include_fenced_brokers=True))
             if found is not None and found.brokers:
@@ -146,7 +146,7 @@ class KafkaCluster:
         what: str,
         within_s: float = WITHIN_S,
     ) -> None:
-        """Waits until a topic's partitions are as they should be."""
+        """Waits until a topic's partitions meet the condition."""
 
         async def look() -> bool:
             found = await self.partitions(topic)
@@ -171,12 +171,12 @@ class KafkaCluster:
     # ---- faults -------------------------------------------------------------------------------------
 
     def check_alive(self) -> None:
-        """No broker may end but by our own hand, whatever the controllers do."""
+        """Fails if a broker has exited without being stopped by the test."""
         for one in self.brokers:
             assert not one.ended_by_itself, f"{one.name} has ended:\n{one.last_output()}"
 
     def check_unharmed(self) -> None:
-        """As `check_alive`; and none has said that anything was fatal."""
+        """As `check_alive`, and no broker has logged a fatal error."""
         self.check_alive()
         for one in self.brokers:
             said = one.files.log.read_text(errors="replace")
@@ -190,7 +190,7 @@ class KafkaCluster:
 async def until(
     look: Callable[[], Awaitable[Any]], what: str, cluster: KafkaCluster, within_s: float = WITHIN_S
 ) -> Any:
-    """The first answer that is true."""
+    """Polls until the result is true, and returns it."""
     with trio.move_on_after(within_s):
         while True:
             found = await look()
@@ -202,7 +202,7 @@ async def until(
 
 @attrs.frozen(kw_only=True)
 class Cell:
-    """One of the clusters that the scenes are played on."""
+    """The release, level and settings of a cluster on which scenes run."""
 
     version: str
     level: int
@@ -227,7 +227,7 @@ async def kafka_cluster(
     controller_settings: Mapping[str, str] | None = None,
     start: bool = True,
 ) -> AsyncIterator[KafkaCluster]:
-    """A cluster whose brokers are all unfenced, or not started; taken down in order at the end, brokers first."""
+    """A cluster whose brokers are all unfenced, or not started. It is stopped cleanly at the end, brokers first."""
     rng = random.Random()
     with HeldPorts() as held:
         files = lay_out(directory / "quorum", held, rng, _wanted(cell, controller_settings or {}))
@@ -321,7 +321,7 @@ _ACLS: Final = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
-"""Who comes by an open listener may do everything."""
+"""Clients of a listener without authentication are super users."""
 
 
 def _guarded(port: int, guarded: Sequence[int]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Messages of real clients (librdkafka): what was acknowledged is there, once, and nothing else is.
+"""Produces and consumes with librdkafka, and checks that exactly the acknowledged messages arrive, once each.
 
 The clients block, so each of them lives in a thread.
 """
@@ -24,8 +24,8 @@ from confluent_kafka import (
 _WITHIN_S: Final = 90.0
 
 
-class NotTaken(Exception):
-    """Messages were refused, or given up."""
+class NotDelivered(Exception):
+    """Messages were rejected, or timed out."""
 
 
 def produce(
@@ -44,7 +44,7 @@ def produce(
         producer.poll(0)
     left = producer.flush(_WITHIN_S)
     if failures or left:
-        raise NotTaken(f"{failures[:3]}; {left} messages were not even tried")
+        raise NotDelivered(f"{failures[:3]}; {left} messages were not even tried")
 
 
 def transact(
@@ -131,7 +131,7 @@ _IDEMPOTENT: Final[Mapping[str, Any]] = {
 
 @attrs.define(eq=False)
 class Stream:
-    """A producer and a consumer that go on through whatever happens, in threads.
+    """A producer and a consumer that keep running through faults, in threads.
 
     with Stream(bootstrap, "t", partitions=3) as stream:
         …

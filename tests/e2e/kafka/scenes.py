@@ -1,4 +1,4 @@
-"""What users do with a cluster, and what befalls it. Each scene leaves all brokers serving, as it found them."""
+"""User operations and faults on a cluster. Each scene leaves all brokers serving."""
 
 import functools
 import pathlib
@@ -10,7 +10,7 @@ import trio
 
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka.cluster import FLAGS, KafkaCluster, Partition, until
-from tests.e2e.kafka.messages import NotTaken, Stream, consume, everything, produce, transact
+from tests.e2e.kafka.messages import NotDelivered, Stream, consume, everything, produce, transact
 
 Scene = Callable[[KafkaCluster], Awaitable[None]]
 P = ParamSpec("P")
@@ -20,7 +20,7 @@ PARTITIONS: Final = 3
 
 
 async def in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Runs what blocks."""
+    """Runs a blocking call in a thread."""
     return await trio.to_thread.run_sync(functools.partial(work, *args, **kwargs))
 
 
@@ -134,7 +134,7 @@ async def messages_by_streams_group(cluster: KafkaCluster) -> None:
 async def settings_take_effect(cluster: KafkaCluster) -> None:
     """A topic's and a broker's configs, and a client's quota, at the brokers."""
     await create(cluster, "limited", max_message_bytes="2000")
-    with pytest.raises(NotTaken, match="MSG_SIZE_TOO_LARGE"):
+    with pytest.raises(NotDelivered, match="MSG_SIZE_TOO_LARGE"):
         await in_thread(produce, cluster.bootstrap, "limited", ["x" * 5000])
     await cluster.done(
         "kafka-configs", "--alter", "--entity-type", "topics", "--entity-name", "limited",
@@ -144,7 +144,7 @@ async def settings_take_effect(cluster: KafkaCluster) -> None:
     async def takes_it() -> bool:
         try:
             await in_thread(produce, cluster.bootstrap, "limited", ["y" * 5000])
-        except NotTaken:
+        except NotDelivered:
             return False
         return True
 
@@ -210,7 +210,7 @@ async def partitions_move(cluster: KafkaCluster) -> None:
 
 
 async def users_and_their_rights(cluster: KafkaCluster) -> None:
-    """A password and ACLs that stand in the quorum's log, at the brokers' door."""
+    """The brokers enforce a password and ACLs from the quorum's log."""
     await create(cluster, "guarded")
     user = ("--entity-type", "users", "--entity-name", "alice")
     await cluster.done("kafka-configs", "--alter", *user, "--add-config", "SCRAM-SHA-512=[password=secret]")
@@ -225,7 +225,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     async def why_not() -> str:
         try:
             await in_thread(produce, cluster.guarded, "guarded", ["by alice"], login)
-        except NotTaken as refused:
+        except NotDelivered as refused:
             return str(refused)
         return ""
 
@@ -240,7 +240,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
         "kafka-acls", "--add", "--allow-principal", "User:alice", "--operation", "Write", "--topic", "guarded"
     )
     await until(writes, "alice may write", cluster)
-    with pytest.raises(NotTaken):
+    with pytest.raises(NotDelivered):
         await in_thread(produce, cluster.guarded, "guarded", ["x"], {**login, "sasl.password": "wrong"})
     await cluster.done(
         "kafka-acls", "--remove", "--force", "--allow-principal", "User:alice", "--operation", "Write",
@@ -259,7 +259,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
 
 
 async def a_broker_is_killed(cluster: KafkaCluster) -> None:
-    """By -9, while messages go through: it is fenced, others lead; it comes back and everything is in sync."""
+    """SIGKILL under load: the broker is fenced and others lead. After its restart all replicas are in sync."""
     await create(cluster, "through-a-kill", min_insync_replicas="2")
     with Stream(cluster.bootstrap, "through-a-kill", PARTITIONS) as stream:
         victim = cluster.broker((await cluster.partitions("through-a-kill"))[0].leader)
@@ -277,7 +277,7 @@ async def a_broker_is_killed(cluster: KafkaCluster) -> None:
 
 
 async def a_broker_is_stopped(cluster: KafkaCluster) -> None:
-    """In order: nothing it led waits for its session, and it ends by itself, soon."""
+    """A controlled shutdown: leaderships move without a session timeout, and the broker exits promptly."""
     await create(cluster, "through-a-stop")
     with Stream(cluster.bootstrap, "through-a-stop", PARTITIONS) as stream:
         leaving = cluster.broker((await cluster.partitions("through-a-stop"))[0].leader)
@@ -294,7 +294,7 @@ async def a_broker_is_stopped(cluster: KafkaCluster) -> None:
 
 
 async def the_active_controller_is_killed(cluster: KafkaCluster, times: int = 1) -> None:
-    """By -9, while messages go through and topics are made; each time it comes back as a follower."""
+    """SIGKILL under load and while topics are created. Each killed controller returns as a follower."""
     await create(cluster, f"through-{times}-failovers")
     with Stream(cluster.bootstrap, f"through-{times}-failovers", PARTITIONS) as stream:
         for number in range(times):
@@ -324,7 +324,7 @@ async def controllers_restart_in_turn(cluster: KafkaCluster) -> None:
 
 
 async def all_controllers_are_down(cluster: KafkaCluster, for_s: float) -> None:
-    """The data path goes on without them; when they are back nobody has been fenced, and nothing is lost."""
+    """Brokers keep serving messages. After the controllers return, no broker is fenced and nothing is lost."""
     await create(cluster, "without-controllers")
     with Stream(cluster.bootstrap, "without-controllers", PARTITIONS) as stream:
         await flowing(cluster, stream)

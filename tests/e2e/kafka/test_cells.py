@@ -1,7 +1,6 @@
-"""Kafka's own brokers on this quorum: releases, levels, static voters and bootstrap servers, and a day in their life.
+"""Kafka's own brokers on this quorum, across releases, levels, static voters and bootstrap servers.
 
-Two cells, short, in the default run, which have each end of each axis; all of them with TESTS_FULL=1 (`python -m
-tests.full`).
+The default run has two short cells that cover both ends of each axis. TESTS_FULL=1 runs all cells.
 """
 
 import functools
@@ -62,7 +61,9 @@ CELLS: Final[tuple[tuple[Cell, tuple[Scene, ...]], ...]] = (
 
 
 @pytest.mark.parametrize(("setting", "played"), CELLS, ids=[str(cell) for cell, _ in CELLS])
-async def test_a_day_in_the_life(tmp_path: pathlib.Path, setting: Cell, played: tuple[Scene, ...]) -> None:
+async def test_kafkas_brokers_pass_every_scene_in_each_setup(
+    tmp_path: pathlib.Path, setting: Cell, played: tuple[Scene, ...]
+) -> None:
     needs("java")
     needs("mvn")
     async with kafka_cluster(tmp_path, setting) as cluster:
@@ -82,7 +83,7 @@ if full():  # it takes minutes
         ],
         ids=str,
     )
-    async def test_nothing_that_befalls_the_controllers_reaches_the_messages(
+    async def test_controller_faults_lose_no_messages_at_kafkas_brokers(
         tmp_path: pathlib.Path, setting: Cell
     ) -> None:
         needs("java")

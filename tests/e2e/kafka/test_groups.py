@@ -1,4 +1,4 @@
-"""Groups of consumers keep their place when every broker restarts, though a lightweight broker was asked first."""
+"""Consumer groups keep their offsets when every broker restarts, although they bootstrap at a lightweight broker."""
 
 import pathlib
 from functools import partial
@@ -33,7 +33,9 @@ async def by_all_groups(cluster: KafkaCluster, topic: str, wanted: list[str]) ->
 
 if full():  # it takes a minute
 
-    async def test_every_group_goes_on_where_it_was(tmp_path: pathlib.Path) -> None:
+    async def test_consumer_groups_resume_at_their_offsets_after_all_brokers_restart(
+        tmp_path: pathlib.Path,
+    ) -> None:
         needs("java")
         needs("mvn")
         settings = {"offsets.topic.num.partitions": "3"}

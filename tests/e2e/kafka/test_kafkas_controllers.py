@@ -222,7 +222,9 @@ def _check_against_kafkas_dump(walk: Walk) -> None:
 @pytest.mark.parametrize(
     ("version", "voters"), [("4.4.0", "dynamic"), *([("3.9.2", "static")] if full() else [])]
 )
-def test_every_command(tmp_path: pathlib.Path, version: str, voters: str) -> None:
+def test_every_command_works_on_a_running_and_a_stopped_kafka_cluster(
+    tmp_path: pathlib.Path, version: str, voters: str
+) -> None:
     needs("java")
     needs("mvn")
     static = voters == "static"
@@ -255,7 +257,9 @@ def _follow_through_a_failover(walk: Walk, leader: int) -> None:
 if full():
 
     @pytest.mark.parametrize("version", ["4.4.0", "3.9.2"])
-    def test_voters_fail_and_are_replaced(tmp_path: pathlib.Path, version: str) -> None:
+    def test_quorum_commands_report_and_replace_failed_kafka_voters(
+        tmp_path: pathlib.Path, version: str
+    ) -> None:
         needs("java")
         needs("mvn")
         with kraft_cluster(tmp_path, version, controllers=3, apart=True, settings=SNAPSHOTS) as kraft:

@@ -1,4 +1,4 @@
-"""A cluster of Apache Kafka's moves to this quorum, and back to Kafka's controllers: brokers keep what they have."""
+"""A Kafka cluster moves to this quorum and back to Kafka's controllers. Its brokers keep their data."""
 
 import json
 import os
@@ -44,8 +44,8 @@ _LOOKS: Final = 10
 
 
 @attrs.define(kw_only=True)
-class Move:
-    """The brokers, and Kafka's tools of their release; whose controllers they have at the moment changes."""
+class MovingCluster:
+    """The brokers and Kafka's tools of their release, under changing controllers."""
 
     directory: pathlib.Path
     version: str
@@ -109,7 +109,7 @@ class Move:
     # ---- Kafka's controllers
 
     def controller(self, id: int, where: str, *, static: bool) -> KafkaProcess:
-        """One of Kafka's controllers on a directory that is named."""
+        """One of Kafka's controllers, on the given directory."""
         home = self.directory / f"{where}-{id}"
         home.mkdir(exist_ok=True)
         voters = ",".join(f"{one}@127.0.0.1:{self.ports[one]}" for one in IDS)
@@ -149,8 +149,8 @@ async def quorate(*words: str) -> str:
     return done.stdout.decode()
 
 
-async def fill(move: Move) -> None:
-    """Topics with messages, and something of every kind of metadata that an administrator makes."""
+async def fill(move: MovingCluster) -> None:
+    """Creates topics with messages, and some of every kind of metadata."""
     await move.ask(
         "kafka-topics", "--create", "--topic", "kept", f"--partitions={PARTITIONS}", "--replication-factor=2",
         "--config=retention.ms=123456789",
@@ -168,8 +168,8 @@ async def fill(move: Move) -> None:
     )
 
 
-async def told(move: Move) -> dict[str, Any]:
-    """What its administrator sees of the cluster, and what a consumer that comes back finds."""
+async def told(move: MovingCluster) -> dict[str, Any]:
+    """The cluster as its administrator and a returning consumer see it."""
     described = await move.ask("kafka-topics", "--describe", "--topic", "kept")
     return {
         "topic id": described.partition("TopicId: ")[2].split()[0],
@@ -183,16 +183,16 @@ async def told(move: Move) -> dict[str, Any]:
     }
 
 
-async def all_told(move: Move) -> dict[str, Any]:
-    """As `told`, once the brokers have heard of all that was made: they do so after the answer."""
+async def all_told(move: MovingCluster) -> dict[str, Any]:
+    """As `told`, after the brokers have applied all changes."""
     with trio.fail_after(WITHIN_S):
         while not all((found := await told(move)).values()):
             pass
     return found
 
 
-async def goes_on(move: Move, mark: str, before: list[str]) -> list[str]:
-    """New messages come; the group goes on where it was; all there ever were are there once."""
+async def goes_on(move: MovingCluster, mark: str, before: list[str]) -> list[str]:
+    """Produces new messages, and checks that the group resumes and that every message exists once."""
     more = values(50, mark)
     await in_thread(produce, move.bootstrap, "kept", more)
     found = await in_thread(consume, move.bootstrap, "kept", 50, group="keeps-its-place")
@@ -201,7 +201,7 @@ async def goes_on(move: Move, mark: str, before: list[str]) -> list[str]:
     return before + more
 
 
-async def import_into(move: Move, files: ClusterFiles, sources: Sequence[pathlib.Path]) -> None:
+async def import_into(move: MovingCluster, files: ClusterFiles, sources: Sequence[pathlib.Path]) -> None:
     ids = {node.id: uuid_to_text(random_uuid(random.Random())) for node in files.controllers}
     voters = ",".join(f"{node.id}@{node.address}:{ids[node.id]}" for node in files.controllers)
     for node in files.controllers:
@@ -212,7 +212,7 @@ async def import_into(move: Move, files: ClusterFiles, sources: Sequence[pathlib
         )
 
 
-def _broker(move: Move, id: int, rng: random.Random) -> KafkaProcess:
+def _broker(move: MovingCluster, id: int, rng: random.Random) -> KafkaProcess:
     voters = ",".join(f"{one}@127.0.0.1:{move.ports[one]}" for one in IDS)
     plan = KafkaBrokerPlan(
         id=id,
@@ -233,15 +233,15 @@ def _broker(move: Move, id: int, rng: random.Random) -> KafkaProcess:
     return move.process(files)
 
 
-async def _stop(controllers: Sequence[KafkaProcess], move: Move) -> None:
+async def _stop(controllers: Sequence[KafkaProcess], move: MovingCluster) -> None:
     await move.rest()
     async with trio.open_nursery() as nursery:
         for one in controllers:
             nursery.start_soon(one.stop)
 
 
-async def export_to(move: Move, files: ClusterFiles, *, static: bool) -> list[KafkaProcess]:
-    """Of the longest of our logs; what was made is read by Kafka's own programs first."""
+async def export_to(move: MovingCluster, files: ClusterFiles, *, static: bool) -> list[KafkaProcess]:
+    """Exports the longest of Quorate's logs, and has Kafka's own programs read the result."""
     whom = ["--static", ",".join(map(str, IDS))] if static else ["--dynamic", _voters(move)]
     ends = {}
     for node in files.controllers:
@@ -261,13 +261,13 @@ async def export_to(move: Move, files: ClusterFiles, *, static: bool) -> list[Ka
     return back
 
 
-def _voters(move: Move) -> str:
+def _voters(move: MovingCluster) -> str:
     ids = {id: uuid_to_text(random_uuid(random.Random())) for id in IDS}
     return ",".join(f"{id}@127.0.0.1:{move.ports[id]}:{ids[id]}" for id in IDS)
 
 
-async def read_by_kafka(move: Move, partition: pathlib.Path, *, static: bool) -> None:
-    """By the programs with which Kafka's operators look at a log."""
+async def read_by_kafka(move: MovingCluster, partition: pathlib.Path, *, static: bool) -> None:
+    """Reads a log with Kafka's own inspection tools."""
     suffix = ".checkpoint" if static else ".log"
     file = str(partition / next(name for name in sorted(os.listdir(partition)) if name.endswith(suffix)))
     dumped = await move.tool("kafka-dump-log", "--cluster-metadata-decoder", "--files", file)
@@ -292,7 +292,9 @@ if full():  # it takes minutes
     @pytest.mark.parametrize(
         ("version", "static"), [("4.4.0", False), ("4.3.1", False), ("4.3.1", True), ("3.9.2", True)]
     )
-    async def test_a_cluster_moves_here_and_back(tmp_path: pathlib.Path, version: str, static: bool) -> None:
+    async def test_a_kafka_cluster_moves_to_quorate_and_back_with_its_data(
+        tmp_path: pathlib.Path, version: str, static: bool
+    ) -> None:
         needs("java")
         needs("mvn")
         rng = random.Random()
@@ -306,7 +308,7 @@ if full():  # it takes minutes
         cluster_id = uuid_to_text(random_uuid(rng))
         async with AsyncExitStack() as stack:
             jvm = stack.enter_context(Jvm(version))
-            move = Move(
+            move = MovingCluster(
                 directory=tmp_path, version=version, jvm=jvm, cluster_id=cluster_id, ports=ports, brokers=[]
             )
             move.brokers = [_broker(move, id, rng) for id in (201, 202)]

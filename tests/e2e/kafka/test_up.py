@@ -1,4 +1,4 @@
-"""`quorate kafka up`, as its user has it."""
+"""`quorate kafka up`, as a user runs it."""
 
 import json
 import os
@@ -23,7 +23,7 @@ _WITHIN_S = 120.0
 
 @contextmanager
 def up(directory: pathlib.Path, bootstrap: str, *words: str) -> Iterator[dict[str, Any]]:
-    """What it says when its brokers serve; at the end it must have stopped them in order."""
+    """Yields the command's output once its brokers serve. At the end it must have stopped them cleanly."""
     command = [sys.executable, "-m", "quorate.admin", "kafka", "up", "--bootstrap", bootstrap]
     command += ["--dir", str(directory), "--version", "4.4.0", "--output", "json", *words]
     with (directory.parent / "errors").open("w") as errors:
@@ -48,7 +48,9 @@ def gone(pid: int) -> bool:
     return False
 
 
-def test_brokers_come_up_stop_in_order_and_are_found_again(tmp_path: pathlib.Path) -> None:
+def test_kafka_up_starts_brokers_stops_them_cleanly_and_reuses_their_directories(
+    tmp_path: pathlib.Path,
+) -> None:
     needs("java")
     needs("mvn")
     with started(tmp_path, ClusterSpec(controllers=1, brokers=0)) as quorum:

@@ -34,7 +34,7 @@ class ZooKeeperCluster:
         return ConnectSettings(hosts=f"{self.server.files.address}{CHROOT}")
 
     async def tree(self) -> Tree:
-        """What lies in ZooKeeper."""
+        """The znodes in ZooKeeper."""
         async with connected(self._settings) as zookeeper:
             return await read_tree(zookeeper)
 

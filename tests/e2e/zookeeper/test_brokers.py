@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
 KILLS = 5 if full() else 1
 
 
-async def test_what_was_acknowledged_survives_killed_controllers_and_clients_notice_little(
+async def test_acknowledged_writes_survive_killed_controllers_in_zookeeper_mode(
     tmp_path: pathlib.Path,
 ) -> None:
     async with zookeeper_cluster(tmp_path) as cluster:
@@ -62,7 +62,7 @@ async def test_a_paused_controller_that_wakes_up_changes_nothing(tmp_path: pathl
 
 if full():  # it takes minutes
 
-    async def test_a_zookeeper_that_was_down_costs_time_and_nothing_else(tmp_path: pathlib.Path) -> None:
+    async def test_brokers_resume_without_loss_after_a_zookeeper_outage(tmp_path: pathlib.Path) -> None:
         async with zookeeper_cluster(tmp_path) as cluster:
             await create_topics(cluster.brokers.files)
             async with Writer.writing(cluster.brokers.files) as writer:
@@ -78,7 +78,9 @@ if full():  # it takes minutes
             await _nothing_is_lost(cluster, writer)
 
     @pytest.mark.parametrize("client", ["confluent", "aio"])
-    async def test_other_clients_find_nothing_odd(tmp_path: pathlib.Path, client: str) -> None:
+    async def test_client_libraries_administer_a_cluster_in_zookeeper_mode(
+        tmp_path: pathlib.Path, client: str
+    ) -> None:
         async with zookeeper_cluster(tmp_path) as cluster:
             await _walk(cluster, client)
 
@@ -113,7 +115,7 @@ async def _walk(cluster: ZooKeeperCluster, client: str) -> None:
 
 
 async def _nothing_is_lost(cluster: ZooKeeperCluster, writer: Writer) -> None:
-    """What was acknowledged last is what lies there, all is as Kafka would have put it, and every replica is served."""
+    """ZooKeeper has the last acknowledged values in Kafka's format, and every replica is served."""
     await cluster.brokers.ready(within_s=WITHIN_S)
     tree = await cluster.tree()
     settings = decode_config(tree[paths.topic_config("orders")].data)

@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
 
 
 class _Titles(html.parser.HTMLParser):
-    """What stands in headings; every element must be closed."""
+    """Collects the headings of a page, and checks that every element is closed."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -50,7 +50,7 @@ class _Titles(html.parser.HTMLParser):
             self.titles.append(data)
 
 
-async def test_the_demo_goes_there_and_back_and_writes_its_page(tmp_path: pathlib.Path) -> None:
+async def test_the_migration_demo_migrates_rolls_back_and_writes_its_page(tmp_path: pathlib.Path) -> None:
     page = tmp_path / "story.html"
 
     done = await trio.run_process(
@@ -77,7 +77,7 @@ async def test_the_demo_goes_there_and_back_and_writes_its_page(tmp_path: pathli
 
 @contextlib.asynccontextmanager
 async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
-    """As `parts.staged`, with Apache ZooKeeper in the place of our server; nobody stops that one on the way."""
+    """Stages the demo on Apache ZooKeeper instead of Quorate's server. That ZooKeeper is never stopped."""
     (directory / "zookeeper").mkdir()
     with real_zookeeper(directory / "zookeeper") as port, HeldPorts() as ports:
         rng = random.SystemRandom()
@@ -105,7 +105,7 @@ async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
 
 if full():  # it takes minutes
 
-    async def test_a_real_zookeeper_there_and_back(tmp_path: pathlib.Path) -> None:
+    async def test_a_migration_and_its_rollback_succeed_on_a_real_zookeeper(tmp_path: pathlib.Path) -> None:
         async with on_a_real_zookeeper(tmp_path) as scene:
             await parts.fill(scene)
             async with parts.writing(scene) as client:
@@ -131,5 +131,5 @@ if full():  # it takes minutes
             seat = await scene.seat()
             assert seat is not None
             assert seat[0] in parts.BROKERS
-            there = decode_config((await scene.tree())[topic_config(TOPIC)].data)
-            assert there[KEY] == client.acknowledged[-1].value
+            migrate = decode_config((await scene.tree())[topic_config(TOPIC)].data)
+            assert migrate[KEY] == client.acknowledged[-1].value

@@ -40,7 +40,7 @@ def test_raft_keeps_one_log_with_all_that_it_acknowledged(step: Step) -> None:
         assert log.startswith("".join(raft.acknowledged))
 
 
-def test_faults_reach_the_network_of_raft_too() -> None:
+def test_faults_apply_to_rafts_network_too() -> None:
     run = NO_FAULT.play()
     for fault, value in (("loss", "30"), ("duplicate", "60"), ("reorder", "300"), ("delay", "100")):
         run.click(fault, value=value)

@@ -13,7 +13,7 @@ ZOOKEEPER_MODE, KRAFT, GROWTH = LESSON.steps
 
 
 @pytest.mark.parametrize("partitions", size([1000], full=[1000, 100_000]))
-def test_the_work_grows_only_in_zookeeper_mode(partitions: int) -> None:
+def test_takeover_work_grows_with_partitions_only_in_zookeeper_mode(partitions: int) -> None:
     (few, kraft_with_few), (zookeeper, kraft) = measure(10), measure(partitions)
 
     assert zookeeper.partitions == kraft.partitions == partitions
@@ -24,7 +24,7 @@ def test_the_work_grows_only_in_zookeeper_mode(partitions: int) -> None:
 
 
 @pytest.mark.parametrize("round_trip_ms", [10, 40])
-def test_the_tables_state_what_a_crash_with_that_round_trip_costs(round_trip_ms: int) -> None:
+def test_the_tables_match_a_takeover_with_the_same_round_trip(round_trip_ms: int) -> None:
     tables = GROWTH.tables(1, {"largest": 1000, "round_trip_ms": round_trip_ms})
 
     for step, table in zip((ZOOKEEPER_MODE, KRAFT), tables, strict=True):

@@ -20,7 +20,7 @@ ONE_VALUE, SECOND_PROPOSER, FORGOTTEN, DUEL, LEADER = LESSON.steps
         (FORGOTTEN, {"forgets": 1}, ("tea", "milk"), "bad"),
     ],
 )
-def test_what_the_learners_learn(
+def test_each_step_ends_with_the_expected_learned_values(
     step: Step, options: dict[str, int], learned: tuple[str, str], tone: str
 ) -> None:
     for seed in range(20):
@@ -28,7 +28,7 @@ def test_what_the_learners_learn(
         assert ((model.learned["L1"], model.learned["L2"]), model.scene().tone) == (learned, tone)
 
 
-def test_the_duel_goes_on_without_a_lost_message() -> None:
+def test_duelling_proposers_choose_nothing_although_no_message_is_lost() -> None:
     run = DUEL.play()
     run.wait(30_000)
 

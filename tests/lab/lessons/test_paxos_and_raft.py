@@ -16,14 +16,14 @@ def figures(step: Step) -> list[list[float]]:
     return [[float(cell.replace(",", "")) for cell in row[1:]] for row in table.rows]
 
 
-def test_both_need_one_round_trip_and_raft_sends_more_messages() -> None:
+def test_paxos_and_raft_need_one_round_trip_and_raft_sends_more_messages() -> None:
     _, round_trips, (paxos_messages, raft_messages) = figures(CALM)
 
     assert round_trips == pytest.approx([1, 1], abs=0.15)
     assert 6 <= paxos_messages < raft_messages
 
 
-def test_both_wait_for_a_silent_leader_and_only_raft_notices_a_crash() -> None:
+def test_paxos_and_raft_wait_for_a_silent_leader_and_only_raft_detects_a_crash() -> None:
     (silence,), ((paxos, raft),) = figures(SILENCE), figures(CRASH)
 
     assert all(took_ms > 1500 for took_ms in (*silence, paxos))
@@ -37,7 +37,7 @@ def test_loss_costs_raft_more_time() -> None:
 
 
 @pytest.mark.parametrize(("step", "values"), [(CALM, "ABC"), (SILENCE, "AB"), (CRASH, "AB"), (LOSS, "ABC")])
-def test_both_do_the_same_work(step: Step, values: str) -> None:
+def test_paxos_and_raft_commit_the_same_values(step: Step, values: str) -> None:
     model = step.play().model
 
     assert (
@@ -47,7 +47,7 @@ def test_both_do_the_same_work(step: Step, values: str) -> None:
     )
 
 
-def test_only_code_counts_as_lines() -> None:
+def test_lines_of_code_omits_comments_docstrings_and_empty_lines() -> None:
     assert lines_of_code('"""One.\n\nTwo."""\n\n# three\nx = (\n    "text"  # counts\n)\n"""Four."""\n') == 3
 
 

@@ -63,7 +63,7 @@ def test_behind_a_cut_a_read_is_old_or_fails() -> None:
 @pytest.mark.parametrize(
     ("w", "r", "shares"), [(3, 3, ("99.144%", "99.144%")), (5, 1, ("59.049%", "99.999%"))]
 )
-def test_availability(w: int, r: int, shares: tuple[str, str]) -> None:
+def test_the_availability_table_matches_the_quorum_sizes(w: int, r: int, shares: tuple[str, str]) -> None:
     (table,) = CRASHES.tables(1, CRASHES.defaults | {"w": w, "r": r})
 
     assert [row[2] for row in table.rows[:-1]] == ["work"] * (6 - w) + ["fail"] * w

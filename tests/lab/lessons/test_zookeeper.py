@@ -14,7 +14,7 @@ from tests.lab.models.mutation import mutated
 QUEUE, SUCCESSION, HERD, SLEEPER, FENCE = LESSON.steps
 
 
-def test_the_lowest_leads_and_each_watches_its_predecessor() -> None:
+def test_the_lowest_znode_leads_and_each_candidate_watches_its_predecessor() -> None:
     model = QUEUE.play().model
 
     assert (model.leaders(), model.watches()) == (["c1"], {"c2": "c1", "c3": "c2", "c4": "c3"})

@@ -57,6 +57,6 @@ def test_learners_never_differ_and_all_learn_after_healing(first: int) -> None:
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_breaks_a_law(name: str) -> None:
+def test_each_planted_paxos_bug_violates_an_invariant(name: str) -> None:
     with mutated(*BUGS[name]):
         assert first_violation(range(1000)) is not None

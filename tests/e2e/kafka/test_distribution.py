@@ -1,4 +1,4 @@
-"""Brokers of an unpacked distribution, which brings a log of its own: what they say reaches broker.log."""
+"""Brokers of an unpacked distribution, which has its own logging library: their output reaches broker.log."""
 
 import os
 import pathlib
@@ -18,7 +18,9 @@ _WITHIN_S = 60.0
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_start_that_fails_is_explained(version: str, tmp_path: pathlib.Path) -> None:
+async def test_a_failed_broker_start_is_explained_in_the_broker_log(
+    version: str, tmp_path: pathlib.Path
+) -> None:
     """The distribution here has no config directory at all."""
     needs("java")
     needs("mvn")

@@ -1,4 +1,4 @@
-"""The page that says which rule is held by which test cannot rot."""
+"""README.md, which maps rules to tests, agrees with the tests."""
 
 import ast
 import functools
@@ -11,7 +11,7 @@ _NOT_OURS = "does not apply: "
 
 
 def rows() -> list[tuple[str, str]]:
-    """(rule, what holds it)."""
+    """(rule, the tests that check it)."""
     found = []
     for line in (HERE / "README.md").read_text(encoding="utf-8").splitlines():
         cells = [cell.strip() for cell in line.strip().strip("|").split("|")]
@@ -70,7 +70,7 @@ def test_every_test_of_this_folder_is_on_the_page() -> None:
     assert sorted(ours() - named) == []
 
 
-def test_names_are_not_used_twice() -> None:
-    """Else a row could mean either."""
+def test_paper_tests_have_unique_names() -> None:
+    """Otherwise a row would be ambiguous."""
     paths = list(HERE.glob("test_*.py"))
     assert sum(len(names_in(path)) for path in paths) == len(set().union(*map(names_in, paths)))

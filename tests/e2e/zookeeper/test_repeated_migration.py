@@ -1,8 +1,9 @@
-"""A cluster on a real ZooKeeper goes to a quorum, back, and to another one for good, while a client never stops
-writing; also beside a second quorum that comes and goes, and has no order. Minutes: only in the full matrix.
+"""A cluster on a real ZooKeeper migrates, rolls back, and migrates to another quorum, while a client writes.
 
-Each order is given before all is there that it needs: it is taken, says what it waits for, and the leader that took it
-dies."""
+It also runs beside a second quorum that keeps restarting and has no order. Each order is given before its preconditions
+hold: it is accepted, reports what it waits for, and the leader that accepted it is killed. This takes minutes, so it
+runs only in the full matrix.
+"""
 
 import contextlib
 import random
@@ -42,8 +43,8 @@ _DONE = (ErrorCode.none, ErrorCode.topic_already_exists)
 
 
 @attrs.define(eq=False)
-class Creator:
-    """Makes one topic after the other, whoever the controller is; each is asked for until somebody says it is there."""
+class TopicCreator:
+    """Creates one topic after the other, and retries each until a controller confirms that it exists."""
 
     scene: Scene
     acknowledged: list[str] = attrs.Factory(list)
@@ -81,9 +82,10 @@ class Creator:
 
 
 @contextlib.asynccontextmanager
-async def intruder(scene: Scene, is_there: bool) -> AsyncIterator[list[str]]:
-    """A quorum of one with the migration's flag, started and killed all the time; gives whose it took the cluster for,
-    once for each of its lives."""
+async def second_quorum(scene: Scene, is_there: bool) -> AsyncIterator[list[str]]:
+    """Keeps starting and killing a one-voter quorum with the migration flag. Yields the cluster's owner as each run saw
+    it.
+    """
     lives: list[str] = []
     if not is_there:
         yield lives
@@ -123,7 +125,7 @@ async def intruder(scene: Scene, is_there: bool) -> AsyncIterator[list[str]]:
 
 @contextlib.asynccontextmanager
 async def leader_killed(scene: Scene) -> AsyncIterator[None]:
-    """Meanwhile; it comes back at the end."""
+    """Kills the leader for the time of the block."""
     assert scene.controllers is not None
     leader = (await scene.controllers.ready(within_s=_WITHIN_S)).active
     assert leader is not None
@@ -137,8 +139,7 @@ async def leader_killed(scene: Scene) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def ordered(scene: Scene, *words: str, waits_for: str, until: str) -> AsyncIterator[None]:
-    """An order, taken as it is given: the block begins when the command says what it waits for. It stays until it is
-    done, whoever leads."""
+    """Gives an order. The block begins when the command reports what it waits for; the order outlasts failovers."""
     assert scene.controllers is not None
     where = ("--bootstrap", scene.controllers.files.bootstrap_controllers)
     command = [sys.executable, "-P", "-m", "quorate.admin", "migrate", *words, *where]
@@ -161,8 +162,8 @@ async def ordered(scene: Scene, *words: str, waits_for: str, until: str) -> Asyn
     assert f"\n{until}: " in text
 
 
-async def there(scene: Scene, name: str) -> None:
-    """To a quorum that is formatted again; ordered before any broker has registered."""
+async def migrate(scene: Scene, name: str) -> None:
+    """Migrates to a newly formatted quorum. The order is given before any broker has registered."""
     await parts.start_quorum(scene, name)
     assert scene.controllers is not None
     bootstrap = scene.controllers.files.bootstrap_controllers
@@ -178,8 +179,8 @@ async def to_kraft_mode(scene: Scene, node: NodeProcess) -> None:
     await parts.restart(scene, node, parts.kraft_mode(node.files, bootstrap))
 
 
-async def back(scene: Scene) -> None:
-    """Ordered while a broker needs the quorum."""
+async def roll_back(scene: Scene) -> None:
+    """Rolls back. The order is given while a broker still needs the quorum."""
     assert scene.controllers is not None
     one = scene.brokers.brokers[0]
     await to_kraft_mode(scene, one)
@@ -192,8 +193,8 @@ async def back(scene: Scene) -> None:
     await scene.controllers.stop()
 
 
-async def for_good(scene: Scene) -> None:
-    """Ordered while nobody leads."""
+async def finalize(scene: Scene) -> None:
+    """Finalizes. The order is given while the quorum has no leader."""
     for node in scene.brokers.brokers:
         await to_kraft_mode(scene, node)
     waits_for = "until ZooKeeper has the whole log"
@@ -211,18 +212,20 @@ def topics(image: MetadataImage) -> set[str]:
 if full():
 
     @pytest.mark.parametrize("beside", [False, True], ids=["alone", "beside-a-second-quorum"])
-    async def test_there_back_and_there_for_good(tmp_path: Path, beside: bool) -> None:
+    async def test_writes_survive_a_migration_a_rollback_and_a_final_migration(
+        tmp_path: Path, beside: bool
+    ) -> None:
         async with on_a_real_zookeeper(tmp_path) as scene:
             await parts.fill(scene)
-            creator = Creator(scene)
-            async with creator.working(), intruder(scene, beside) as lives:
-                await there(scene, "first")
+            creator = TopicCreator(scene)
+            async with creator.working(), second_quorum(scene, beside) as lives:
+                await migrate(scene, "first")
                 await creator.some_more()
-                await back(scene)
+                await roll_back(scene)
                 await creator.some_more()
-                await there(scene, "second")
+                await migrate(scene, "second")
                 await creator.some_more()
-                await for_good(scene)
+                await finalize(scene)
                 await creator.some_more()
             assert bool(lives) is beside
 

@@ -1,4 +1,4 @@
-"""What happens to a cluster over the years: releases come, levels rise, logs are let go, kinds of brokers mix."""
+"""Kafka's brokers through upgrades, feature levels and log retention, and beside lightweight brokers."""
 
 import os
 import pathlib
@@ -19,7 +19,7 @@ from tests.e2e.kafka.test_cells import NEWEST, OLDEST
 
 pytestmark = pytest.mark.e2e
 
-_LETTING_GO = {
+_SHORT_RETENTION = {
     "metadata.log.max.record.bytes.between.snapshots": "4000",
     "metadata.max.retention.bytes": "10000",
     "metadata.log.segment.bytes": str(8 * 1024 * 1024),
@@ -40,7 +40,7 @@ async def many_records(cluster: KafkaCluster, mark: str) -> None:
 
 
 async def log_starts_behind(cluster: KafkaCluster, offset: int) -> None:
-    """Waits until the active controller has let go the log below an offset, and has a snapshot instead."""
+    """Waits until the active controller has replaced the log below an offset by a snapshot."""
 
     async def look() -> bool:
         node = await cluster.active()
@@ -57,7 +57,7 @@ def metadata_end(broker: KafkaProcess) -> int:
 
 
 async def brokers_load_snapshots(cluster: KafkaCluster) -> None:
-    """One that was away for long, and one that lost its copy of the metadata log."""
+    """One broker was down for long, and one lost its copy of the metadata log."""
     away, wiped = cluster.brokers[0], cluster.brokers[1]
     others = [one.files.id for one in cluster.brokers if one is not away]
     await away.stop()
@@ -110,7 +110,7 @@ async def releases_roll(cluster: KafkaCluster) -> None:
 
 
 async def lightweight_brokers_get_no_replicas(cluster: KafkaCluster) -> None:
-    """Whoever places them: the controller itself, a manual assignment, a reassignment."""
+    """Neither by the controller's placement, nor by a manual assignment or a reassignment."""
     await scenes.create(cluster, "placed")
     placed = {replica for p in await cluster.partitions("placed") for replica in p.replicas}
     assert placed <= {one.files.id for one in cluster.brokers}
@@ -125,7 +125,7 @@ async def lightweight_brokers_get_no_replicas(cluster: KafkaCluster) -> None:
 
 
 async def clients_find_a_lightweight_broker_first(cluster: KafkaCluster) -> None:
-    """They know no other at first: it sends them on, and never seems too old to them."""
+    """Clients bootstrap at a lightweight broker only. It redirects them, and offers versions that they accept."""
     await scenes.create(cluster, "found")
     light = cluster.quorum.brokers[0].files.address
     sent = scenes.values(100, "by-way-of-another-")
@@ -150,16 +150,22 @@ async def by_javas_clients(cluster: KafkaCluster, address: str) -> None:
 
 if full():  # it takes minutes
 
-    async def test_snapshots_while_brokers_are_down(tmp_path: pathlib.Path) -> None:
+    async def test_kafkas_brokers_catch_up_from_snapshots_written_while_they_were_down(
+        tmp_path: pathlib.Path,
+    ) -> None:
         needs("java")
         needs("mvn")
         for version, level in ((NEWEST, 30), (OLDEST, 21)):
             cell = Cell(version=version, level=level)
-            async with kafka_cluster(tmp_path / version, cell, controller_settings=_LETTING_GO) as cluster:
+            async with kafka_cluster(
+                tmp_path / version, cell, controller_settings=_SHORT_RETENTION
+            ) as cluster:
                 await brokers_load_snapshots(cluster)
                 cluster.check_unharmed()
 
-    async def test_levels_and_kinds(tmp_path: pathlib.Path) -> None:
+    async def test_kafkas_brokers_follow_feature_upgrades_and_run_beside_lightweight_brokers(
+        tmp_path: pathlib.Path,
+    ) -> None:
         needs("java")
         needs("mvn")
         async with kafka_cluster(tmp_path, Cell(version=NEWEST, level=21, lightweight=1)) as cluster:
@@ -168,7 +174,7 @@ if full():  # it takes minutes
             await levels_rise(cluster)
             cluster.check_unharmed()
 
-    async def test_a_rolling_upgrade(tmp_path: pathlib.Path) -> None:
+    async def test_kafkas_brokers_keep_serving_through_a_rolling_upgrade(tmp_path: pathlib.Path) -> None:
         needs("java")
         needs("mvn")
         async with kafka_cluster(tmp_path, Cell(version=OLDEST, level=21)) as cluster:
