@@ -1,1 +1,1 @@
-"""Measurements, as commands: `python -m benchmarks writes|failover|startup|image`. Never run as timed tests."""
+"""Benchmarks, run as `python -m benchmarks NAME`. They are never run as timed tests."""

@@ -54,30 +54,32 @@ def _arguments() -> argparse.Namespace:
         help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1)",
     )
     parser.add_argument(
-        "--times", type=int, help="failover, startup, kafka, observers, peers: how often (20; others 5)"
+        "--times", type=int, help="failover, startup, kafka, observers, peers: repetitions (20; others 5)"
     )
-    parser.add_argument("--partitions", type=int, default=1_000_000, help="image, scale, snapshots: how many")
+    parser.add_argument(
+        "--partitions", type=int, default=1_000_000, help="image, scale, snapshots: number of partitions"
+    )
     parser.add_argument(
         "--kafka", default="4.3.1", help="kafka, peers: the release of brokers and controllers"
     )
     parser.add_argument(
-        "--parts", nargs="+", choices=kafka.PARTS, default=kafka.PARTS, help="kafka: which (all)"
+        "--parts", nargs="+", choices=kafka.PARTS, default=kafka.PARTS, help="kafka: the parts to run (all)"
     )
-    parser.add_argument("--topics", type=int, default=500, help="kafka: how many the deletion has (500)")
+    parser.add_argument("--topics", type=int, default=500, help="kafka: number of topics to delete (500)")
     parser.add_argument(
         "--systems",
         nargs="+",
         choices=systems.SYSTEMS,
         default=systems.DEFAULT,
-        help="peers: which (all but kafka-no-linger)",
+        help="peers: the systems to run (all but kafka-no-linger)",
     )
     parser.add_argument("--etcd", default="etcd", metavar="PATH", help="peers: etcd's program")
     parser.add_argument(
         "--warm-up", type=float, default=80.0, metavar="SECONDS", help="peers: limit for each cluster (80)"
     )
-    parser.add_argument("--acls", type=int, default=10_000, help="acls: how many")
+    parser.add_argument("--acls", type=int, default=10_000, help="acls: number of ACLs")
     parser.add_argument(
-        "--directory", type=pathlib.Path, help="where the logs lie: the disk that is measured"
+        "--directory", type=pathlib.Path, help="the directory for the logs, on the disk to measure"
     )
     arguments = parser.parse_args()
     if arguments.seconds is None:

@@ -1,4 +1,4 @@
-"""One decision about a request, with many ACLs: microseconds; and what the next ACL costs."""
+"""The time of one authorization among many ACLs, and of adding one more ACL."""
 
 import pathlib
 import time
@@ -15,8 +15,8 @@ _ROUNDS = 20_000
 
 
 async def run(directory: pathlib.Path, *, acls: int) -> dict[str, Any]:
-    """Three ways in which that many ACLs can be spread, and the worst case for a name of 249 letters."""
-    yardstick = await machine.measure(directory)
+    """Several distributions of the ACLs, including the worst case for a name of 249 characters."""
+    baseline = await machine.measure(directory)
     spread = {
         "a topic each": [_acl(f"topic-{i}") for i in range(acls)],
         "all on one topic": [_acl("orders", principal=f"User:{i}") for i in range(acls)],
@@ -35,7 +35,7 @@ async def run(directory: pathlib.Path, *, acls: int) -> dict[str, Any]:
         ],
     }
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "acls": acls,
         "ways": [_measured(way, made) for way, made in spread.items()],
     }

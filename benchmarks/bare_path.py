@@ -1,9 +1,8 @@
-"""The bare path of a replicated write: what is left of it without any Raft, protocol, validation or image.
+"""A replicated write without Raft, protocol, validation or image: a lower bound for an implementation on trio.
 
-Three trio processes and a client that blocks, frames of the sizes that the real ones have: the leader appends a write,
-sends it to two followers and flushes in a thread; they append, flush and acknowledge; the first acknowledgement is
-passed on to the client. What no implementation on trio can be faster than here, in the same hour: 4 hops, 2 flushes
-side by side, 4 processes on the cores that there are.
+Three trio processes and a blocking client exchange frames of the real sizes. The leader appends a write, sends it to
+two followers and flushes in a thread. They append, flush and acknowledge, and the first acknowledgement goes to the
+client. That makes four hops and two parallel flushes.
 """
 
 import os
@@ -20,18 +19,18 @@ from collections.abc import Awaitable, Callable
 import trio
 
 _WRITES = 2_000
-_REQUEST, _REPLICATED, _FETCH, _ANSWER = (
+_REQUEST, _REPLICATED, _FETCH, _RESPONSE = (
     61,
     178,
     172,
     21,
 )  # bytes of an IncrementalAlterConfigs, and what follows
-_ROOM = 16 * 1024 * 1024
+_PREALLOCATED = 16 * 1024 * 1024
 _READ = 64 * 1024
 
 
 async def bare_write_ms(directory: pathlib.Path) -> float:
-    """Median of one client that writes again when it is answered."""
+    """The median latency of one client in a closed loop."""
     processes: list[subprocess.Popen[bytes]] = []
     try:
         followers = [_start(processes, "follow", directory / name) for name in ("bare-1", "bare-2")]
@@ -51,14 +50,14 @@ def _median_ms(port: int) -> float:
         for _ in range(_WRITES):
             began = time.perf_counter()
             leader.sendall(b"w" * _REQUEST)
-            if len(leader.recv(_ANSWER, socket.MSG_WAITALL)) < _ANSWER:
+            if len(leader.recv(_RESPONSE, socket.MSG_WAITALL)) < _RESPONSE:
                 raise EOFError
             times.append(time.perf_counter() - began)
     return statistics.median(times) * 1000
 
 
 def _start(processes: list[subprocess.Popen[bytes]], role: str, path: pathlib.Path, *arguments: str) -> str:
-    """Its port."""
+    """Starts a process, and returns its port."""
     words = [sys.executable, "-m", "benchmarks.bare_path", role, str(path), *arguments]
     processes.append(
         subprocess.Popen(words, stdout=subprocess.PIPE, cwd=pathlib.Path(__file__).parent.parent)
@@ -69,12 +68,12 @@ def _start(processes: list[subprocess.Popen[bytes]], role: str, path: pathlib.Pa
 
 
 class _Log:
-    """Appends into room that was taken ahead, as the real one does."""
+    """Appends into preallocated space, as the real log does."""
 
     def __init__(self, path: str) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT)
         self._end = 0
-        os.posix_fallocate(self._descriptor, 0, _ROOM)
+        os.posix_fallocate(self._descriptor, 0, _PREALLOCATED)
         os.fsync(self._descriptor)
 
     def append(self, data: bytes) -> None:
@@ -95,15 +94,15 @@ async def _exactly(stream: trio.abc.Stream, wanted: int) -> bytes:
 
 
 async def _serve(handle: Callable[[trio.SocketStream], Awaitable[object]]) -> None:
-    async def until_it_goes(asker: trio.SocketStream) -> None:
+    async def until_closed(caller: trio.SocketStream) -> None:
         try:
-            await handle(asker)
+            await handle(caller)
         except (EOFError, trio.BrokenResourceError):
-            os._exit(0)  # who asked has gone: so does this process
+            os._exit(0)  # the caller has gone
 
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     print(listeners[0].socket.getsockname()[1], flush=True)
-    await trio.serve_listeners(until_it_goes, listeners)
+    await trio.serve_listeners(until_closed, listeners)
 
 
 async def follow(path: str) -> None:
@@ -123,7 +122,7 @@ async def lead(path: str, *ports: str) -> None:
     wanted: queue.SimpleQueue[None] = queue.SimpleQueue()
     followers = [await trio.open_tcp_stream("127.0.0.1", int(port)) for port in ports]
     acknowledged = [0] * len(followers)
-    answered = 0
+    responded = 0
     clients: list[trio.SocketStream] = []
 
     def flush() -> None:
@@ -132,13 +131,13 @@ async def lead(path: str, *ports: str) -> None:
             log.flush()
 
     async def hear(number: int) -> None:
-        nonlocal answered
+        nonlocal responded
         while True:
             await _exactly(followers[number], _FETCH)
             acknowledged[number] += 1
-            if acknowledged[number] > answered:
-                answered += 1
-                await clients[0].send_all(b"a" * _ANSWER)
+            if acknowledged[number] > responded:
+                responded += 1
+                await clients[0].send_all(b"a" * _RESPONSE)
 
     async def serve(client: trio.SocketStream) -> None:
         clients.append(client)

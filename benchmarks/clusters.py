@@ -20,11 +20,11 @@ def fresh_files(
     *,
     controllers: int,
     brokers: int,
-    guard: Secured | None = None,
+    security: Secured | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> ClusterFiles:
-    """`guard`: what the nodes ask of their clients. `settings`: of the controllers."""
-    wanted = (guard or Secured(mode="plaintext")).wanted(controllers=controllers, brokers=brokers)
+    """`security`: the nodes' security settings. `settings`: the controllers' other settings."""
+    wanted = (security or Secured(mode="plaintext")).wanted(controllers=controllers, brokers=brokers)
     wanted = attrs.evolve(wanted, controller_settings={**wanted.controller_settings, **(settings or {})})
     directory.mkdir(parents=True, exist_ok=True)
     with HeldPorts() as ports:
@@ -37,18 +37,20 @@ async def fresh_cluster(
     *,
     controllers: int,
     brokers: int,
-    guard: Secured | None = None,
+    security: Secured | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Cluster[NodeProcess]]:
-    """Up and ready; gone afterwards."""
-    files = fresh_files(directory, controllers=controllers, brokers=brokers, guard=guard, settings=settings)
+    """A ready cluster that is stopped at the end of the block."""
+    files = fresh_files(
+        directory, controllers=controllers, brokers=brokers, security=security, settings=settings
+    )
     async with running(files) as cluster:
         await cluster.ready(within_s=30)
         yield cluster
 
 
 async def leader_of(cluster: Cluster[NodeProcess]) -> Address:
-    """Where writes are taken."""
+    """The address of the active controller."""
     controllers = [Address("127.0.0.1", node.port) for node in cluster.files.controllers]
     return await load.find_writer(controllers, within_s=20, login=cluster.files.login())
 

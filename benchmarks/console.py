@@ -86,8 +86,8 @@ def _register(call: Call, cluster_id: str, id: int, port: int) -> None:
         time.sleep(0.1)
     assert registered.error_code is ErrorCode.none, registered
     epoch = registered.broker_epoch
-    answer = call(BrokerHeartbeatRequest(broker_id=id, broker_epoch=epoch, current_metadata_offset=epoch))
-    assert not answer.is_fenced, answer
+    response = call(BrokerHeartbeatRequest(broker_id=id, broker_epoch=epoch, current_metadata_offset=epoch))
+    assert not response.is_fenced, response
 
 
 def _create(call: Call, names: list[str], partitions: int) -> None:

@@ -1,4 +1,4 @@
-"""How long writes are unavailable after the leader is gone: killed, stopped (SIGSTOP), or stopped in order."""
+"""How long writes are unavailable after the leader is killed (SIGKILL), paused (SIGSTOP) or stopped (SIGTERM)."""
 
 import pathlib
 import statistics
@@ -17,12 +17,12 @@ _WITHIN_S = 30.0
 
 
 async def run(directory: pathlib.Path, *, times: int) -> dict[str, Any]:
-    """Each way as often as asked for; between two rounds the node comes back."""
-    yardstick = await machine.measure(directory)
+    """Repeats each kind of failure. The node is restarted between two rounds."""
+    baseline = await machine.measure(directory)
     async with fresh_cluster(directory, controllers=3, brokers=0) as cluster:
         gaps = {way: [await _gap_ms(cluster, way) for _ in range(times)] for way in ("kill", "pause", "stop")}
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "gap_ms": {
             way: {"median": statistics.median(all_), "max": max(all_), "all": [round(gap) for gap in all_]}
             for way, all_ in gaps.items()
@@ -31,8 +31,8 @@ async def run(directory: pathlib.Path, *, times: int) -> dict[str, Any]:
 
 
 async def _gap_ms(cluster: Cluster[NodeProcess], way: str) -> float:
-    """From the moment the leader goes to the next acknowledged write anywhere else."""
-    await _all_answer(cluster)
+    """The time from the leader's failure to the next write that another controller acknowledges."""
+    await _wait_until_ready(cluster)
     leader = await load.find_writer(_addresses(cluster), within_s=_WITHIN_S)
     node = next(one for one in cluster.controllers if one.files.port == leader.port)
     others = [address for address in _addresses(cluster) if address != leader]
@@ -54,7 +54,7 @@ async def _gap_ms(cluster: Cluster[NodeProcess], way: str) -> float:
     return gap
 
 
-async def _all_answer(cluster: Cluster[NodeProcess]) -> None:
+async def _wait_until_ready(cluster: Cluster[NodeProcess]) -> None:
     readiness = await cluster.ready(within_s=_WITHIN_S)
     del readiness
     await trio.sleep(1)  # followers fetch again: a benchmark of the ordinary case, not of a double failure

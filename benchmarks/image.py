@@ -38,7 +38,7 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
     """RF 3 at random over 100 brokers, with random epochs: no two rows are alike, so no cache of rows helps.
 
     The loop's longest stall is measured while the snapshot is written."""
-    yardstick = await machine.measure(directory)
+    baseline = await machine.measure(directory)
     before_mb = resident_mb_of_self()
     began = time.perf_counter()
     image = _image(partitions)
@@ -66,7 +66,7 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
     if loaded.topics.partition_count != image.topics.partition_count:
         raise RuntimeError("the loaded image is not the one that was written")
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "partitions": image.topics.partition_count,
         "bytes_per_partition": image_mb * 1e6 / partitions,
         "build_s": built_s,
@@ -132,7 +132,7 @@ def _image(partitions: int) -> MetadataImage:
 
 
 async def _write(log: SegmentedLog, image: MetadataImage, snapshot_id: OffsetAndEpoch) -> tuple[float, float]:
-    """(longest stall of the loop in ms, seconds): the very code that a node runs beside its elections."""
+    """The loop's longest stall in ms, and the duration in seconds, with a node's own snapshot writer."""
     core = RaftCore(
         QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="benchmark"),
         ElectionState.primordial(),

@@ -1,7 +1,7 @@
-"""Kafka's three controllers against ours, side by side in one run, with the same two brokers of Kafka's.
+"""Three of Kafka's controllers beside three of Quorate's in one run, each with two of Kafka's brokers.
 
-Both have the same release and metadata.version (25). Kafka's controllers have what Kafka's scripts give them: 1 GiB of
-heap, G1. A topic is visible when the broker that was asked shows its leader; after a kill the next write is sent to a
+Both use the same Kafka release and metadata.version 25. Kafka's controllers have the JVM options of Kafka's scripts: 1
+GiB of heap, G1. A topic is visible when the queried broker shows its leader. After a kill, the next write is sent to a
 broker at once. Needs Java and Maven.
 """
 
@@ -30,7 +30,7 @@ PARTS: Final = ("operations", "deletion")
 async def run(
     directory: pathlib.Path, *, version: str, parts: Sequence[str], seconds: float, times: int, topics: int
 ) -> dict[str, Any]:
-    """Each number of both, and ours over theirs."""
+    """Each figure of both sides, and Quorate's over Kafka's."""
     found = {"machine": attrs.asdict(await machine.measure(directory)), "brokers": version}
     class_path = await trio.to_thread.run_sync(from_maven, version)
     if "operations" in parts:
@@ -117,7 +117,7 @@ def _p99(values: Sequence[float]) -> float:
 
 
 async def _failover(side: Side) -> float:
-    """From the kill to the answer of a write that is sent to a broker then: the broker finds the new controller."""
+    """The time from the kill until a broker acknowledges a write that was sent at that moment."""
     active = await side.active()
     await trio.sleep(3)  # the others fetch again: the ordinary case, not a double failure
     node = side.controllers[active]

@@ -3,8 +3,8 @@
 Both sides run at once and take turns. Each round creates the topics, with one replica, and deletes them.
 
 A broker shows a change first, then creates or removes its logs, and reads the next change only after that. A deletion
-straight after the creation therefore waits for the broker's disk. The phases are timed apart: a broker has finished
-with a change when it shows a topic that was created after it.
+straight after the creation therefore waits for the broker's disk. The phases are timed separately: a broker has
+finished with a change when it shows a topic that was created after it.
 """
 
 import contextlib

@@ -80,7 +80,7 @@ class Side:
         return [resident_mb(one.pid) for one in self.controllers.values() if one.pid is not None]
 
     async def active(self) -> Address:
-        """Where writes are taken."""
+        """The address of the active controller."""
         return await load.find_writer(self.addresses, within_s=WITHIN_S)
 
     async def brokers_serve(self) -> None:
@@ -100,7 +100,7 @@ MakeSide = Callable[
     [pathlib.Path, str, Mapping[str, str]],
     AbstractAsyncContextManager[tuple[Side, Callable[[], Awaitable[None]]]],
 ]
-"""(a directory, Kafka's class path, broker settings) -> a side that does not run, and what starts its controllers."""
+"""(directory, Kafka's class path, broker settings) -> a stopped side, and the function that starts its controllers."""
 
 
 @asynccontextmanager

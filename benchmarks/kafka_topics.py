@@ -63,4 +63,4 @@ async def wait_until(condition: Callable[[Any], bool], connection: Connection, n
 def _check(results: Sequence[Any]) -> None:
     for result in results:
         if result.error_code is not ErrorCode.none:
-            raise load.Refused(str(result))
+            raise load.LoadFailed(str(result))

@@ -48,7 +48,7 @@ async def _ask_on(stream: trio.SocketStream, request: Any, version: int | None =
         frames.feed(data)
         if (frame := frames.next_frame()) is not None:
             return decode_response(request.api_key, version, frame)
-    raise load.Refused("the node closed the connection")
+    raise load.LoadFailed("the node closed the connection")
 
 
 async def create_topics(cluster: Processes, numbers: range) -> None:
@@ -73,7 +73,7 @@ async def delete_topics(cluster: Processes, numbers: range) -> None:
 def _check(results: Sequence[Any]) -> None:
     for result in results:
         if result.error_code is not ErrorCode.none:
-            raise load.Refused(str(result))
+            raise load.LoadFailed(str(result))
 
 
 async def roles(cluster: Processes) -> tuple[NodeProcess, list[NodeProcess]]:
@@ -105,7 +105,7 @@ async def until_write(cluster: Processes) -> float:
 
     async def write_at(address: Address) -> None:
         while True:
-            with suppress(OSError, trio.BrokenResourceError, load.Refused):
+            with suppress(OSError, trio.BrokenResourceError, load.LoadFailed):
                 async with await trio.open_tcp_stream(address.host, address.port) as stream:
                     while not load.acknowledged(await _ask_on(stream, request)):
                         await pause()
@@ -134,5 +134,5 @@ async def until_caught_up(cluster: Processes, nodes: Sequence[NodeProcess]) -> f
 async def _values_at(node: NodeProcess) -> list[str]:
     try:
         return [one.value for one in (await ask(address_of(node), load.read())).results[0].configs]
-    except (OSError, trio.BrokenResourceError, load.Refused):
+    except (OSError, trio.BrokenResourceError, load.LoadFailed):
         return []

@@ -1,9 +1,8 @@
-"""Clients that write or read as fast as they are answered: closed loops over Kafka's protocol.
+"""Clients that write or read in closed loops over Kafka's protocol.
 
-The load shares its processors with the cluster that it measures, so a request costs it next to nothing: one task a
-connection, a frame that is built once and patched (correlation id; digits of the value to write), an answer that is
-compared with the first one, which was decoded and said NONE. A single client has no task either: it blocks in its
-socket, in a thread of its own.
+The load shares its processors with the cluster, so a request must cost it very little. Each connection has one task and
+one prebuilt frame, in which the correlation id and the value are patched. Only the first response is decoded; later
+ones are compared with it. A single client has no task: it blocks in its socket, in a thread of its own.
 """
 
 import os
@@ -33,19 +32,19 @@ from quorate.metadata.protocol.table import APIS, correlation_id_of, decode_resp
 
 _BROKER: Final = 4
 _KEY: Final = "log.retention.ms"
-_PATIENCE_S: Final = 10
+_TIMEOUT_S: Final = 10
 _READ_BYTES: Final = 64 * 1024
 _FIRST_VALUE: Final = 1_000_000_000
-"""Ten digits, and so are all that follow: a prebuilt frame has room for each of them."""
+"""Ten digits, like all later values, so that each fits into the prebuilt frame."""
 _WRITES_OF_A_CLIENT: Final = 1_000_000
 _ID: Final = struct.Struct(">i")
-_ID_AT: Final = 8  # behind the length, the API's key and its version
-_BODY_AT: Final = 4  # in an answer without its length: behind the correlation id
+_ID_AT: Final = 8  # after the length, the API's key and its version
+_BODY_AT: Final = 4  # in a response without its length: after the correlation id
 
 
 @attrs.frozen(kw_only=True)
 class Result:
-    """One load."""
+    """The throughput and latency of one load."""
 
     clients: int
     per_s: float
@@ -53,7 +52,7 @@ class Result:
     p99_ms: float
 
     def summary(self, what: str) -> dict[str, float]:
-        """Under the name of what was done."""
+        """The result as JSON; `what` names the operation."""
         return {
             "clients": self.clients,
             f"{what}_per_s": self.per_s,
@@ -70,7 +69,7 @@ def write(number: int) -> IncrementalAlterConfigsRequest:
 
 
 def read() -> DescribeConfigsRequest:
-    """What that config is."""
+    """A read of the config that `write` changes."""
     resource = DescribeConfigsResource(resource_type=_BROKER, resource_name="", configuration_keys=(_KEY,))
     return DescribeConfigsRequest(resources=(resource,))
 
@@ -78,7 +77,7 @@ def read() -> DescribeConfigsRequest:
 async def find_writer(
     addresses: Sequence[Address], *, within_s: float, login: ClientSecurity | None = None
 ) -> Address:
-    """The address that takes a write now.
+    """The address that accepts a write now.
 
     Raises:
         trio.TooSlowError: none does in time.
@@ -86,12 +85,12 @@ async def find_writer(
     with trio.fail_after(within_s):
         while True:
             for address in addresses:
-                if await _takes(address, login):
+                if await _accepts_write(address, login):
                     return address
             await trio.sleep(0.005)
 
 
-async def _takes(address: Address, login: ClientSecurity | None) -> bool:
+async def _accepts_write(address: Address, login: ClientSecurity | None) -> bool:
     try:
         connection = await connect(address, timeout_ms=500, security=login)
     except ConnectFailed:
@@ -106,50 +105,50 @@ async def _takes(address: Address, login: ClientSecurity | None) -> bool:
             connection.close()
 
 
-def acknowledged(answer: object) -> bool:
-    return answer.responses[0].error_code is ErrorCode.none  # type: ignore[attr-defined]
+def acknowledged(response: object) -> bool:
+    return response.responses[0].error_code is ErrorCode.none  # type: ignore[attr-defined]
 
 
-class Refused(Exception):
-    """A request was not answered as it should be. The text is the answer."""
+class LoadFailed(Exception):
+    """A request failed, or a measurement is invalid. The message says why."""
 
 
-class Asker:
-    """One client: a connection with one request under way, always the same but for what `patch` changes."""
+class Client:
+    """One client: a connection with one outstanding request, which `patch` changes before each send."""
 
     def __init__(self, stream: trio.abc.Stream, request: Any) -> None:
         self._stream = stream
         self._direct = DirectSocket(stream)
-        self._answers = FrameBuffer()
+        self._responses = FrameBuffer()
         self._api, self._version = request.api_key, APIS[request.api_key].last
         self._id = 0
         self._frame = bytearray(encode_request(request, self._version, self._id, "benchmark"))
         self._expected: bytes | None = None
 
     async def ask(self) -> None:
-        """Asks once more and waits for the answer.
+        """Sends the request once more, and waits for the response.
 
         Raises:
-            Refused: it says anything but what it should.
+            LoadFailed: the response is an error.
         """
         frame = self._next_request()
         taken = self._direct.write(frame)
         if taken < len(frame):
             await self._stream.send_all(frame[taken:])
-        while (answer := self._answers.next_frame()) is None:
+        while (response := self._responses.next_frame()) is None:
             self._feed(await self._direct.read())
-        self._judge(answer)
+        self._check(response)
 
-    def ask_alone(self, plain: socket.socket) -> None:
+    def call_blocking(self, plain: socket.socket) -> None:
         """As `ask`, on the connection's own socket, which blocks.
 
         Raises:
-            Refused: as `ask`. BlockingIOError: there is no answer in time.
+            LoadFailed: as `ask`. BlockingIOError: there is no response in time.
         """
         plain.sendall(self._next_request())
-        while (answer := self._answers.next_frame()) is None:
+        while (response := self._responses.next_frame()) is None:
             self._feed(plain.recv(_READ_BYTES))
-        self._judge(answer)
+        self._check(response)
 
     def _next_request(self) -> bytes:
         self._id += 1
@@ -159,27 +158,27 @@ class Asker:
 
     def _feed(self, data: bytes | bytearray) -> None:
         if not data:
-            raise Refused(f"the node closed the connection instead of answering request {self._id}")
-        self._answers.feed(data)
+            raise LoadFailed(f"the node closed the connection instead of responding to request {self._id}")
+        self._responses.feed(data)
 
-    def _judge(self, answer: bytes) -> None:
-        if correlation_id_of(answer) != self._id:
-            raise Refused(f"request {self._id} got the answer to {correlation_id_of(answer)}")
-        if answer[_BODY_AT:] != self._expected:
-            value = decode_response(self._api, self._version, answer)
-            if not self.is_well(value):
-                raise Refused(f"request {self._id} was refused: {value}")
-            self._expected = answer[_BODY_AT:]
+    def _check(self, response: bytes) -> None:
+        if correlation_id_of(response) != self._id:
+            raise LoadFailed(f"request {self._id} got the response to {correlation_id_of(response)}")
+        if response[_BODY_AT:] != self._expected:
+            value = decode_response(self._api, self._version, response)
+            if not self.is_success(value):
+                raise LoadFailed(f"request {self._id} was rejected: {value}")
+            self._expected = response[_BODY_AT:]
 
     def patch(self) -> None:
-        """Before each request: what is new in it."""
+        """Changes the prebuilt frame before each request."""
 
-    def is_well(self, answer: Any) -> bool:
-        """Whether an answer that differs from the one before is a good one all the same."""
+    def is_success(self, response: Any) -> bool:
+        """Whether a response that differs from the previous one is a success."""
         raise NotImplementedError
 
 
-class Writer(Asker):
+class Writer(Client):
     """Writes; the numbers count up from that of the client."""
 
     def __init__(self, stream: trio.abc.Stream, client: int) -> None:
@@ -193,18 +192,18 @@ class Writer(Asker):
         self._number += 1
         self._frame[self._value_at : self._value_ends] = b"%d" % (_FIRST_VALUE + self._number)
 
-    def is_well(self, answer: Any) -> bool:
-        return acknowledged(answer)
+    def is_success(self, response: Any) -> bool:
+        return acknowledged(response)
 
 
-class Reader(Asker):
+class Reader(Client):
     """Reads a config that does not change."""
 
     def __init__(self, stream: trio.abc.Stream, client: int) -> None:
         super().__init__(stream, read())
 
-    def is_well(self, answer: Any) -> bool:
-        found = answer.results[0]
+    def is_success(self, response: Any) -> bool:
+        found = response.results[0]
         return found.error_code is ErrorCode.none and len(found.configs) == 1
 
 
@@ -213,21 +212,21 @@ async def closed_loop(
     *,
     clients: int,
     seconds: float,
-    make: Callable[[trio.abc.Stream, int], Asker] = Writer,
+    make: Callable[[trio.abc.Stream, int], Client] = Writer,
     login: ClientSecurity | None = None,
 ) -> Result:
-    """So many connections, one request under way on each.
+    """Runs this many connections, each with one outstanding request.
 
     Raises:
-        Refused: one was not answered as it should be.
-        trio.TooSlowError: the last answers do not come in time.
+        LoadFailed: a request failed.
+        trio.TooSlowError: the last responses do not come in time.
     """
     times: list[float] = []
 
-    async def one(asker: Asker) -> None:
+    async def one(caller: Client) -> None:
         began = time.perf_counter()
         while began < end:
-            await asker.ask()
+            await caller.ask()
             done = time.perf_counter()
             times.append(done - began)
             began = done
@@ -235,18 +234,20 @@ async def closed_loop(
     sockets = [await trio.open_tcp_stream(address.host, address.port) for _ in range(clients)]
     way = login or Plaintext()
     streams = [(await way.handshake(one, FrameBuffer(), address)).stream for one in sockets]
-    askers = [make(stream, client) for client, stream in enumerate(streams)]
+    callers = [make(stream, client) for client, stream in enumerate(streams)]
     try:
-        with trio.fail_after(seconds + _PATIENCE_S):
-            await askers[0].ask()
+        with trio.fail_after(seconds + _TIMEOUT_S):
+            await callers[0].ask()
             start = time.perf_counter()
             end = start + seconds
             if clients == 1 and login is None:
-                times += await trio.to_thread.run_sync(_alone, askers[0], sockets[0].socket.fileno(), end)
+                times += await trio.to_thread.run_sync(
+                    _blocking_loop, callers[0], sockets[0].socket.fileno(), end
+                )
             else:
                 async with trio.open_nursery() as loops:
-                    for asker in askers:
-                        loops.start_soon(one, asker)
+                    for caller in callers:
+                        loops.start_soon(one, caller)
             spent = time.perf_counter() - start
     finally:
         for one_socket in sockets:
@@ -260,15 +261,15 @@ async def closed_loop(
     )
 
 
-def _alone(asker: Asker, descriptor: int, end: float) -> list[float]:
-    """How long each request took until then."""
+def _blocking_loop(caller: Client, descriptor: int, end: float) -> list[float]:
+    """The latency of each request until `end`."""
     times: list[float] = []
     with socket.socket(fileno=os.dup(descriptor)) as plain:
         plain.setblocking(True)
-        plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _PATIENCE_S, 0))
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _TIMEOUT_S, 0))
         began = time.perf_counter()
         while began < end:
-            asker.ask_alone(plain)
+            caller.call_blocking(plain)
             done = time.perf_counter()
             times.append(done - began)
             began = done

@@ -1,4 +1,4 @@
-"""What the machine itself can do, measured in the same run: the yardstick of every other number."""
+"""The machine's own speed, measured in the same run as a baseline for every other figure."""
 
 import os
 import pathlib
@@ -32,14 +32,14 @@ _REST_S = 0.001
 
 @attrs.frozen(kw_only=True)
 class Floor:
-    """The least that one durable, replicated write could take: one flush and one round trip. Medians, in ms."""
+    """The lower bound of a durable, replicated write: one flush and one round trip. Medians, in ms."""
 
     fdatasync_p50_ms: float
-    """One after the other: the disk and the processor are awake."""
+    """Back to back, so that disk and processor stay awake."""
     rested_fdatasync_p50_ms: float
-    """As a single client's writes ask for it: nothing was asked of disk and processor for a moment before."""
+    """After a short idle time, as with the writes of a single client."""
     echo_p50_ms: float
-    """One request and answer on loopback between two processes, trio on both sides."""
+    """One request and response on loopback between two processes, trio on both sides."""
 
     @property
     def ms(self) -> float:
@@ -52,7 +52,7 @@ class Floor:
 
 @attrs.frozen(kw_only=True)
 class Machine(Floor):
-    """One machine: the floor, and what else it can do."""
+    """The lower bound, and other figures of the machine."""
 
     bare_write_p50_ms: float
     """A replicated write without anything but hops and flushes: see `bare_path`."""
@@ -78,7 +78,7 @@ async def measure(directory: pathlib.Path) -> Machine:
 
 
 def _fdatasync_ms(directory: pathlib.Path, *, rest_s: float = 0.0) -> float:
-    """Appends into room that was taken ahead, each followed by fdatasync: what the log does."""
+    """Appends into preallocated space, each followed by fdatasync, as the log does."""
     path = directory / "fdatasync"
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT)
     try:

@@ -43,7 +43,7 @@ _VERSION: Final = APIS[FETCH].last
 
 
 async def run(directory: pathlib.Path, *, seconds: float, times: int) -> dict[str, Any]:
-    yardstick = await machine.measure(directory)
+    baseline = await machine.measure(directory)
     async with fresh_cluster(directory, controllers=3, brokers=3) as cluster:
         leader = await leader_of(cluster)
 
@@ -61,7 +61,7 @@ async def run(directory: pathlib.Path, *, seconds: float, times: int) -> dict[st
         for count in OBSERVERS:
             async with _fetching(leader, cluster.files.cluster_id, count) as pid:
                 found[f"{count} observers"] = await medians([pid])
-    return {"machine": attrs.asdict(yardstick), **found, "seen at a broker, p99 ms": seen}
+    return {"machine": attrs.asdict(baseline), **found, "seen at a broker, p99 ms": seen}
 
 
 async def _ratio(leader: Address, pids: Sequence[int], clients: int, seconds: float) -> float:
@@ -87,8 +87,10 @@ async def _seen_ms(leader: Address, broker: Address, rate: int, seconds: float) 
     first = int(load.write(0).resources[0].configs[0].value or 0)
 
     class Reader(load.Reader):
-        def is_well(self, answer: Any) -> bool:
-            seen.extend([time.perf_counter()] * (int(answer.results[0].configs[0].value) - first - len(seen)))
+        def is_success(self, response: Any) -> bool:
+            seen.extend(
+                [time.perf_counter()] * (int(response.results[0].configs[0].value) - first - len(seen))
+            )
             return True
 
     async def read(reader: Reader) -> None:
@@ -145,7 +147,7 @@ class _Observer:
     def go_on(self) -> None:
         response = self._receive()
         if response.error is not ErrorCode.none:
-            raise load.Refused(str(response))
+            raise load.LoadFailed(str(response))
         self._fetch(response.high_watermark)
 
     def _fetch(self, offset: Offset) -> None:
@@ -163,7 +165,7 @@ class _Observer:
     def _receive(self) -> Any:
         while (frame := self._frames.next_frame()) is None:
             if not (data := self.socket.recv(65536)):
-                raise load.Refused("the leader closed the connection")
+                raise load.LoadFailed("the leader closed the connection")
             self._frames.feed(data)
         if frame != _Observer._last[0]:
             read = self._codec.read(_VERSION, frame)

@@ -1,7 +1,7 @@
-"""Reads per second and their latency: confirmed by a majority before each answer, and not.
+"""Reads per second and their latency, with and without confirmation by a majority.
 
-DescribeConfigs of one config in closed loops. `leader` is the product; `leader_without_read_index` are nodes that are
-started with the confirmation taken out (`unconfirmed`), for which the product has no switch.
+DescribeConfigs of one config in closed loops. `leader` is the product. `leader_without_read_index` has the confirmation
+patched out (`unconfirmed`), because the product has no switch for it.
 """
 
 import contextlib
@@ -22,9 +22,8 @@ CLIENTS = (1, 64)
 
 
 async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
-    """DescribeConfigs of one config: at the leader, at a controller that does not lead and at a broker, whose answers
-    may be old; then at the leader of a cluster that is made to answer without asking."""
-    yardstick = await machine.measure(directory)
+    """Reads at the leader, a standby and a broker, and then at a leader that does not confirm its reads."""
+    baseline = await machine.measure(directory)
     async with fresh_cluster(directory / "confirming", controllers=3, brokers=1) as cluster:
         leader = await leader_of(cluster)
         confirmed = await _loads(leader, seconds)
@@ -35,13 +34,13 @@ async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
         async with fresh_cluster(directory / "unconfirmed", controllers=3, brokers=1) as cluster:
             unconfirmed = await _loads(await leader_of(cluster), seconds)
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "leader": [one.summary("reads") for one in confirmed],
         "leader_without_read_index": [one.summary("reads") for one in unconfirmed],
         "follower": [one.summary("reads") for one in at_follower],
         "broker": [one.summary("reads") for one in at_broker],
-        "one_client_p50_over_echo": confirmed[0].p50_ms / yardstick.echo_p50_ms,
-        "one_client_p50_over_echo_without_read_index": unconfirmed[0].p50_ms / yardstick.echo_p50_ms,
+        "one_client_p50_over_echo": confirmed[0].p50_ms / baseline.echo_p50_ms,
+        "one_client_p50_over_echo_without_read_index": unconfirmed[0].p50_ms / baseline.echo_p50_ms,
     }
 
 

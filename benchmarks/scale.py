@@ -48,8 +48,8 @@ async def run(directory: pathlib.Path, *, partitions: int, times: int) -> dict[s
         await fourth.stop(30)
         await create_topics(cluster, range(1))
         await until_caught_up(cluster, cluster.brokers[:1])
-        answered = await stack.enter_async_context(_metadata_times(cluster, directory / "metadata-ms"))
-        phase = partial(_phase, found, cluster, answered)
+        latencies = await stack.enter_async_context(_metadata_times(cluster, directory / "metadata-ms"))
+        phase = partial(_phase, found, cluster, latencies)
         async with phase("create two thirds"):
             await create_topics(cluster, topics[:early])
         async with phase("the fourth broker joins"):
@@ -103,9 +103,9 @@ async def _until_isr(cluster: Processes, topic: int, *, full: bool) -> None:
             await trio.sleep(0.25)
 
 
-class _MetadataReader(load.Asker):
-    def is_well(self, answer: Any) -> bool:
-        return len(answer.topics[0].partitions) == PARTITIONS_PER_TOPIC
+class _MetadataReader(load.Client):
+    def is_success(self, response: Any) -> bool:
+        return len(response.topics[0].partitions) == PARTITIONS_PER_TOPIC
 
 
 async def _read_metadata(port: int) -> None:
@@ -118,7 +118,7 @@ async def _read_metadata(port: int) -> None:
         plain.setblocking(True)
         while True:
             asked = time.perf_counter()
-            reader.ask_alone(plain)
+            reader.call_blocking(plain)
             os.write(sys.stdout.fileno(), b"%f\n" % ((time.perf_counter() - asked) * 1000))
             time.sleep(0.01)  # noqa: ASYNC251  it is the only task
 

@@ -1,4 +1,4 @@
-"""What TLS, logins and ACLs cost: durable writes in the clear, and the same under SASL_SSL, in one run."""
+"""The cost of TLS, logins and ACLs: durable writes in plaintext and under SASL_SSL, in one run."""
 
 import pathlib
 from typing import Any
@@ -18,25 +18,25 @@ from tests.secured import USER, Secured, login_entry, secured
 
 CLIENTS = (1, 16, 64)
 ACLS = 1_000
-"""Besides the one that lets the client write."""
+"""In addition to the ACL that lets the client write."""
 ROUNDS = 2
 """The modes take turns, so that a machine that slows down slows both."""
 
 
 async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
     """Three controllers as processes; IncrementalAlterConfigs by a client that has logged in."""
-    yardstick = await machine.measure(directory)
+    baseline = await machine.measure(directory)
     modes = {mode: secured(mode, directory / f"{mode}-files") for mode in ("plaintext", "sasl_ssl")}
     found: dict[str, list[list[load.Result]]] = {mode: [] for mode in modes}
     for round_ in range(ROUNDS):
-        for mode, guard in modes.items():
-            found[mode].append(await _loads(directory / f"{mode}-{round_}", guard, seconds))
+        for mode, security in modes.items():
+            found[mode].append(await _loads(directory / f"{mode}-{round_}", security, seconds))
     best = {
         mode: [max(rows, key=lambda one: one.per_s) for rows in zip(*runs, strict=True)]
         for mode, runs in found.items()
     }
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "plaintext": [one.summary("writes") for one in best["plaintext"]],
         "sasl_ssl_with_acls": [one.summary("writes") for one in best["sasl_ssl"]],
         "sasl_ssl_over_plaintext": {
@@ -46,8 +46,8 @@ async def run(directory: pathlib.Path, *, seconds: float) -> dict[str, Any]:
     }
 
 
-async def _give_rights(leader: Address, login: ClientSecurity) -> None:
-    """The user may write, by one of many ACLs."""
+async def _create_acls(leader: Address, login: ClientSecurity) -> None:
+    """Creates many ACLs, one of which lets the user write."""
     mine = AclCreation(
         resource_type=Resource.CLUSTER,
         resource_name=CLUSTER_NAME,
@@ -61,25 +61,25 @@ async def _give_rights(leader: Address, login: ClientSecurity) -> None:
         for number in range(ACLS)
     )
     async with open_client([leader], security=login) as client:
-        answer = await client.call_controller(CreateAclsRequest(creations=(mine, *others)), 30_000)
-    if any(one.error_code is not ErrorCode.none for one in answer.results):
-        raise load.Refused(f"ACLs were not created: {answer}")
+        response = await client.call_controller(CreateAclsRequest(creations=(mine, *others)), 30_000)
+    if any(one.error_code is not ErrorCode.none for one in response.results):
+        raise load.LoadFailed(f"ACLs were not created: {response}")
 
 
-def _login_of_user(directory: pathlib.Path, guard: Secured) -> ClientSecurity:
+def _login_of_user(directory: pathlib.Path, security: Secured) -> ClientSecurity:
     path = directory / "user.properties"
-    settings = {**guard.client_settings, "sasl.jaas.config": login_entry(USER)}
+    settings = {**security.client_settings, "sasl.jaas.config": login_entry(USER)}
     path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
     return load_client_settings(path).login()
 
 
-async def _loads(directory: pathlib.Path, guard: Secured, seconds: float) -> list[load.Result]:
-    async with fresh_cluster(directory, controllers=3, brokers=0, guard=guard) as cluster:
+async def _loads(directory: pathlib.Path, security: Secured, seconds: float) -> list[load.Result]:
+    async with fresh_cluster(directory, controllers=3, brokers=0, security=security) as cluster:
         leader = await leader_of(cluster)
         login = cluster.files.login()
-        if guard.mode != "plaintext":
-            await _give_rights(leader, login)
-            login = _login_of_user(directory, guard)
+        if security.mode != "plaintext":
+            await _create_acls(leader, login)
+            login = _login_of_user(directory, security)
         return [
             await load.closed_loop(leader, clients=clients, seconds=seconds, login=login)
             for clients in CLIENTS

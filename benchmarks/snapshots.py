@@ -88,7 +88,7 @@ async def _writes_per_s(cluster: Processes, *, writing: bool) -> float:
     result = await load.closed_loop(await leader_of(cluster), clients=_CLIENTS, seconds=_LOAD_S)
     if any(_is_writing(node) != writing for node in cluster.controllers):
         why = "ended too early: raise" if writing else "began too early: lower"
-        raise load.Refused(f"a snapshot {why} --partitions")
+        raise load.LoadFailed(f"a snapshot {why} --partitions")
     return result.per_s
 
 

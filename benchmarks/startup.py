@@ -1,4 +1,4 @@
-"""From nothing running to the first acknowledged write; memory of each node when idle."""
+"""The time from the start to the first acknowledged write, and the memory of an idle controller."""
 
 import pathlib
 import statistics
@@ -15,7 +15,7 @@ from quorate.metadata.network.addresses import Address
 
 async def run(directory: pathlib.Path, *, times: int) -> dict[str, Any]:
     """Three fresh controllers each time; formatting is not counted."""
-    yardstick = await machine.measure(directory)
+    baseline = await machine.measure(directory)
     firsts, memory = [], []
     for number in range(times):
         files = fresh_files(directory / str(number), controllers=3, brokers=0)
@@ -26,7 +26,7 @@ async def run(directory: pathlib.Path, *, times: int) -> dict[str, Any]:
             firsts.append(time.perf_counter() - began)
             memory += [resident_mb(node.pid) for node in cluster.controllers if node.pid is not None]
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "first_write_s": {"median": statistics.median(firsts), "max": max(firsts)},
         "controller_resident_mb": {"median": statistics.median(memory), "max": max(memory)},
     }

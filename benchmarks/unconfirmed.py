@@ -1,5 +1,7 @@
-"""The `quorate` command with unconfirmed reads: what the read index costs is the difference. For benchmarks
-only, since such a leader denies what its successor has acknowledged."""
+"""The `quorate` command with unconfirmed reads, to measure the cost of the read index.
+
+For benchmarks only: a deposed leader would return stale data.
+"""
 
 import sys
 from collections.abc import Callable

@@ -1,6 +1,6 @@
-"""Our ZooKeeper server, as a process of its own: durable creations from kazoo's async calls, single ones, reads.
+"""Quorate's ZooKeeper server in its own process: durable writes and reads, pipelined and one at a time.
 
-kazoo pays for its side in this process, and it is a good part of it: each of its calls goes through three threads.
+The client, kazoo, takes a large part of the time: each of its calls goes through three threads.
 """
 
 import contextlib
@@ -28,8 +28,8 @@ _DATA = b"x" * 100
 
 
 async def run(directory: pathlib.Path) -> dict[str, Any]:
-    """Numbers a second."""
-    yardstick = await machine.measure(directory)
+    """Operations a second."""
+    baseline = await machine.measure(directory)
     with _server(directory / "zookeeper") as (address, pid):
         found = await trio.to_thread.run_sync(_with_kazoo, address)
         async with connected(ConnectSettings(hosts=address)) as zookeeper:
@@ -37,12 +37,12 @@ async def run(directory: pathlib.Path) -> dict[str, Any]:
             tree = await read_tree(zookeeper)
             found["znodes of a tree read/s (multiRead)"] = len(tree) / (time.perf_counter() - began)
         found["resident memory of the server, MB"] = _resident_mb(pid)
-    return {"machine": attrs.asdict(yardstick), "zookeeper": found}
+    return {"machine": attrs.asdict(baseline), "zookeeper": found}
 
 
 @contextlib.contextmanager
 def _server(directory: pathlib.Path) -> Iterator[tuple[str, int]]:
-    """Its address and process."""
+    """Yields the server's address and process id."""
     words = [sys.executable, "-m", "quorate.admin", "zookeeper", "start", "--listen", "127.0.0.1:0"]
     words += ["--directory", str(directory), "--output", "json"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as server:

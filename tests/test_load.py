@@ -7,7 +7,7 @@ import pytest
 import trio
 import trio.testing
 
-from benchmarks.load import Refused, Writer, write
+from benchmarks.load import LoadFailed, Writer, write
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import AlterConfigsResourceResponse, IncrementalAlterConfigsResponse
 from quorate.metadata.protocol.framing import FrameBuffer
@@ -43,18 +43,18 @@ async def _written(
 ) -> list[RequestFrame]:
     seen: list[RequestFrame] = []
     ours, theirs = ends
-    refused: Refused | None = None
+    failure: LoadFailed | None = None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_serve, theirs, responders, seen)
         writer = Writer(ours, client)
         try:
             for _ in responders:
                 await writer.ask()
-        except Refused as problem:
-            refused = problem
+        except LoadFailed as problem:
+            failure = problem
     await trio.aclose_forcefully(ours)
-    if refused is not None:
-        raise refused
+    if failure is not None:
+        raise failure
     return seen
 
 
@@ -73,19 +73,19 @@ async def test_a_rejected_write_ends_the_measurement(before: int) -> None:
         lambda request: _response(request, ErrorCode.not_controller),
     ]
 
-    with pytest.raises(Refused, match=rf"request {before + 1} was refused: .*not_controller"):
+    with pytest.raises(LoadFailed, match=rf"request {before + 1} was rejected: .*not_controller"):
         await _written(trio.testing.memory_stream_pair(), responders)
 
 
 async def test_a_response_with_another_correlation_id_ends_the_measurement() -> None:
-    with pytest.raises(Refused, match="request 2 got the answer to 1"):
+    with pytest.raises(LoadFailed, match="request 2 got the response to 1"):
         await _written(
             trio.testing.memory_stream_pair(), [_response, lambda request: _response(request, off_by=-1)]
         )
 
 
 async def test_a_closed_connection_ends_the_measurement() -> None:
-    with pytest.raises(Refused, match="closed the connection instead of answering request 1"):
+    with pytest.raises(LoadFailed, match="closed the connection instead of responding to request 1"):
         await _written(trio.testing.memory_stream_pair(), [lambda _: b""])
 
 

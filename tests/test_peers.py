@@ -8,7 +8,7 @@ import h2.events
 import pytest
 from kazoo.protocol.serialization import SetData
 
-from benchmarks.load import Refused
+from benchmarks.load import LoadFailed
 from benchmarks.peers.generator import Sample
 from benchmarks.peers.report import summarize, table
 from benchmarks.peers.sessions import EtcdSession, KafkaSession, Session, ZooKeeperSession
@@ -41,9 +41,9 @@ def test_kafka_session_counts_only_successful_writes() -> None:
     for value in VALUES:
         _kafka_write(session, value)
 
-    with pytest.raises(Refused, match="not_controller"):
+    with pytest.raises(LoadFailed, match="not_controller"):
         _kafka_write(session, VALUES[0], ErrorCode.not_controller)
-    with pytest.raises(Refused, match="request 5 got the response to 4"):
+    with pytest.raises(LoadFailed, match="request 5 got the response to 4"):
         _kafka_write(session, VALUES[0], off_by=-1)
 
 
@@ -55,9 +55,9 @@ def test_zookeeper_session_counts_only_successful_writes() -> None:
         _assert_complete_at_last_byte(session, framed(struct.pack(">iqi68x", xid, 7, 0)))
 
     session.write(VALUES[0])
-    with pytest.raises(Refused, match="error -101"):
+    with pytest.raises(LoadFailed, match="error -101"):
         session.receive(framed(struct.pack(">iqi", 4, 7, -101)))
-    with pytest.raises(Refused, match="request 4 got the response to 3"):
+    with pytest.raises(LoadFailed, match="request 4 got the response to 3"):
         session.receive(framed(struct.pack(">iqi", 3, 7, 0)))
 
 
@@ -85,7 +85,7 @@ def test_etcd_session_counts_only_successful_writes() -> None:
     for value in VALUES:
         _put(session, server, value, "0")
 
-    with pytest.raises(Refused, match=r"stream 7 failed: .*14"):
+    with pytest.raises(LoadFailed, match=r"stream 7 failed: .*14"):
         _put(session, server, VALUES[0], "14")
 
 
@@ -94,7 +94,7 @@ def test_etcd_session_fails_on_a_reset_stream() -> None:
     server.receive_data(session.write(VALUES[0]))
     server.reset_stream(1)
 
-    with pytest.raises(Refused, match="stream 1 was aborted"):
+    with pytest.raises(LoadFailed, match="stream 1 was aborted"):
         session.receive(server.data_to_send())
 
 

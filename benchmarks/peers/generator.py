@@ -14,7 +14,7 @@ from typing import Final
 
 import attrs
 
-from benchmarks.load import Refused
+from benchmarks.load import LoadFailed
 from benchmarks.peers.sessions import Session
 from quorate.admin.cli.ports import LOOPBACK
 
@@ -47,7 +47,7 @@ class _Client:
     def receive(self) -> bool:
         data = self.connection.recv(_READ_BYTES)
         if not data:
-            raise Refused("the server closed the connection")
+            raise LoadFailed("the server closed the connection")
         return self.session.receive(data)
 
 
@@ -57,7 +57,7 @@ def generate(
     """Connecting and the first two writes of each client, whose responses are decoded in full, are not measured.
 
     Raises:
-        Refused, OSError: a write failed or had no response.
+        LoadFailed, OSError: a write failed or had no response.
     """
     with contextlib.ExitStack() as stack:
         poller = stack.enter_context(select.epoll())
@@ -105,7 +105,7 @@ def _closed_loop(
     while outstanding:
         events = poller.poll(_TIMEOUT_S)
         if not events:
-            raise Refused(f"{outstanding} writes had no response within {_TIMEOUT_S} s")
+            raise LoadFailed(f"{outstanding} writes had no response within {_TIMEOUT_S} s")
         for descriptor, _ in events:
             client = clients[descriptor]
             if client.receive():

@@ -46,7 +46,7 @@ async def run(
     times: int,
     warm_up_s: float,
 ) -> dict[str, Any]:
-    yardstick = await machine.measure(directory)
+    baseline = await machine.measure(directory)
     clusters: list[_Cluster] = []
     missing = {}
     try:
@@ -69,7 +69,7 @@ async def run(
                 await cluster.kill()
     jit = {one.name: statistics.median(one.jit_shares) for one in clusters if one.system.is_jvm}
     return {
-        "machine": attrs.asdict(yardstick),
+        "machine": attrs.asdict(baseline),
         "method": {"rounds": times, "seconds": seconds, "warm_up_limit_s": warm_up_s},
         "versions": {one.name: one.system.version for one in clusters},
         "jit_share_of_cpu": jit,
@@ -125,7 +125,7 @@ class _Cluster:
             node.resume()
         try:
             yield
-        except (load.Refused, OSError, trio.TooSlowError) as error:
+        except (load.LoadFailed, OSError, trio.TooSlowError) as error:
             logs = "".join(f"\n{node.name}: {line}" for node in self._nodes for line in node.lines()[-5:])
             raise SystemExit(f"{self.name} cannot be measured: {str(error) or 'timeout'}{logs}") from error
         for node in self._nodes:
@@ -139,7 +139,7 @@ class _Cluster:
                     if await self.system.position(port) is not None:
                         return port
                 await trio.sleep(0.1)
-        raise load.Refused(f"no leader was elected within {WITHIN_S:g} s")
+        raise load.LoadFailed(f"no leader was elected within {WITHIN_S:g} s")
 
     async def _round(self, seconds: float) -> tuple[dict[int, Sample], float]:
         """A sample for each number of clients, and the JIT compilers' share of the cluster's CPU time."""
@@ -160,15 +160,15 @@ class _Cluster:
         after = await self.system.position(self._leader)
         self._check_alive()
         if before is None or after is None:
-            raise load.Refused("the leader has changed")
+            raise load.LoadFailed("the leader has changed")
         if after - before < sample.writes:
-            raise load.Refused(f"{sample.writes} writes were acknowledged, but {after - before} committed")
+            raise load.LoadFailed(f"{sample.writes} writes were acknowledged, but {after - before} committed")
         return sample
 
     def _check_alive(self) -> None:
         for node in self._nodes:
             if not node.running:
-                raise load.Refused(f"{node.name} has ended")
+                raise load.LoadFailed(f"{node.name} has ended")
 
     def _thread_ticks(self) -> dict[str, int]:
         """User and system time, by the id and name of each thread."""

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 import hpack
 
 from benchmarks import load
-from benchmarks.load import Refused
+from benchmarks.load import LoadFailed
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -39,7 +39,7 @@ class Session(Protocol):
         """Whether these bytes complete the response.
 
         Raises:
-            Refused: it reports an error, or belongs to another request.
+            LoadFailed: it reports an error, or belongs to another request.
         """
         ...
 
@@ -77,11 +77,11 @@ class KafkaSession:
         if (frame := self._frames.next_frame()) is None:
             return False
         if correlation_id_of(frame) != self._id:
-            raise Refused(f"request {self._id} got the response to {correlation_id_of(frame)}")
+            raise LoadFailed(f"request {self._id} got the response to {correlation_id_of(frame)}")
         if self._id and frame[4:] != self._success:
             response = decode_response(self._REQUEST.api_key, self._VERSION, frame)
             if not load.acknowledged(response):
-                raise Refused(f"request {self._id} failed: {response}")
+                raise LoadFailed(f"request {self._id} failed: {response}")
             self._success = frame[4:]
         return True
 
@@ -113,9 +113,9 @@ class ZooKeeperSession:
         if self._xid:
             xid, error = self._REPLY.unpack_from(frame)
             if xid != self._xid:
-                raise Refused(f"request {self._xid} got the response to {xid}")
+                raise LoadFailed(f"request {self._xid} got the response to {xid}")
             if error:
-                raise Refused(f"request {xid} failed with error {error}")
+                raise LoadFailed(f"request {xid} failed with error {error}")
         return True
 
 
@@ -149,7 +149,7 @@ class EtcdSession:
     """KV.Put over gRPC.
 
     The send window is not tracked: etcd extends it as it reads, and one request of 29 bytes is outstanding.
-    gRPC's ping for estimating the bandwidth stays unanswered, in etcd's favour: each answer would cause another ping,
+    gRPC's ping for estimating the bandwidth gets no response, in etcd's favour: each response would cause another ping,
     and so one more packet for every write.
     """
 
@@ -194,13 +194,13 @@ class EtcdSession:
                 self._acknowledgements += _frame(_SETTINGS, _ACK, 0)
                 complete |= self._stream < 0
             elif kind in (_RST_STREAM, _GOAWAY):
-                raise Refused(f"stream {self._stream} was aborted: {data[start:end]!r}")
+                raise LoadFailed(f"stream {self._stream} was aborted: {data[start:end]!r}")
         self._rest = data[at:]
         return complete
 
     def _check_headers(self, block: bytes, flags: int, stream: int) -> bool:
         if stream != self._stream:
-            raise Refused(f"stream {self._stream} got the response to {stream}")
+            raise LoadFailed(f"stream {self._stream} got the response to {stream}")
         if (headers := self._decoded.get(block)) is None:
             headers = dict(self._decoder.decode(block, raw=True))
             if min(block) >= _INDEXED_FIELD:
@@ -210,5 +210,5 @@ class EtcdSession:
         if not flags & _END_STREAM:
             return False
         if headers.get(b"grpc-status") != b"0":
-            raise Refused(f"stream {stream} failed: {headers}")
+            raise LoadFailed(f"stream {stream} failed: {headers}")
         return True

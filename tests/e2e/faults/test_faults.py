@@ -14,7 +14,7 @@ from tests.e2e.conftest import full, skip
 from tests.e2e.faults.clients import Pace
 from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault
 from tests.e2e.faults.nemesis import Durations, Fault
-from tests.e2e.faults.report import causes, document, well_s, lines
+from tests.e2e.faults.report import causes, document, lines, well_s
 from tests.e2e.faults.verdict import judge_history, judge_images, judge_long_values
 
 pytestmark = pytest.mark.e2e

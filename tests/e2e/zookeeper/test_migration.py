@@ -131,5 +131,5 @@ if full():  # it takes minutes
             seat = await scene.seat()
             assert seat is not None
             assert seat[0] in parts.BROKERS
-            migrate = decode_config((await scene.tree())[topic_config(TOPIC)].data)
-            assert migrate[KEY] == client.acknowledged[-1].value
+            stored = decode_config((await scene.tree())[topic_config(TOPIC)].data)
+            assert stored[KEY] == client.acknowledged[-1].value
