@@ -12,6 +12,7 @@ import structlog
 
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import (
+    NOTHING,
     BecameActive,
     Committed,
     ControllerEffects,
@@ -126,6 +127,8 @@ class ControllerMachine:
 
     def _step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
         effects = self.active.step(event, now_ms)
+        if effects is NOTHING:
+            return effects
         for fault in effects.faults:
             _log.error("unexpected error", operation=fault.what, exc_info=fault.error)
         for note in effects.notes:

@@ -427,7 +427,9 @@ class ActiveController:
 
     def _run_requests(self, leadership: _Leadership, outcome: Outcome) -> None:
         queue = leadership.queue
-        while queue and outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
+        for _ in range(len(queue)):
+            if not outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
+                return
             pending = queue.first
             if pending.deadline_ms <= outcome.now_ms:
                 outcome.responses.append(leadership.expire(queue.popleft()))
@@ -449,7 +451,7 @@ class ActiveController:
     ) -> None:
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
-                Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer.response)
+                Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer)
             )
         elif isinstance(pending.request, BrokerHeartbeatRequest):
             outcome.responses.append(answer)

@@ -17,7 +17,6 @@ them.
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Any
 
 import attrs
 
@@ -33,10 +32,7 @@ class Parked:
     end_offset: Offset
     epoch: Epoch
     pending: PendingRequest
-    response: Any
-
-    def outbound(self) -> OutboundResponse:
-        return self.pending.respond(self.response)
+    outbound: OutboundResponse
 
 
 class Purgatory:
@@ -58,7 +54,7 @@ class Purgatory:
         waiting = self._waiting
         answers = []
         while waiting and waiting[0].end_offset <= committed_end:
-            answers.append(waiting.popleft().outbound())
+            answers.append(waiting.popleft().outbound)
         return answers
 
     def leadership_lost(self) -> None:
@@ -86,7 +82,7 @@ class Purgatory:
             elif end.epoch > parked.epoch:
                 answers.append(parked.pending.reject_for(Situation.REPLACED))
             elif parked.end_offset <= end.offset:
-                answers.append(parked.outbound())
+                answers.append(parked.outbound)
             else:
                 undecided.append(parked)
         self._unresolved = undecided

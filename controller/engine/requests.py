@@ -84,11 +84,6 @@ class PendingRequest:
     elements: int = 0
     """See `protocol.sizes`."""
 
-    @property
-    def memory_bytes(self) -> int:
-        """About what the request keeps alive: its frame, and its decoded form."""
-        return 2 * self.size_bytes + self.elements * _ELEMENT_BYTES
-
     def respond(self, response: Any) -> OutboundResponse:
         return OutboundResponse(self.token, response)
 
@@ -120,6 +115,7 @@ class RequestQueue:
 
     def __init__(self) -> None:
         self._requests: deque[PendingRequest] = deque()
+        self._sizes: deque[int] = deque()
         self._memory_bytes = 0
 
     def __len__(self) -> int:
@@ -136,13 +132,14 @@ class RequestQueue:
         return self._requests[0]
 
     def append(self, pending: PendingRequest) -> None:
+        size = 2 * pending.size_bytes + pending.elements * _ELEMENT_BYTES  # its frame, and its decoded form
         self._requests.append(pending)
-        self._memory_bytes += pending.memory_bytes
+        self._sizes.append(size)
+        self._memory_bytes += size
 
     def popleft(self) -> PendingRequest:
-        pending = self._requests.popleft()
-        self._memory_bytes -= pending.memory_bytes
-        return pending
+        self._memory_bytes -= self._sizes.popleft()
+        return self._requests.popleft()
 
     def take_all(self) -> list[PendingRequest]:
         return [self.popleft() for _ in range(len(self))]

@@ -39,6 +39,8 @@ MAX_COST_PER_TURN: Final = 3 * LONG
 
 _OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
 """Stands for the request in the context of the controller's own tasks; it has all permissions."""
+_NO_QUOTA: Final = PartitionBudget()
+"""Its bucket is infinite, so all operations can share it."""
 
 
 class Uncommitted(Protocol):
@@ -151,7 +153,7 @@ class Operations(abc.ABC, Generic[U]):
         else:
             self._follow(result, deltas, outcome)
             self._on_accepted(pending, result.response, outcome)
-            answer = pending.respond(result.response)
+            answer = OutboundResponse(pending.token, result.response)
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
@@ -190,7 +192,7 @@ class Operations(abc.ABC, Generic[U]):
         image = self.uncommitted.image
         strict_since = STRICT_SINCE.get(type(pending.request))
         if strict_since is None:
-            budget = PartitionBudget()
+            budget = _NO_QUOTA
         else:
             strict = pending.api_version >= strict_since
             budget = self._quotas.budget(

@@ -55,20 +55,6 @@ class _OpenBatch:
     cbor_bytes: int = 0
     kafka_bytes: int = 0
 
-    def takes(self, group: RecordGroup) -> bool:
-        """Whether the group fits; an empty batch takes any."""
-        return not self.groups or fits_one_batch(
-            self.count + group.count,
-            self.cbor_bytes + len(group.encoded),
-            self.kafka_bytes + group.kafka_bytes,
-        )
-
-    def add(self, group: RecordGroup) -> None:
-        self.groups.append(group)
-        self.count += group.count
-        self.cbor_bytes += len(group.encoded)
-        self.kafka_bytes += group.kafka_bytes
-
 
 class UncommittedState:
     """The uncommitted batches of one leadership."""
@@ -89,8 +75,9 @@ class UncommittedState:
 
     def follow_log_end(self, log_end: Offset) -> None:
         """Skips the offsets of records that Raft appends itself (voters)."""
-        check(log_end >= self.next_offset, f"the log ends at {log_end}, {self.next_offset} was expected")
-        self.next_offset = log_end
+        if log_end != self.next_offset:
+            check(log_end > self.next_offset, f"the log ends at {log_end}, {self.next_offset} was expected")
+            self.next_offset = log_end
 
     def add(
         self, records: Sequence[AnyDataRecord], *, atomic: bool, wall_ms: int
@@ -107,15 +94,30 @@ class UncommittedState:
 
     def add_groups(self, groups: Sequence[RecordGroup], wall_ms: int) -> tuple[MetadataDelta, ...]:
         """Adds what `prepare` returned for the present image and offset."""
+        deltas = []
         for group in groups:
-            self._append(group, wall_ms)
-        return tuple([group.delta for group in groups])
+            batch = self._open
+            if batch.groups and not fits_one_batch(
+                batch.count + group.count,
+                batch.cbor_bytes + len(group.encoded),
+                batch.kafka_bytes + group.kafka_bytes,
+            ):
+                self.seal(wall_ms)
+                batch = self._open
+            batch.groups.append(group)
+            batch.count += group.count
+            batch.cbor_bytes += len(group.encoded)
+            batch.kafka_bytes += group.kafka_bytes
+            self.image = group.image
+            self.next_offset = Offset(self.next_offset + group.count)
+            deltas.append(group.delta)
+        return tuple(deltas)
 
     def seal(self, wall_ms: int) -> None:
         """Closes the open batch, if there is one."""
-        gathered, self._open = self._open, _OpenBatch()
-        if not gathered.groups:
+        if not self._open.groups:
             return
+        gathered, self._open = self._open, _OpenBatch()
         groups = gathered.groups
         batch = RecordBatch.seal_payload(
             join_payload(gathered.count, [group.encoded for group in groups]),
@@ -153,49 +155,39 @@ class UncommittedState:
         if not records:
             return []
         image, end = self.image, self.next_offset
+        if atomic or len(records) == 1:
+            return [self._replay(records, encode_records(records), image, end, wall_ms)]
         groups: list[RecordGroup] = []
-        for part, encoded, size in _parts(records, atomic):
-            end = Offset(end + len(part))
-            delta = MetadataDelta(image)
-            transactional = False
-            for record in part:
-                if is_marker(record):
-                    transactional = True
-                else:
-                    delta.replay(record)
-            image = delta.apply(Provenance(offset=end - 1, epoch=self._epoch, append_time_ms=wall_ms))
-            groups.append(RecordGroup(len(part), encoded, size, delta, image, transactional))
+        start = 0
+        for count, encoded in cut_into_batches(records, LOG_BATCH):
+            groups.append(self._replay(records[start : start + count], encoded, image, end + start, wall_ms))
+            image = groups[-1].image
+            start += count
         return groups
 
-    def _append(self, group: RecordGroup, wall_ms: int) -> None:
-        if not self._open.takes(group):
-            self.seal(wall_ms)
-        self._open.add(group)
-        self.image = group.image
-        self.next_offset = Offset(self.next_offset + group.count)
-
-
-_Part = tuple[Sequence[AnyDataRecord], bytes, int]
-"""Records, their bytes, and their size in Kafka's form."""
-
-
-def _parts(records: Sequence[AnyDataRecord], atomic: bool) -> list[_Part]:
-    """The records of an operation in parts of which each fits a batch."""
-    if atomic or len(records) == 1:
-        return [_fitting(records, encode_records(records))]
-    parts, start = [], 0
-    for count, encoded in cut_into_batches(records, LOG_BATCH):
-        parts.append(_fitting(records[start : start + count], encoded))
-        start += count
-    return parts
-
-
-def _fitting(records: Sequence[AnyDataRecord], encoded: bytes) -> _Part:
-    size = kafka_size(records, len(encoded))
-    if not fits_one_batch(len(records), len(encoded), size):
-        reject(
-            ErrorCode.policy_violation,
-            f"Unable to perform excessively large batch operation: its {len(records)} metadata records have "
-            f"{max(size, len(encoded))} bytes, one batch holds {MAX_PAYLOAD}. Nothing was changed. Split the request.",
-        )
-    return records, encoded, size
+    def _replay(
+        self,
+        records: Sequence[AnyDataRecord],
+        encoded: bytes,
+        image: MetadataImage,
+        offset: int,
+        wall_ms: int,
+    ) -> RecordGroup:
+        """Records that have to fit one batch, replayed on the image that ends before `offset`."""
+        count, size = len(records), kafka_size(records, len(encoded))
+        if not fits_one_batch(count, len(encoded), size):
+            reject(
+                ErrorCode.policy_violation,
+                f"Unable to perform excessively large batch operation: its {count} metadata records have "
+                f"{max(size, len(encoded))} bytes, one batch holds {MAX_PAYLOAD}. Nothing was changed. "
+                "Split the request.",
+            )
+        delta = MetadataDelta(image)
+        transactional = False
+        for record in records:
+            if is_marker(record):
+                transactional = True
+            else:
+                delta.replay(record)
+        provenance = Provenance(offset=offset + count - 1, epoch=self._epoch, append_time_ms=wall_ms)
+        return RecordGroup(count, encoded, size, delta, delta.apply(provenance), transactional)

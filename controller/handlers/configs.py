@@ -100,18 +100,16 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
 
 def _without_effect(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
     """The warning for a dead letter queue that has no effect yet: Kafka accepts its config at every share.version."""
-    level = context.image.features.level(SHARE_VERSION)
-    groups = [
-        record.resource_name
-        for record in records
-        if isinstance(record, ConfigRecord) and record.name == _DEAD_LETTERS and record.value
-    ]
-    if level >= DEAD_LETTERS_SINCE or not groups:
-        return None
-    return (
-        f"{_DEAD_LETTERS} of group '{groups[0]}' has no effect at {SHARE_VERSION} {level}: raise it to "
-        f"{DEAD_LETTERS_SINCE} (`quorate features upgrade --feature {SHARE_VERSION}={DEAD_LETTERS_SINCE}`)."
-    )
+    for record in records:
+        if isinstance(record, ConfigRecord) and record.name == _DEAD_LETTERS and record.value:
+            level = context.image.features.level(SHARE_VERSION)
+            if level < DEAD_LETTERS_SINCE:
+                return (
+                    f"{_DEAD_LETTERS} of group '{record.resource_name}' has no effect at {SHARE_VERSION} {level}: "
+                    f"raise it to {DEAD_LETTERS_SINCE} "
+                    f"(`quorate features upgrade --feature {SHARE_VERSION}={DEAD_LETTERS_SINCE}`)."
+                )
+    return None
 
 
 def _incremental_changes(
@@ -293,20 +291,8 @@ def _validate(context: Context, type_: int, name: str, current: Mapping[str, str
     if type_ == ResourceType.BROKER:
         set_now = {key: value for key, value in changes.items() if value is not None}
         validate_broker_configs(set_now, per_broker=bool(name))
-        if _CORDONED in set_now and context.metadata_version < CORDONED_DIRECTORIES_SINCE:
-            reject(
-                ErrorCode.invalid_config,
-                f"{_CORDONED} has no effect at metadata.version {context.metadata_version}: raise it to "
-                f"{CORDONED_DIRECTORIES_SINCE} first (`quorate features upgrade`).",
-            )
-        if context.direct and not _directories(set_now.get(_CORDONED)) <= _directories(
-            current.get(_CORDONED)
-        ):
-            reject(
-                ErrorCode.invalid_config,
-                f"When updating {_CORDONED} via controllers, the new value must be a subset of the current "
-                "configuration value: only the broker knows its directories. Ask that broker.",
-            )
+        if _CORDONED in set_now:
+            _check_cordoned(context, set_now[_CORDONED], current.get(_CORDONED))
         return
     merged = {key: value for key, value in {**current, **changes}.items() if value is not None}
     if type_ == ResourceType.TOPIC:
@@ -315,6 +301,21 @@ def _validate(context: Context, type_: int, name: str, current: Mapping[str, str
         validate_group_configs(merged, static=context.config.static, changed=changes)
     else:
         validate_client_metrics_configs(merged, changed=changes)
+
+
+def _check_cordoned(context: Context, value: str, current: str | None) -> None:
+    if context.metadata_version < CORDONED_DIRECTORIES_SINCE:
+        reject(
+            ErrorCode.invalid_config,
+            f"{_CORDONED} has no effect at metadata.version {context.metadata_version}: raise it to "
+            f"{CORDONED_DIRECTORIES_SINCE} first (`quorate features upgrade`).",
+        )
+    if context.direct and not _directories(value) <= _directories(current):
+        reject(
+            ErrorCode.invalid_config,
+            f"When updating {_CORDONED} via controllers, the new value must be a subset of the current "
+            "configuration value: only the broker knows its directories. Ask that broker.",
+        )
 
 
 def _directories(text: str | None) -> set[str]:

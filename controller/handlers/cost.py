@@ -4,7 +4,6 @@ The unit is the work of one record, some tens of microseconds. The estimate boun
 which requests run in a worker thread. It counts the request's bytes, and what its handler visits in the image.
 """
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
@@ -23,8 +22,10 @@ _VALUE_BYTES_PER_UNIT: Final = 64
 _VISITS_PER_UNIT: Final = 10
 _REPLICAS_PER_UNIT: Final = 3
 _PER_SUGGESTION: Final = 200
+"""The error for the first unknown key of a resource suggests a similar key."""
 _PER_NEW_TOPIC: Final = 5
 """Its response has some forty configs."""
+_OF_CONFIGS: Final = (configs.IncrementalAlterConfigsRequest, configs.AlterConfigsRequest)
 _OF_SESSIONS: Final = (
     brokers.BrokerHeartbeatRequest,
     brokers.BrokerRegistrationRequest,
@@ -37,17 +38,21 @@ _OF_SESSIONS: Final = (
 
 def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
     """The estimate; making it takes little time for any request."""
-    of_bytes = size_bytes // _BYTES_PER_UNIT
+    cost = size_bytes // _BYTES_PER_UNIT
     if isinstance(request, _OF_SESSIONS):
         visits = min(image.topics.partition_count, isr.PARTITIONS_AT_ONCE)
-        return min(LONG, of_bytes + visits // _VISITS_PER_UNIT)
-    return of_bytes if of_bytes > LONG else of_bytes + _of_image(request, image, config)
+        return min(LONG, cost + visits // _VISITS_PER_UNIT)
+    if cost > LONG:
+        return cost
+    if isinstance(request, _OF_CONFIGS):
+        for resource in request.resources:
+            cost += _of_resource(resource, image)
+        return cost
+    return cost + _of_image(request, image, config)
 
 
 def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> int:
     match request:
-        case configs.IncrementalAlterConfigsRequest() | configs.AlterConfigsRequest():
-            return sum([_of_resource(resource, image) for resource in request.resources])
         case topics.CreateTopicsRequest():
             return sum([_of_new_topic(topic, image, config) for topic in request.topics])
         case topics.CreatePartitionsRequest():
@@ -77,28 +82,27 @@ def _of_resource(
     if resource.resource_type == ResourceType.CLIENT_METRICS:
         return LONG + 1  # its regular expressions are compiled
     current = image.configs.of(resource.resource_type, resource.resource_name)
-    cost = len(current) + _of_unknown_keys(resource.resource_type, resource.configs)
+    cost, concerns_min_isr = len(current), MIN_ISR in current
     if cost <= LONG:
         cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT
-    if MIN_ISR in current or MIN_ISR in [one.name for one in resource.configs]:
+    has_unknown_key = False
+    for one in resource.configs:
+        concerns_min_isr |= one.name == MIN_ISR
+        has_unknown_key |= key_for(resource.resource_type, one.name) is None
+    if has_unknown_key:
+        cost += _PER_SUGGESTION
+    if concerns_min_isr:
         topic = image.topics.by_name(resource.resource_name)
         cost += (topic or image.topics).partition_count // _VISITS_PER_UNIT
     return cost
-
-
-def _of_unknown_keys(resource_type: int, given: Sequence[Any]) -> int:
-    """The error for the first of them suggests a similar key."""
-    for config in given:
-        if key_for(resource_type, config.name) is None:
-            return _PER_SUGGESTION
-    return 0
 
 
 def _of_new_topic(topic: topics.CreatableTopic, image: MetadataImage, config: ControllerConfig) -> int:
     count = topic.num_partitions if topic.num_partitions > 0 else config.num_partitions
     factor = topic.replication_factor if topic.replication_factor > 0 else config.default_replication_factor
     placement = len(image.cluster.brokers) // _VISITS_PER_UNIT
-    of_configs = _of_unknown_keys(ResourceType.TOPIC, topic.configs)
+    has_unknown_key = any(key_for(ResourceType.TOPIC, one.name) is None for one in topic.configs)
+    of_configs = _PER_SUGGESTION if has_unknown_key else 0
     return _PER_NEW_TOPIC + placement + of_configs + count * max(1, factor // _REPLICAS_PER_UNIT)
 
 

@@ -49,7 +49,7 @@ def check_config(context: Context, type_: int, name: str, changes: Mapping[str, 
     Raises:
         RequestRejected: INVALID_CONFIG.
     """
-    if not context.keeps_eligible_leaders or type_ != ResourceType.BROKER or MIN_ISR not in changes:
+    if MIN_ISR not in changes or type_ != ResourceType.BROKER or not context.keeps_eligible_leaders:
         return
     if name != CLUSTER:
         reject(
@@ -65,7 +65,7 @@ def check_config(context: Context, type_: int, name: str, changes: Mapping[str, 
 
 def forgetting(context: Context, record: ConfigRecord) -> Iterator[ClearElrRecord]:
     """Clears the eligible replicas if the record changes min.insync.replicas."""
-    if context.keeps_eligible_leaders and record.name == MIN_ISR:
+    if record.name == MIN_ISR and context.keeps_eligible_leaders:
         of_topic = record.resource_type == ResourceType.TOPIC
         yield ClearElrRecord(
             version=context.version_of(ClearElrRecord), topic_name=record.resource_name if of_topic else ""

@@ -29,6 +29,7 @@ from quorate.metadata.protocol.sizes import (
     LARGE_REQUEST_BYTES,
     LARGE_RESPONSE_BYTES,
     MAX_ELEMENTS_OF_SMALL_API,
+    MAX_RESPONSE_BYTES,
 )
 from quorate.metadata.protocol.table import (
     APIS,
@@ -164,28 +165,31 @@ class Call:
         if isinstance(response, RequestRejected):
             self.reject(response.code, response.message)
             return None
+        limit = LARGE_RESPONSE_BYTES if self.uses_workers else MAX_RESPONSE_BYTES
         try:
-            encoded = self._encode_if_small(response)
+            data = encode_response(self.api_key, self.api_version, self.correlation_id, response, limit)
+        except UnencodableValue as error:
+            return self._respond_after(error, response)
         except Exception as error:  # noqa: BLE001  `fail` decides
             self.fail(error)
             return None
-        if encoded is None:
+        if self._mark_responded():
+            self._sink.deliver(self, response, data)
+        return data
+
+    def _respond_after(self, error: UnencodableValue, response: Any) -> bytes | None:
+        """As `respond`, for a response that is large or cannot be encoded."""
+        is_large = isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API
+        if self.uses_workers and is_large:
             self.respond_from_worker(lambda: response)
             return None
-        self._deliver(*encoded)
-        return encoded[1]
-
-    def _encode_if_small(self, response: Any) -> tuple[Any, bytes] | None:
-        """As `encode`; None if a worker thread has to do it."""
-        if self.uses_workers:
-            try:
-                return response, encode_response(
-                    self.api_key, self.api_version, self.correlation_id, response, LARGE_RESPONSE_BYTES
-                )
-            except UnencodableValue as error:
-                if isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
-                    return None
-        return self.encode(response)
+        try:
+            response, data = self._encode_error(error)
+        except Exception as failure:  # noqa: BLE001  `fail` decides
+            self.fail(failure)
+            return None
+        self._deliver(response, data)
+        return data
 
     def respond_from_worker(self, make: Callable[[], Any]) -> None:
         """Sends the response that `make` returns in a worker thread."""
@@ -206,14 +210,14 @@ class Call:
 
     def encode(self, response: Any) -> tuple[Any, bytes]:
         """The response and its frame, or an error response in its place. Callable in any thread."""
-        encode = partial(encode_response, self.api_key, self.api_version, self.correlation_id)
         try:
-            return response, encode(response)
-        except TooLongToWrite as error:
-            response = self.too_large(error)
+            return response, encode_response(self.api_key, self.api_version, self.correlation_id, response)
         except UnencodableValue as error:
-            response = self._unencodable(error)
-        return response, encode(response)
+            return self._encode_error(error)
+
+    def _encode_error(self, error: UnencodableValue) -> tuple[Any, bytes]:
+        response = self.too_large(error) if isinstance(error, TooLongToWrite) else self._unencodable(error)
+        return response, encode_response(self.api_key, self.api_version, self.correlation_id, response)
 
     def too_large(self, error: TooLongToWrite) -> Any:
         """The error response in place of one that exceeds the limit."""

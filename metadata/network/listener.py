@@ -17,7 +17,7 @@ A client that violates the protocol loses its connection; nothing else is affect
 
 import itertools
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from functools import partial
 from typing import Any, Final
 
@@ -42,6 +42,7 @@ from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
+    APIS,
     THROTTLED,
     UnsupportedRequest,
     decode_request,
@@ -64,6 +65,7 @@ _PEER_API_KEYS: Final = frozenset(
     )
 )
 """The requests of controllers and brokers: a full node makes room for their connections."""
+_CLIENT_API_KEYS: Final = frozenset(APIS.keys() - _PEER_API_KEYS)
 _EXPIRE_SPARE_S: Final = 1.0
 _SHARE_MS: Final = 2
 """If requests take long, a connection's share of a turn is what fits into this time."""
@@ -262,7 +264,7 @@ class _Connection:
         self._finishing = False
         self._fault: RemoteProtocolError | None = None
         self._muted_until_ms = 0
-        self._standing = Standing.SILENT
+        self._identified_for: Set[int] = frozenset()  # the APIs that tell the limiter nothing new
         self.refusal: Refusal | None = None
 
     def finish(self) -> None:
@@ -395,11 +397,12 @@ class _Connection:
     def _take_arrived(self, data: bytes) -> bool:
         self._buffer.feed(data)
         self._take_frames()
-        self._count_received()
+        if self._buffer.size or self._received_bytes or self._held_back is not None:
+            self._count_received()
         return self._held_back is None
 
     def _count_received(self) -> None:
-        count = len(self._buffer) + len(self._held_back or b"")
+        count = self._buffer.size + len(self._held_back or b"")
         if (count > LARGE_REQUEST_BYTES or self._received_bytes) and not self._over:
             self._received_bytes = count
             self._intake.set_received(self, count)
@@ -410,16 +413,17 @@ class _Connection:
         taken = 0
         frame, self._held_back = self._held_back or self._buffer.next_frame(), None
         while self._fault is None and frame is not None:
-            had_its_share = taken == self._limits.share or (
-                taken > 0 and self._now_ms() - self.active_ms > _SHARE_MS
+            had_its_share = taken > 0 and (
+                taken == self._limits.share or self._now_ms() - self.active_ms > _SHARE_MS
             )
-            waits = had_its_share or self._muted_until_ms or self._clogged
+            is_busy = self._pending or self.unread_bytes
+            waits = had_its_share or self._muted_until_ms or (is_busy and self._clogged)
             if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.fits_this_turn(len(frame))):
                 self._held_back = frame
                 return
             self._take(frame, self._decode)
             taken += 1
-            frame = self._buffer.next_frame()
+            frame = self._buffer.next_frame() if self._buffer.size else None
         self._bursting = False
 
     async def _take_held_back(self) -> None:
@@ -460,7 +464,7 @@ class _Connection:
         self._muted_until_ms = 0
 
     def _take(self, frame: bytes, decode: Decode) -> Call | None:
-        self._bursting = len(self._buffer) > 0
+        self._bursting = self._buffer.size > 0
         try:
             call = Call(
                 self,
@@ -492,7 +496,7 @@ class _Connection:
             call.respond(self._advertised(call))
         elif call.api_key not in self._serves:
             raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
-        elif self._standing is Standing.PEER or self._has_place(call):
+        elif call.api_key in self._identified_for or self._has_place(call):
             self._pending.append(call)
             try:
                 if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
@@ -506,10 +510,9 @@ class _Connection:
     def _has_place(self, call: Call) -> bool:
         """Tells the limiter what the request shows; a full node may refuse the connection now."""
         standing = Standing.PEER if call.api_key in _PEER_API_KEYS else Standing.CLIENT
-        if standing is not self._standing:
-            if not self._limiter.identify(self, standing, self.active_ms):
-                return False
-            self._standing = standing
+        if not self._limiter.identify(self, standing, self.active_ms):
+            return False
+        self._identified_for = APIS.keys() if standing is Standing.PEER else _CLIENT_API_KEYS
         return True
 
     def _take_login(self, call: Call, renewals: Renewals) -> bool:

@@ -37,12 +37,14 @@ class FrameBuffer:
     b'AB'
     """
 
-    __slots__ = ("_data", "_limit", "_start")
+    __slots__ = ("_data", "_limit", "_start", "size")
 
     def __init__(self, limit: int = MAX_FRAME_BYTES) -> None:
         self._data = bytearray()
         self._start = 0  # what lies before it was handed out
         self._limit = limit
+        self.size = 0
+        """The number of buffered bytes; at 0 the stream may end."""
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
         """Appends received bytes."""
@@ -50,6 +52,7 @@ class FrameBuffer:
             del self._data[: self._start]
             self._start = 0
         self._data += data
+        self.size += len(data)
 
     def next_frame(self) -> bytes | None:
         """The next whole frame without its length; None until more is fed.
@@ -57,7 +60,7 @@ class FrameBuffer:
         Raises:
             RemoteProtocolError: a negative or too large length. No later frame can be found then.
         """
-        available = len(self._data) - self._start - _LENGTH.size
+        available = self.size - _LENGTH.size
         if available < 0:
             return None
         (length,) = _LENGTH.unpack_from(self._data, self._start)
@@ -67,22 +70,20 @@ class FrameBuffer:
             return None
         begin = self._start + _LENGTH.size
         self._start = begin + length
-        with memoryview(self._data) as view:
+        self.size = available - length
+        if length <= _KEPT_BYTES:
+            return bytes(self._data[begin : self._start])
+        with memoryview(self._data) as view:  # one copy instead of two
             frame = bytes(view[begin : self._start])
-        if length > _KEPT_BYTES:  # the connection may be idle for long
-            self._data, self._start = self._data[self._start :], 0
+        self._data, self._start = self._data[self._start :], 0  # the connection may be idle for long
         return frame
 
     def rest(self) -> bytes:
         """Removes and returns the buffered bytes."""
         rest = bytes(self._data[self._start :])
         self._data.clear()
-        self._start = 0
+        self._start = self.size = 0
         return rest
-
-    def __len__(self) -> int:
-        """The number of buffered bytes; at 0 the stream may end."""
-        return len(self._data) - self._start
 
     def _what_is_this(self, length: int) -> str:
         start = bytes(self._data[self._start : self._start + 4])

@@ -67,7 +67,7 @@ def read_message(
     """
     read = message_reader(value_class, version, is_request)
     elements = elements or ElementCount(sys.maxsize)
-    return _read_whole(read, value_class, version, buffer, position, elements, lenient=is_request)
+    return read_whole(read, value_class, version, buffer, position, elements, lenient=is_request)
 
 
 def read_data(plan: StructPlan, buffer: bytes, position: int, elements: ElementCount) -> Any:
@@ -76,10 +76,10 @@ def read_data(plan: StructPlan, buffer: bytes, position: int, elements: ElementC
     Raises:
         RemoteProtocolError: these bytes are not such a structure.
     """
-    return _read_whole(_data_reader(plan), plan.value_class, 0, buffer, position, elements)
+    return read_whole(_data_reader(plan), plan.value_class, 0, buffer, position, elements)
 
 
-def _read_whole(
+def read_whole(
     read: Read,
     value_class: type,
     version: int,
@@ -89,6 +89,7 @@ def _read_whole(
     *,
     lenient: bool = False,
 ) -> Any:
+    """As `read_message`, for a caller that has kept the reader. `lenient`: bytes may be left over."""
     try:
         value, end = read(buffer, position, elements)
     except (Malformed, IndexError, UnicodeDecodeError, struct.error) as error:
@@ -209,8 +210,11 @@ def _struct_reader(plan: StructPlan) -> Read:
     _add_run(source, run)
     if plan.flexible:
         arguments |= _add_tagged(source, plan.tagged)
-    source.names["cls"] = plan.value_class
-    return source.compiled(f"cls({', '.join(f'{name}={value}' for name, value in arguments.items())})")
+    # Calling the class would collect the keywords in a dict first, which takes as long as the constructor.
+    source.names |= {"cls": plan.value_class, "new": object.__new__}
+    keywords = ", ".join(f"{name}={value}" for name, value in arguments.items())
+    source.add("value = new(cls)", f"cls.__init__(value, {keywords})")
+    return source.compiled("value")
 
 
 def _translated(source: _Source, field: WireField, local: str) -> str:
@@ -275,7 +279,11 @@ def _add_array(source: _Source, field: WireField, local: str) -> None:
     _add_length(source, field, nullable=field.nullable, wide=True, local=local)
     source.add(f"elif n * {least} > len(buf) - pos:", f"    raise too_long({field.name!r}, n)", "else:")
     are_numbers = field.kind in FIXED_FORMATS and field.kind != "uuid"
-    source.add("    if n:", f"        elements.add({f'n // {NUMBERS_PER_ELEMENT}' if are_numbers else 'n'})")
+    source.add(  # `ElementCount.add`, without the cost of a call for each list
+        f"    elements.count += {f'n // {NUMBERS_PER_ELEMENT}' if are_numbers else 'n'}",
+        "    if elements.count > elements.limit:",
+        "        raise elements.over_limit()",
+    )
     if field.kind in FIXED_FORMATS:
         letter = FIXED_FORMATS[field.kind]
         if field.kind == "uuid":

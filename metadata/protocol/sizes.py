@@ -47,6 +47,9 @@ class ElementCount:
         """
         self.count += count
         if self.count > self.limit:
-            raise RemoteProtocolError(
-                f"a message with more than {self.limit} list elements and tagged fields is over the limit; split it"
-            )
+            raise self.over_limit()
+
+    def over_limit(self) -> RemoteProtocolError:
+        return RemoteProtocolError(
+            f"the message has more than {self.limit} list elements and tagged fields, which is the limit; split it"
+        )

@@ -14,7 +14,7 @@ import struct
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
-from functools import cache, cached_property
+from functools import cache, cached_property, lru_cache
 from typing import Any, Final
 
 import attrs
@@ -23,8 +23,8 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejec
 from quorate.metadata.protocol import cluster, sizes
 from quorate.metadata.protocol.api_names import api_called
 from quorate.metadata.protocol.convert import message_plan
-from quorate.metadata.protocol.reading import message_reader, read_message, skip_tags
-from quorate.metadata.protocol.writing import message_writer, write_message
+from quorate.metadata.protocol.reading import Read, message_reader, read_message, read_whole, skip_tags
+from quorate.metadata.protocol.writing import Write, message_writer, write_message, write_whole
 from quorate.metadata.values import value_class
 
 API_VERSIONS: Final = cluster.ApiVersionsRequest.api_key
@@ -183,7 +183,7 @@ class RequestHeader:
     client_id: str | None
 
 
-@value_class(kw_only=True)
+@value_class
 class RequestFrame:
     """A decoded request: header and body."""
 
@@ -192,7 +192,7 @@ class RequestFrame:
     correlation_id: int
     client_id: str | None
     body: Any
-    raft_message: Any = attrs.field(default=None, eq=False)
+    raft_message: Any = attrs.field(default=None, eq=False, kw_only=True)
     """The body as a Raft message, if the decoder has already created it."""
     elements: int = attrs.field(default=0, eq=False)
     """See `sizes`."""
@@ -257,20 +257,25 @@ def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -
     """
     data = bytes(frame)
     key, version, correlation_id, client_id, position = _read_head(data)
+    found = _request_reader(key, version)
+    if found is None:
+        raise UnsupportedRequest(decode_header(data)[0])
+    request_class, is_flexible, read = found
+    elements = sizes.ElementCount(max_elements or sizes.max_elements(len(data)))
+    if is_flexible:
+        position = skip_tags(data, position, elements)
+    body = read_whole(read, request_class, version, data, position, elements, lenient=True)
+    return RequestFrame(key, version, correlation_id, client_id, body, elements.count)
+
+
+@lru_cache(maxsize=1024)  # more than the table's versions; a client may send any two numbers
+def _request_reader(key: int, version: int) -> tuple[type, bool, Read] | None:
+    """The request's class, whether the version is flexible, and its reader; None if it is not supported."""
     api = APIS.get(key)
     if api is None or not api.first <= version <= api.last:
-        raise UnsupportedRequest(decode_header(data)[0])
-    elements = sizes.ElementCount(max_elements or sizes.max_elements(len(data)))
-    if _is_flexible(api.request, version, is_request=True):
-        position = skip_tags(data, position, elements)
-    return RequestFrame(
-        api_key=key,
-        api_version=version,
-        correlation_id=correlation_id,
-        client_id=client_id,
-        body=read_message(api.request, version, data, position, is_request=True, elements=elements),
-        elements=elements.count,
-    )
+        return None
+    is_flexible = _is_flexible(api.request, version, is_request=True)
+    return api.request, is_flexible, message_reader(api.request, version, True)
 
 
 _UNSPLITTABLE: Final = frozenset({"AlterPartition", "AssignReplicasToDirs"})
@@ -326,14 +331,21 @@ def encode_response(
         UnencodableValue: a value of the wrong shape. A field that the version lacks is left out.
         TooLongToWrite: its lists have more than `max_bytes`.
     """
-    out = bytearray(_SIZE_AND_ID.size)
     if api_key == API_VERSIONS:
         value = _readable_by(version, value)
-    elif _is_flexible(APIS[api_key].response, version, is_request=False):
-        out.append(0)
-    write_message(out, version, value, is_request=False, max_bytes=max_bytes)
+    value_class: type = type(value)
+    header_bytes, write = _response_writer(api_key, version, value_class)
+    out = bytearray(header_bytes)
+    write_whole(write, out, version, value, max_bytes)
     _SIZE_AND_ID.pack_into(out, 0, len(out) - _SIZE.size, correlation_id)
     return bytes(out)
+
+
+@cache
+def _response_writer(api_key: int, version: int, value_class: type) -> tuple[int, Write]:
+    """The size of the length and the header, whose tagged fields are one zero byte; and the writer of the body."""
+    has_tags = api_key != API_VERSIONS and _is_flexible(APIS[api_key].response, version, is_request=False)
+    return _SIZE_AND_ID.size + has_tags, message_writer(value_class, version, False)
 
 
 _SIZE: Final = struct.Struct(">i")

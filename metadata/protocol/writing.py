@@ -31,7 +31,7 @@ def write_message(
         TooLongToWrite: `out` has more than `max_bytes`, and another element of a list follows.
     """
     value_class: type = type(value)
-    _write_whole(message_writer(value_class, version, is_request), out, version, value, max_bytes)
+    write_whole(message_writer(value_class, version, is_request), out, version, value, max_bytes)
 
 
 def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
@@ -40,10 +40,11 @@ def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
     Raises:
         UnencodableValue: a field is not of its type.
     """
-    _write_whole(_data_writer(plan), out, 0, value, _MAX_LENGTH)
+    write_whole(_data_writer(plan), out, 0, value, _MAX_LENGTH)
 
 
-def _write_whole(write: Write, out: bytearray, version: int, value: Any, max_bytes: int) -> None:
+def write_whole(write: Write, out: bytearray, version: int, value: Any, max_bytes: int) -> None:
+    """As `write_message`, for a caller that has kept the writer."""
     try:
         write(out, value, max_bytes)
     except (struct.error, TypeError, AttributeError, UnicodeEncodeError) as error:

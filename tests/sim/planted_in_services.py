@@ -143,7 +143,7 @@ def success_for_replaced_records() -> Iterator[None]:
             for parked in list(purgatory._unresolved):
                 if end.epoch > parked.epoch or parked.end_offset <= end.offset:
                     purgatory._unresolved.remove(parked)
-                    answers.append(parked.outbound())
+                    answers.append(parked.outbound)
         return answers
 
     with patch.object(Purgatory, "resolve", resolve):

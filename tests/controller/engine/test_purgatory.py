@@ -16,7 +16,7 @@ DONE = UnregisterBrokerResponse()
 def parked(token: int, end_offset: int, epoch: int = 1, deadline_ms: int = 100) -> Parked:
     request = UnregisterBrokerRequest(broker_id=1)
     pending = PendingRequest(request=request, token=token, deadline_ms=deadline_ms, api_version=0)
-    return Parked(Offset(end_offset), Epoch(epoch), pending, DONE)
+    return Parked(Offset(end_offset), Epoch(epoch), pending, pending.respond(DONE))
 
 
 def end(offset: int, epoch: int) -> OffsetAndEpoch:

@@ -123,7 +123,7 @@ async def test_a_large_response_is_encoded_outside_the_loop_and_keeps_its_place(
 
 
 async def test_a_write_over_its_limit_is_refused_outside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    refusals = in_the_loop(monkeypatch, "refusal")
+    refusals = in_the_loop(monkeypatch, "error_response")
     async with serving() as served:
         client = served.connect()
         frame = long_request(CREATE, 7, ("topics", "configs"), sizes.MAX_ELEMENTS_OF_WRITE)

@@ -32,7 +32,7 @@ def test_one_byte_at_a_time() -> None:
         received += drain(buffer)
 
     assert received == sent
-    assert len(buffer) == 0
+    assert buffer.size == 0
 
 
 @given(st.lists(st.binary(max_size=50)), st.lists(st.integers(0, 400)))
@@ -55,7 +55,7 @@ def test_what_is_left_over_is_counted() -> None:
     buffer.feed(framed(b"whole") + b"\0\0\0\5cut")
 
     assert drain(buffer) == [b"whole"]
-    assert len(buffer) == 7
+    assert buffer.size == 7
 
 
 def test_the_limit_itself_is_allowed_and_one_more_is_not() -> None:
