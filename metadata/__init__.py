@@ -1,1 +1,1 @@
-"""What a cluster knows, and what controllers and brokers share to agree on it."""
+"""The cluster's metadata, and the code that controllers and brokers share to replicate and serve it."""

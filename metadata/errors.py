@@ -1,9 +1,8 @@
-"""The three kinds of wrong, and `check`, which guards what cannot happen (pure).
+"""The error classes, Kafka's error codes, and `check` for invariants (pure).
 
-- `RequestRejected`: a normal answer. The caller asked for something that is refused, with Kafka's code.
-- `RemoteProtocolError`: the peer broke the protocol. It costs that peer its connection, never more.
-- `InvariantViolated`: we are wrong, or our disk is. The process ends: a node that doubts its own state
-  must never speak again.
+- `RequestRejected`: the request gets an error response with one of Kafka's codes.
+- `RemoteProtocolError`: the peer broke the protocol. Only its connection is closed.
+- `InvariantViolated`: a bug or a corrupt disk. The process ends, since the node's state cannot be trusted.
 
 `assert` is not used for this, since `python -O` removes it.
 """
@@ -14,7 +13,7 @@ __all__ = ["ErrorCode", "FatalError", "InvariantViolated", "RemoteProtocolError"
 
 
 class ErrorCode(enum.IntEnum):
-    """Kafka's, as of 4.4; `none` is success. A code never changes its meaning, which stands in Kafka's `Errors`."""
+    """Kafka's error codes as of 4.4, documented in its class `Errors`. `none` is success."""
 
     unknown_server_error = -1
     none = 0
@@ -161,15 +160,15 @@ class FatalError(Exception):
 
 
 class InvariantViolated(FatalError):
-    """Something that must always hold does not. Fail-stop."""
+    """An invariant does not hold. The process ends."""
 
 
 class RemoteProtocolError(Exception):
-    """The other side sent what the protocol does not allow. Its connection is closed."""
+    """The peer violated the protocol. Its connection is closed."""
 
 
 class RequestRejected(Exception):
-    """A request that is answered with an error code; `message` says what, where, why and what to do."""
+    """The request gets an error response. `message` says what, where, why and what to do."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
         super().__init__(f"{code.name}: {message}")

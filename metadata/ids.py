@@ -1,6 +1,6 @@
-"""The small values that every part speaks in: ids, epochs, offsets, replica keys, endpoints (pure).
+"""Basic types: ids, epochs, offsets, replica keys and endpoints (pure).
 
-Words are KRaft's (KIP-595, KIP-853). Nothing here knows about files, sockets or time.
+The terms are KRaft's (KIP-595, KIP-853).
 """
 
 import base64
@@ -15,7 +15,7 @@ NodeId = NewType("NodeId", int)
 """A controller's or a broker's id; unique over both roles. Never negative."""
 
 Epoch = NewType("Epoch", int)
-"""A leader epoch. 0 is primordial: it never has a leader or records (KRaft); real epochs start at 1."""
+"""A leader epoch. Epoch 0 never has a leader or records."""
 
 Offset = NewType("Offset", int)
 """The position of a record in the metadata log, control records included."""
@@ -37,13 +37,13 @@ QUORATE_TOPIC_ID: Final = uuid.UUID(bytes=b"quorate-metadata")
 """The same log in our own encoding, where a request carries a topic id (Fetch)."""
 
 MIGRATING_DIRECTORY: Final = ZERO_UUID
-"""The log directory of a replica that was placed before its broker had named any directory (KIP-858)."""
+"""The log directory of a replica that was placed before its broker reported any directory (KIP-858)."""
 
 UNASSIGNED_DIRECTORY: Final = uuid.UUID(int=1)
-"""The broker has several log directories and will say which one it picked for the replica (KIP-858)."""
+"""The broker has several log directories and has not yet reported the replica's (KIP-858)."""
 
 LOST_DIRECTORY: Final = uuid.UUID(int=2)
-"""The directory of the replica went offline before its broker had said which one it was (KIP-858)."""
+"""The replica's directory went offline before its broker reported it (KIP-858)."""
 
 _UUIDS_KEPT: Final = 16_384
 
@@ -70,15 +70,15 @@ class OffsetAndEpoch:
 
 
 LOG_START: Final = OffsetAndEpoch(Offset(0), Epoch(0))
-"""The end of an empty log, and the id of the bootstrap snapshot (0-0), which is never shipped."""
+"""The end of an empty log, and the id of the bootstrap snapshot (0-0), which is never sent."""
 
 
 @attrs.frozen(cache_hash=True)
 class ReplicaKey:
-    """A replica of the log: the node, and the disk it lives on.
+    """A replica of the log: a node and its disk.
 
-    The directory id is drawn when a directory is formatted, so a node whose disk was wiped comes back
-    as somebody else and cannot vote a second time in an epoch (KIP-853). None: not known (kraft.version 0).
+    Formatting creates a random directory id. A node with a wiped disk is therefore a new replica, and cannot vote twice
+    in an epoch (KIP-853). None: unknown (kraft.version 0).
     """
 
     id: NodeId
@@ -129,9 +129,9 @@ def uuid_from_text(text: str) -> uuid.UUID:
 
 
 def quorum_name(cluster_id: str, recovery_id: uuid.UUID | None) -> str:
-    """What replicas call their quorum among themselves, in the place of Kafka's cluster id.
+    """The name that replicas send each other instead of Kafka's cluster id.
 
-    As long as a cluster was never recovered without a majority, that is its id and nothing else.
+    It equals the cluster id unless the quorum was recovered without a majority.
     """
     return cluster_id if recovery_id is None else f"{cluster_id}/{uuid_to_text(recovery_id)}"
 
@@ -143,7 +143,7 @@ def cluster_of(quorum: str) -> str:
 
 @lru_cache(_UUIDS_KEPT)
 def uuid_from_bytes(raw: bytes) -> uuid.UUID:
-    """The id of 16 bytes. The same few (directories, topics) are asked for again and again, and making one is slow."""
+    """The UUID of 16 bytes. It is cached, because directory and topic ids repeat and creating a UUID is slow."""
     return uuid.UUID(bytes=raw)
 
 

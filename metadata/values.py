@@ -1,4 +1,4 @@
-"""The decorator of the value classes of which every write makes instances.
+"""The decorator for value classes that are instantiated on every write.
 
 Type checkers see `attrs.frozen`, so nothing assigns to a field. When running, the instances are plain: attrs sets each
 field of a frozen instance through a function call. docs/benchmarks.md states the gain. `QUORATE_FROZEN_VALUES=1`

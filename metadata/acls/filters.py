@@ -118,8 +118,8 @@ def check_new_host(acl: Acl, *, networks: bool) -> None:
         _reject(f"Invalid CIDR notation {host!r}: networks are written as 10.0.0.0/8 or 2001:db8::/32.")
     if acl.permission_type == Permission.DENY:
         _reject(
-            f"A DENY for the host {host!r} would deny nothing: names are not looked up. Write an address, a network or "
-            f"{WILDCARD!r}."
+            f"A DENY for the host {host!r} would deny nothing: host names are not resolved. Use an address, "
+            f"a network or {WILDCARD!r}."
         )
 
 
@@ -127,7 +127,7 @@ def _check_number(what: str, number: int, kind: type[enum.IntEnum], *, or_any: b
     if number in {one.value for one in kind} or (or_any and number == ANY):
         return
     known = ", ".join(f"{one.value} {one.name}" for one in kind)
-    _reject(f"Invalid {what} {number}: Kafka knows {known}{f', {ANY} ANY' if or_any else ''}.")
+    _reject(f"Invalid {what} {number}: the valid values are {known}{f', {ANY} ANY' if or_any else ''}.")
 
 
 def _reject(text: str) -> None:

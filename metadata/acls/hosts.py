@@ -1,7 +1,7 @@
 """The hosts of ACLs: `*`, an address, or a network (KIP-1276); any other text matches no client (pure).
 
-Networks are not scanned: the client's network is looked up for each prefix length.
-The result is cached per client until ACLs with such hosts change.
+Networks are not scanned: the client's network is looked up for each prefix length. `AclIndex` caches the result for
+each client until ACLs with such hosts change.
 """
 
 import re

@@ -1,16 +1,15 @@
 """Authorizes as Kafka's StandardAuthorizer does. The index needs one lookup per prefix length, for any number of ACLs.
 
-For a resource three kinds of pattern count: its literal name, the literal `*`, and every prefix of the name. Behind
-each pattern the rules lie by principal and host, each as two sets of operations, so that it makes no difference how
-many others share a topic.
+Three kinds of pattern match a resource: its literal name, the literal `*`, and every prefix of the name. The rules of
+each pattern are keyed by principal and host, so the number of other principals does not matter.
 
-1. a matching DENY denies, whatever else there is;
+1. a matching DENY denies, regardless of other ACLs;
 2. a matching ALLOW allows; some operations are allowed by others (READ implies DESCRIBE);
 3. otherwise a resource that has any ACL, even for other principals, is denied;
 4. a resource without ACLs follows `allow.everyone.if.no.acl.found`.
 
-The index is immutable and structurally shared, as the image is of which it is a part: a change of one ACL touches one
-path, an older image keeps its own, and a thread may read while the next one is made.
+The index is part of the image, and is immutable and structurally shared like it. A thread may read one index while the
+next is built.
 """
 
 import sys
@@ -35,9 +34,9 @@ from quorate.metadata.acls.permissions import (
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _Client: TypeAlias = tuple[str, str]
-"""(principal, host), as an ACL has them"""
+"""(principal, host), as written in an ACL."""
 _OperationBits: TypeAlias = tuple[int, int]
-"""(what is denied, what is allowed): a bit for each operation"""
+"""(denied operations, allowed operations), with a bit for each operation."""
 _Rules: TypeAlias = Map[_Client, _OperationBits]
 
 _NO_OPERATIONS: Final[_OperationBits] = (0, 0)
@@ -68,7 +67,7 @@ _ALLOWED_BY: Final = _DENIED_BY | {
 
 @attrs.frozen
 class Decision:
-    """Whether it is allowed."""
+    """The result of an authorization."""
 
     allowed: bool
     forbidden_by: Acl | None = None
@@ -105,7 +104,7 @@ def _caller_cache(hosts: HostIndex) -> Memo[_Client, Caller]:
 
 @attrs.frozen(eq=False)
 class _TypeRules:
-    """The rules about resources of one type."""
+    """The rules for the resources of one type."""
 
     literals: Map[str, _Rules]
     prefixes: Map[str, _Rules]

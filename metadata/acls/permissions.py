@@ -1,8 +1,7 @@
 """The enums of ACLs with Kafka's numbers, and the handlers' interface to authorization (KIP-11, KIP-140, KIP-290).
 
-The decision itself is the authorizer's; the shell binds it to the caller's principal and hands it in. Handlers ask
-only where Kafka answers item by item (a topic, a config resource); a right that a whole API needs is checked
-before the request gets here.
+The authorizer decides; the shell binds it to the caller's principal and passes it to the handlers. They check only the
+items that Kafka authorizes one by one, such as topics. Permissions for a whole API are checked earlier.
 """
 
 import enum
@@ -120,7 +119,7 @@ class Permits(Protocol):
 def permit_everything(
     operation: Operation, resource: Resource, name: str, *, log_if_denied: bool = True
 ) -> bool:
-    """The answer of a cluster without an authorizer."""
+    """The decision in a cluster without an authorizer."""
     return True
 
 

@@ -56,6 +56,6 @@ class Scope(enum.Enum):
 
     READ_ONLY = "read-only"
     PER_BROKER = "per-broker"
-    """For one broker only: a cluster-wide default is refused."""
+    """For one broker only: a cluster-wide default is rejected."""
     CLUSTER_WIDE = "cluster-wide"
     """For the whole cluster, or for one broker."""

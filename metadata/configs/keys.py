@@ -1,7 +1,7 @@
 """One key of Kafka's configuration: its type, default, valid values; and the tables of all keys.
 
 The tables are data (the JSON files beside this module, taken from Kafka's own definitions), read on first use. Parsing
-follows ConfigDef: blanks around a value do not count, lists are separated by commas.
+follows ConfigDef: whitespace around a value is ignored, and lists are comma-separated.
 """
 
 import decimal
@@ -98,7 +98,7 @@ class ConfigKey:
         raise InvalidConfigValue(self.name, "[hidden]" if self.sensitive else text, reason)
 
     def canonical(self, text: str) -> str:
-        """The text as DescribeConfigs shows it; a value that no longer parses is shown as it stands."""
+        """The text as DescribeConfigs shows it; a value that no longer parses is shown unchanged."""
         try:
             value = self.parse(text)
         except InvalidConfigValue:
@@ -161,7 +161,7 @@ _MECHANISM_KEYS = (
 
 
 def key_for(resource_type: int, name: str) -> ConfigKey | None:
-    """The definition of a key, also of one that is meant for one listener (`listener.name.<listener>.…`)."""
+    """The definition of a key, also of one with a listener prefix (`listener.name.<listener>.…`)."""
     table = _TABLES.get(resource_type)
     if table is None:
         return None
@@ -172,9 +172,9 @@ def key_for(resource_type: int, name: str) -> ConfigKey | None:
 
 
 def suggest_key(table: KeyTable, name: str) -> Synonym | None:
-    """The probable intended key for an unknown one. `factor` converts a value to that key's unit.
+    """The key that was probably intended for an unknown one. `factor` converts a value to that key's unit.
 
-    Topics and brokers have names of their own for the same thing: `log.retention.minutes` is a topic's `retention.ms`.
+    Topics and brokers use different names for the same config: `log.retention.minutes` is a topic's `retention.ms`.
     """
     if table is BROKER_KEYS and name in TOPIC_KEYS:
         return next(iter(TOPIC_KEYS[name].synonyms), None)
@@ -240,7 +240,7 @@ def _integer_parser(kind: str, bits: int) -> Callable[[str], int]:
 
 
 def _parse_double(text: str) -> float:
-    # Java also takes NaN, hexadecimal floats and Infinity; a NaN would pass every range, so only plain ones.
+    # Java also accepts NaN, Infinity and hexadecimal floats. They are rejected: NaN would pass every range.
     if not _DOUBLE.fullmatch(text):
         raise ValueError("Not a number of type DOUBLE")
     return float(text.rstrip("dDfF"))

@@ -1,4 +1,4 @@
-"""APPEND and SUBTRACT of IncrementalAlterConfigs (KIP-339): a list is a text with commas."""
+"""APPEND and SUBTRACT of IncrementalAlterConfigs (KIP-339): a list is a comma-separated string."""
 
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.keys import BLANKS, key_for

@@ -1,6 +1,6 @@
 """Recognizes `${…}` in a value where no config provider has replaced it (pure).
 
-Messages about it never quote the value: it may be a password that merely looks so.
+Messages about it never quote the value: it may be a password that only looks like a placeholder.
 """
 
 import re

@@ -2,7 +2,7 @@
 
 The rules are those of Kafka's controller (ControllerConfigurationValidator, LogConfig, GroupConfig,
 ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker before it forwards
-(DynamicBrokerConfig): here the controller checks them too, because clients can ask it directly.
+(DynamicBrokerConfig): here the controller checks them too, because clients can send requests to it directly.
 
 Each function raises RequestRejected with Kafka's code; accepted configs can be stored.
 
@@ -53,7 +53,7 @@ def validate_topic_configs(
     """Checks all configs a topic would have: those it keeps and those that are set.
 
     `changed`: the keys that are set or deleted now; None: all of them.
-    `existing`: what it had before. `defaults`: what the node's own configs give a topic without overrides
+    `existing`: its configs before the change. `defaults`: the node's defaults for a topic without overrides
     (`topic_defaults`). `remote_storage_system`: remote.log.storage.system.enable of this node.
 
     Raises:
@@ -75,7 +75,7 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
     Keys that Kafka does not know are accepted: plugins have keys of their own.
 
     Raises:
-        RequestRejected: INVALID_REQUEST, which is what Kafka answers here (KAFKA-13609); INVALID_CONFIG for a
+        RequestRejected: INVALID_REQUEST, which is what Kafka returns here (KAFKA-13609); INVALID_CONFIG for a
             value that is too long.
     """
     names = sorted(configs)
@@ -213,7 +213,7 @@ def broker_id_of(resource_name: str) -> NodeId | None:
     return NodeId(int(resource_name))
 
 
-# --- what counts
+# --- changed keys
 
 
 class _ChangeFilter:
@@ -463,7 +463,7 @@ _MATCH_PARAMETERS = (
 )
 _CACHED_PATTERN_LENGTH = 256
 _JAVA_ONLY = re.compile(r"\\[pP]\{\w+\}")
-"""Java's character classes, which our regular expressions lack; any one character stands in for them."""
+"""Java's character classes, which our regular expressions lack; they are replaced with a dot."""
 
 
 def _group_bounds(name: str) -> Iterable[tuple[str, str]]:

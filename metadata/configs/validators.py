@@ -25,7 +25,7 @@ class Validator(Protocol):
         ...
 
     def error_for(self, value: ConfigValue) -> str | None:
-        """Why a parsed value is refused, or None."""
+        """Why a parsed value is invalid, or None."""
         ...
 
 

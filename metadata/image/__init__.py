@@ -1,1 +1,1 @@
-"""The immutable metadata image, the delta that interprets records, and the writer of its records (pure)."""
+"""The immutable metadata image, the delta that replays records on it, and its conversion to records (pure)."""

@@ -1,7 +1,7 @@
-"""What is different between two images: what publishers act upon.
+"""The changes between two images, which publishers act on.
 
-A delta knows its changes from the records. After a snapshot was loaded there are two whole images instead, and
-`difference` finds the same thing by comparing them; whatever is shared is not looked into.
+A delta gets its changes from the records. After a snapshot is loaded, `difference` computes them by comparing the two
+images, and skips shared parts.
 """
 
 import uuid
@@ -27,7 +27,7 @@ V = TypeVar("V")
 
 
 class Deferred(Mapping[K, V]):
-    """A mapping that is computed at its first use: millions of partitions may have changed, and few readers ask."""
+    """A mapping that is computed at its first use: few callers read it, and it may have millions of entries."""
 
     def __init__(self, compute: Callable[[], Mapping[K, V]]) -> None:
         self._compute = compute
@@ -48,7 +48,7 @@ class Deferred(Mapping[K, V]):
 
 @attrs.frozen(kw_only=True)
 class Changes:
-    """What changed; None stands for what is gone.
+    """The changed entries. None marks a removed one.
 
     A delta may list something that was written with the value it had; a difference lists real changes only.
     """
@@ -77,7 +77,7 @@ class Changes:
 
 
 def difference(before: MetadataImage, after: MetadataImage) -> Changes:
-    """Everything that leads from one image to the other, each part sorted; topics by name."""
+    """The changes from one image to the other. Each part is sorted, topics by name."""
     created, deleted, changed = _topics(before.topics, after.topics)
     return Changes(
         created_topics=created,
@@ -103,7 +103,7 @@ def _flat(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
         return {}
     gone: dict[K, V | None] = {key: None for key in before if key not in after}
     changes = gone | {key: value for key, value in after.items() if before.get(key) != value}
-    # A map of texts has another order in every process, and publishers act in the order that they are given.
+    # The order of string keys differs between processes, and publishers act in the given order.
     return {key: changes[key] for key in sorted(changes, key=_any_order)}
 
 

@@ -1,4 +1,4 @@
-"""Registered brokers and controllers, as an image and as changes to one."""
+"""The image and the delta of broker and controller registrations."""
 
 import uuid
 from collections.abc import Mapping
@@ -30,7 +30,7 @@ _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
 
 @attrs.frozen(kw_only=True)
 class BrokerRegistration:
-    """What the quorum knows of one broker."""
+    """The registration of one broker."""
 
     id: NodeId
     epoch: int
@@ -44,10 +44,10 @@ class BrokerRegistration:
     is_migrating_zk_broker: bool = False
     log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
-    """None until the broker has said anything about it."""
+    """None until the broker has reported them."""
 
     def listener(self, name: str) -> BrokerEndpoint | None:
-        """Where the broker listens under that name."""
+        """The broker's listener with that name."""
         return next((e for e in self.listeners if e.name == name), None)
 
     @property
@@ -57,12 +57,12 @@ class BrokerRegistration:
 
     @property
     def is_fully_cordoned(self) -> bool:
-        """Whether every directory is cordoned: the replicas that are there stay, and none is added (KIP-1066)."""
+        """Whether every directory is cordoned. The broker then keeps its replicas, but gets no new ones (KIP-1066)."""
         return bool(self.log_dirs) and set(self.log_dirs) <= set(self.cordoned_log_dirs or ())
 
     def has_online_directory(self, directory: uuid.UUID) -> bool:
-        """Whether a replica in that directory can be used, as Kafka sees it: a directory that is not decided yet
-        counts as online, and so does every one of a broker that named none."""
+        """Whether a replica in that directory is usable. As in Kafka, an unassigned directory counts as online, and so
+        does every directory of a broker that reported none."""
         if directory in (MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY):
             return True
         if directory == LOST_DIRECTORY:
@@ -72,7 +72,7 @@ class BrokerRegistration:
 
 @attrs.frozen(kw_only=True)
 class ControllerRegistration:
-    """What the quorum knows of one controller."""
+    """The registration of one controller."""
 
     id: NodeId
     incarnation_id: uuid.UUID
@@ -81,7 +81,7 @@ class ControllerRegistration:
     features: Map[str, VersionRange] = _NO_FEATURES
 
     def listener(self, name: str) -> BrokerEndpoint | None:
-        """Where the controller listens under that name."""
+        """The controller's listener with that name."""
         return next((e for e in self.listeners if e.name == name), None)
 
 
@@ -104,7 +104,7 @@ class ClusterImage:
 
     @property
     def has_data(self) -> bool:
-        """Whether some broker stores topic data, or will as soon as it is back."""
+        """Whether any registered broker stores topic data, even if it is offline."""
         return not all(broker.is_lightweight for broker in self.brokers.values())
 
     def is_active(self, broker_id: int) -> bool:
@@ -117,7 +117,7 @@ ClusterImage.EMPTY = ClusterImage(Map(), Map())
 
 
 class ClusterDelta:
-    """Changes to registrations; None is a registration that ended."""
+    """Changes to registrations. None marks a removed one."""
 
     __slots__ = ("_base", "brokers", "controllers")
 
@@ -179,15 +179,17 @@ class ClusterDelta:
     def replay_unregister_controller(self, record: UnregisterControllerRecord) -> None:
         controller_id = record.controller_id
         if self.controllers.get(controller_id, self._base.controllers.get(controller_id)) is None:
-            raise ReplayError(f"{record} is about a controller that is not registered")
+            raise ReplayError(f"{record} refers to a controller that is not registered")
         self.controllers[controller_id] = None
 
     def _broker(self, broker_id: NodeId, epoch: int, record: object) -> BrokerRegistration:
         broker = self.brokers[broker_id] if broker_id in self.brokers else self._base.brokers.get(broker_id)
         if broker is None:
-            raise ReplayError(f"{record} is about a broker that is not registered")
+            raise ReplayError(f"{record} refers to a broker that is not registered")
         if broker.epoch != epoch:
-            raise ReplayError(f"{record} is about another registration: the broker's epoch is {broker.epoch}")
+            raise ReplayError(
+                f"{record} refers to another registration: the broker's epoch is {broker.epoch}"
+            )
         return broker
 
     def apply(self) -> ClusterImage:

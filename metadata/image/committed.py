@@ -88,7 +88,7 @@ class CommittedImage:
         self._transaction = self._delta = self._reached = self._prepared = None
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
-        """Replays the next batch in steps, without a visible change; `take` then has no work with it.
+        """Replays the next batch in steps, without a visible change; `take` then only publishes the result.
 
         `take` still replays a batch that begins or ends a transaction, and reports one that cannot be replayed.
         """
@@ -144,9 +144,9 @@ class CommittedImage:
             yield from self.replay(batch, () if batch.is_control else packed_records(batch))
         except (ReplayError, MalformedRecord) as error:
             raise InvariantViolated(
-                f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be interpreted: "
-                f"{error}. This node runs older code than the one that wrote it, or its disk is damaged: upgrade it, "
-                "or give it a new directory and let it fetch everything again."
+                f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be replayed: "
+                f"{error}. A newer release wrote it, or this node's disk is damaged. Upgrade the node, "
+                "or give it a new directory so that it fetches the log again."
             ) from error
 
     def replay(self, batch: Batch, records: Sequence[AnyRecord | PartitionRows]) -> Iterator[CommittedStep]:

@@ -1,4 +1,4 @@
-"""Configurations of resources, as an image and as changes to one. What a key means is not known here."""
+"""The image and the delta of resource configs. Keys and values are not validated here."""
 
 from collections.abc import Iterator
 from typing import ClassVar, Final, TypeAlias
@@ -23,7 +23,7 @@ _NONE: Final[Map[str, str]] = Map()
 
 @value_class
 class ConfigsImage:
-    """What operators have set; a resource without any setting is not here."""
+    """The dynamic configs. A resource without any is absent."""
 
     EMPTY: ClassVar["ConfigsImage"]
 
@@ -31,11 +31,11 @@ class ConfigsImage:
     _order: SortedKeys[Resource] = attrs.field(repr=False, eq=False)
 
     def of(self, resource_type: int, name: str) -> Map[str, str]:
-        """The settings of one resource."""
+        """The configs of one resource."""
         return self._resources.get((resource_type, name), _NONE)
 
     def resources(self) -> Iterator[tuple[Resource, Map[str, str]]]:
-        """(resource, settings) of all, by type and name."""
+        """(resource, configs) of all resources, sorted by type and name."""
         return ((resource, self._resources[resource]) for resource in self._order)
 
     def unordered(self) -> Iterator[tuple[Resource, Map[str, str]]]:
@@ -66,7 +66,7 @@ class ConfigsDelta:
         keys[record.name] = record.value
 
     def forget(self, resource: Resource) -> None:
-        """The resource is gone, and its settings with it."""
+        """Removes all configs of a deleted resource."""
         keys = {*self._base.of(*resource), *self.changed.get(resource, ())}
         if keys:
             self.changed[resource] = dict.fromkeys(keys)

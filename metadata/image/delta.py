@@ -1,12 +1,11 @@
 """MetadataDelta: the only interpreter of records.
 
-The active controller, its standbys and the brokers all replay through here, so there is one meaning of every record.
-A delta collects changes in plain dicts and touches the image it starts from only to read; `apply` then writes each
-changed place once. Sub-deltas are made when the first record asks for them: most batches need one.
+The active controller, its standbys and the brokers all replay records here, so each record has one meaning. A delta
+collects changes in plain dicts and only reads its base image. `apply` then writes each changed entry once. Sub-deltas
+are created on first use, since most batches need only one.
 
-Replay is strict, as in Kafka's controller: what cannot be true raises `ReplayError` and means that somebody is wrong.
-Control records and transaction records never come here: the first belong to the quorum, the second to
-`committed.CommittedImage`.
+Replay is strict, as in Kafka's controller: an inconsistent record raises `ReplayError`. Raft handles control records,
+and `committed.CommittedImage` handles transaction records.
 """
 
 import uuid
@@ -57,7 +56,7 @@ from quorate.metadata.records import (
 
 
 class MetadataDelta:
-    """Changes on the way from one image to the next."""
+    """The changes from one image to the next."""
 
     __slots__ = (
         "_acls",
@@ -78,7 +77,7 @@ class MetadataDelta:
 
     def __init__(self, image: MetadataImage) -> None:
         self.image: Final = image
-        """The image before."""
+        """The base image."""
         self._features: FeaturesDelta | None = None
         self._cluster: ClusterDelta | None = None
         self._topics: TopicsDelta | None = None
@@ -94,10 +93,10 @@ class MetadataDelta:
         self._recoveries = image.recoveries
 
     def replay(self, record: AnyRecord | PartitionRows, offset: int | None = None) -> None:
-        """Takes one more record in.
+        """Replays one record.
 
         Raises:
-            ReplayError: the record cannot be true; the delta is of no use any more.
+            ReplayError: the record is inconsistent; the delta must be discarded.
         """
         interpret = _INTERPRETERS.get(type(record))
         if interpret is None:
@@ -112,7 +111,7 @@ class MetadataDelta:
     def replay_all(
         self, records: Iterable[AnyRecord | PartitionRows], base_offset: int | None = None
     ) -> None:
-        """Takes records in; `base_offset` is the offset of the first one, for the text of errors.
+        """Replays records. `base_offset` is the offset of the first one, for error messages.
 
         Raises:
             ReplayError: see `replay`.
@@ -155,7 +154,7 @@ class MetadataDelta:
 
     @property
     def deleted_topics(self) -> Mapping[uuid.UUID, TopicImage]:
-        """id -> topic of those that are gone, as they were."""
+        """id -> last state of each deleted topic."""
         return {} if self._topics is None else self._topics.deleted
 
     @property
@@ -181,7 +180,7 @@ class MetadataDelta:
         return {} if self._features is None else self._features.changed
 
     def changes(self) -> Changes:
-        """All of it, as one value for publishers."""
+        """All changes as one value, for publishers."""
         return Changes(
             created_topics=self.created_topics,
             deleted_topics=self.deleted_topics,
@@ -200,7 +199,7 @@ class MetadataDelta:
             recoveries_changed=self._recoveries != self.image.recoveries,
         )
 
-    # What each record means. One method per record that does more than hand it on.
+    # Records that no single sub-delta replays.
 
     def _replay_remove_topic(self, record: RemoveTopicRecord) -> None:
         name = self._topics_delta().replay_remove(record)
@@ -219,7 +218,7 @@ class MetadataDelta:
         try:
             MigrationOrder(record.order)
         except ValueError:
-            raise ReplayError(f"{record} is an unknown order") from None
+            raise ReplayError(f"{record} has an unknown order") from None
         before = self._migration_order
         if before is not None and before.attempt != record.attempt:
             self._migration_claims |= {before.attempt}

@@ -1,8 +1,8 @@
-"""MetadataImage: everything the cluster agrees on at one offset, immutable and structurally shared.
+"""MetadataImage: the cluster's metadata at one offset, immutable and structurally shared.
 
-An image is never changed; a delta (`delta`) makes the next one, which shares all that did not change. Going back is
-keeping the older reference. Equal images are equal whatever path led to them. Maps that are keyed by text iterate in
-an order that differs between processes: whatever decides something goes through the sorted iterators.
+A delta creates the next image, which shares all unchanged parts. To roll back, keep the older image. Equality does not
+depend on the records that built an image. Maps with string keys iterate in an order that differs between processes, so
+decisions must use the sorted iterators.
 """
 
 import uuid
@@ -21,7 +21,7 @@ from quorate.metadata.values import value_class
 
 @value_class(kw_only=True)
 class Provenance:
-    """Where an image comes from: the last record that is in it."""
+    """The last record that an image contains."""
 
     offset: int
     """The last offset contained; -1 in the empty image."""
@@ -51,12 +51,12 @@ class MetadataImage:
     tokens: TokensImage
     migration: MigrationState
     migration_order: MigrationOrderRecord | None
-    """The last order about the move from ZooKeeper; None: there was none."""
+    """The last order for the migration from ZooKeeper, if any."""
     migration_claims: frozenset[uuid.UUID]
-    """What this quorum knows in ZooKeeper as its own, besides the last order's attempt: earlier attempts, and what it
-    was allowed to claim over (`controller.migration.ownership`)."""
+    """The claims in ZooKeeper that this quorum treats as its own, besides the last order's attempt: earlier attempts,
+    and claims that it was allowed to replace."""
     recoveries: tuple[QuorumRecoveryRecord, ...]
-    """The recoveries of the quorum without a majority of the old one; the last one counts."""
+    """The quorum's recoveries without a majority, oldest first."""
 
     @property
     def offset(self) -> int:
@@ -64,7 +64,7 @@ class MetadataImage:
         return self.provenance.offset
 
     def same_metadata(self, other: "MetadataImage") -> bool:
-        """Equal but for where they come from."""
+        """Whether the images are equal apart from their provenance."""
         return attrs.evolve(self, provenance=other.provenance) == other
 
 

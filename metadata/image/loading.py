@@ -1,4 +1,4 @@
-"""From the batches of a snapshot to the image that they describe: for controllers, brokers and offline tools (pure)."""
+"""Loads a snapshot's batches into an image, for controllers, brokers and offline tools (pure)."""
 
 from collections.abc import Iterable, Iterator
 
@@ -16,9 +16,9 @@ from quorate.metadata.records.codec import MalformedRecord
 
 
 class SnapshotLoad:
-    """One snapshot on its way into memory, batch by batch, so that a shell can do other things in between.
+    """Loads one snapshot batch by batch, so that the caller can pause in between.
 
-    Each batch is applied at once: two million partitions in one delta would be applied in one step of many seconds.
+    Each batch is applied separately: applying one delta with two million partitions would take many seconds.
     """
 
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
@@ -27,18 +27,18 @@ class SnapshotLoad:
         self._append_time_ms = 0
 
     def steps(self, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Takes one batch in per step.
+        """Replays one batch per step.
 
         Raises:
-            InvariantViolated: a record that cannot be read or cannot be true.
+            InvariantViolated: a record that cannot be decoded or replayed.
         """
         for batch in batches:
             try:
                 self._take(batch)
             except (MalformedRecord, ReplayError) as problem:
                 raise InvariantViolated(
-                    f"snapshot {self._id} cannot be interpreted: {problem}. Either an older version of this program "
-                    "reads what a newer one wrote, or the snapshot is damaged; start with the version that wrote it"
+                    f"snapshot {self._id} cannot be replayed: {problem}. A newer release wrote it, or it is "
+                    "damaged. Start the release that wrote it"
                 ) from problem
             yield
 

@@ -1,4 +1,4 @@
-"""One helper for all sub-images: the next persistent map, from changes that were collected in a dict."""
+"""Applies a dict of changes to a persistent map."""
 
 from collections.abc import Mapping
 from typing import TypeVar

@@ -1,9 +1,9 @@
-"""What every delta says when a record cannot be true."""
+"""The error for a record that is inconsistent with the image."""
 
 
 class ReplayError(ValueError):
-    """A record that contradicts the image: it changes what does not exist, or makes what does.
+    """A record changes something that does not exist, or creates something that exists.
 
-    Before an append it is a bug of the handler that made the record. In a committed record it means that this node
-    and the quorum disagree about the past: the process must end.
+    Before an append, this is a bug in the handler. For a committed record, this node's state differs from the quorum's,
+    and the process must end.
     """

@@ -1,6 +1,6 @@
-"""Which chunks of partitions have a replica on a broker, or need an election: a bit per chunk and key.
+"""An index of the chunks that have a replica on a broker or need an election, with one bit per chunk and key.
 
-Fencing or stopping a broker asks for its replicas; walking two million partitions for it would stop the loop for
+Fencing or stopping a broker needs its replicas. Scanning two million partitions would stop the loop for
 seconds. Every chunk of rows has a number, and each key (`rows.INDEX_KEYS`) a set of chunk numbers, kept as pages of
 1,024 bits. The bits are exact: a chunk's bit is cleared when its last row with that key changes. Numbers follow the
 order in which this node got the topics, so the index takes no part in comparing images.
@@ -40,7 +40,7 @@ class ReplicaIndex:
 
 @attrs.frozen
 class ChunkSet:
-    """Chunk numbers, rising."""
+    """A set of chunk numbers, iterated in ascending order."""
 
     _pages: dict[int, int]
 
@@ -63,7 +63,7 @@ ReplicaIndex.EMPTY = ReplicaIndex(Map(), Map(), 0)
 
 
 class ReplicaIndexEdit:
-    """Collects changes, so that each page is written once however many topics come at a time."""
+    """Collects changes, so that each page is written once for any number of topics."""
 
     __slots__ = ("_add", "_base", "_drop", "_forgotten", "_new", "_next_number")
 
@@ -76,22 +76,22 @@ class ReplicaIndexEdit:
         self._drop: dict[tuple[int, int], int] = {}
 
     def new_chunk(self, topic_id: uuid.UUID) -> int:
-        """The number of a chunk that did not exist."""
+        """Allocates the number of a new chunk."""
         number = self._next_number
         self._next_number += 1
         self._new[number] = topic_id
         return number
 
     def forget_chunk(self, number: int) -> None:
-        """The chunk is gone. Its rows are not read: `finish` clears its bit under every key."""
+        """Removes a chunk without reading its rows: `finish` clears its bit under every key."""
         self._forgotten.append(number)
 
     def add(self, number: int, keys: Iterable[int]) -> None:
-        """The chunk has these keys now."""
+        """Adds these keys to the chunk."""
         self._mark(self._add, number, keys)
 
     def drop(self, number: int, keys: Iterable[int]) -> None:
-        """The chunk has lost these keys."""
+        """Removes these keys from the chunk."""
         self._mark(self._drop, number, keys)
 
     @staticmethod

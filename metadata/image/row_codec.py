@@ -5,7 +5,7 @@ partition id, a topic id and a tail. Tails repeat often, so they are cached. A p
 writes it: there is one for each shape, which is a record version and the lengths of the six lists of brokers.
 
 `records.codec` defines the format. The bytes here are the same. It gets every record that matches no pattern,
-so it alone refuses malformed records.
+so it alone rejects malformed records.
 """
 
 import re
@@ -31,7 +31,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
 
 _LONGEST_LIST: Final = 5
-"""Of brokers. The patterns spell out each length."""
+"""The longest list of brokers that the patterns match. They spell out each length."""
 _ARRAY: Final = 4
 _STRINGS: Final = (2, 3)
 _IN_HEAD: Final = 23
@@ -173,7 +173,7 @@ def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | PartitionRow
 
 
 def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
-    """Cuts the payload before each tail. A cut inside another record leaves a piece that `_split` refuses."""
+    """Cuts the payload before each tail. A cut inside another record leaves a piece that `_split` rejects."""
     if not payload.startswith(array_head(count)):
         raise ValueError("another number of records")
     pieces = iter(_BEFORE_TAIL.split(payload))

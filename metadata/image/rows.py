@@ -1,8 +1,8 @@
 """Partitions packed as rows of bytes, and chunks of rows.
 
-Two million partitions as objects would be some gigabytes, and tens of millions of things for the garbage collector to
-visit. As rows they are about a hundred bytes each that it never sees. A topic keeps its rows in chunks of 64: a change
-rewrites one chunk, the others are shared with the image before.
+Two million partitions as objects would take gigabytes, and slow the garbage collector. A row takes about a hundred
+bytes, which the collector does not track. A topic keeps its rows in chunks of 64. A change rewrites one chunk and
+shares the others with the previous image.
 
     row    counts of (replicas, isr, removing, adding, eligible, last known) u8 each · recovery state i8 · leader i32
            · leader epoch i32 · partition epoch i32 · the brokers, i32 each, in that order · a directory id per replica
@@ -78,7 +78,7 @@ class PartitionRegistration:
 
     @property
     def preferred_replica(self) -> int:
-        """The replica that should lead when all is well; -1 where there are no replicas."""
+        """The preferred leader; -1 if there are no replicas."""
         return self.replicas[0] if self.replicas else -1
 
     @property
@@ -91,7 +91,7 @@ class PartitionRegistration:
 
 
 def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[uuid.UUID, ...]:
-    """Kafka's reading of a record without directories: every replica is where it always was."""
+    """As in Kafka, a record without directories means MIGRATING_DIRECTORY for every replica."""
     return directories or (MIGRATING_DIRECTORY,) * replicas
 
 
@@ -101,12 +101,12 @@ def _ints(count: int) -> Struct:
 
 
 def row_layout(counts: bytes) -> Struct:
-    """What follows these counts in a row: recovery state, leader, both epochs, brokers, directories."""
+    """The layout of a row after these counts: recovery state, leader, both epochs, brokers, directories."""
     return Struct(f">biii{sum(counts)}i" + "16s" * counts[0])
 
 
 def pack_row(partition: PartitionRegistration | PartitionRecord) -> bytes:
-    """A registration as a row, or what a Partition record says, which has the same fields."""
+    """Packs a registration, or a Partition record with the same fields, into a row."""
     p = partition
     brokers = (
         *p.replicas,
@@ -171,16 +171,16 @@ def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
 
 
 def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
-    """Only the replicas of a row: what an index asks of many rows."""
+    """The replicas of a row, without unpacking the rest."""
     if buffer[at] != _WIDE:
         return _ints(buffer[at]).unpack_from(buffer, at + _HEAD.size)
     return _ints(_WIDE_HEAD.unpack_from(buffer, at)[1]).unpack_from(buffer, at + _WIDE_HEAD.size)
 
 
 def with_isr(row: bytes, isr: tuple[int, ...] | None, leader: int | None) -> bytes | None:
-    """The row after a change of its ISR and its leader, where they are named.
+    """The row after a change of its ISR and its leader. None as an argument means unchanged.
 
-    None: the row is too wide for this, or one of its epochs is the last.
+    Returns None if the row is too wide for this shortcut, or if an epoch would overflow.
     """
     a, b, c, d, e, f, recovery, old_leader, leader_epoch, partition_epoch = _HEAD.unpack_from(row)
     if a == _WIDE or (isr is not None and len(isr) >= _WIDE):
@@ -226,7 +226,7 @@ INDEX_KEYS: Final = Memo(_index_keys, by_key_length)
 
 
 def row_leaders(buffer: bytes, at: int = 0) -> tuple[int, int]:
-    """(leader, preferred replica) of a row: what a count over all rows asks; -1 where there is none."""
+    """(leader, preferred replica) of a row, without unpacking the rest; -1 if there is none."""
     if buffer[at] in (0, _WIDE):
         partition = unpack_row(buffer, at)
         return partition.leader, partition.preferred_replica
@@ -235,7 +235,7 @@ def row_leaders(buffer: bytes, at: int = 0) -> tuple[int, int]:
 
 
 def row_is_reassigning(buffer: bytes, at: int = 0) -> bool:
-    """Whether a row has replicas that come or go, without reading the rest of it."""
+    """Whether a row has adding or removing replicas, without unpacking the rest."""
     if buffer[at] != _WIDE:
         return bool(buffer[at + _REMOVING_AT] or buffer[at + _REMOVING_AT + 1])
     counts = _WIDE_HEAD.unpack_from(buffer, at)
@@ -243,13 +243,13 @@ def row_is_reassigning(buffer: bytes, at: int = 0) -> bool:
 
 
 def chunk_number(chunk: bytes) -> int:
-    """The number under which the index of replicas knows the chunk."""
+    """The chunk's number in the index of replicas."""
     number: int = _CHUNK_HEAD.unpack_from(chunk)[0]
     return number
 
 
 def chunk_content(chunk: bytes) -> bytes:
-    """All but the number: what makes two chunks equal."""
+    """The chunk without its number, for comparisons."""
     return chunk[_NUMBER_BYTES:]
 
 
@@ -285,7 +285,7 @@ def rows_of(chunk: bytes) -> Iterator[tuple[int, int]]:
 def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
     """(slot, row) of every row with a replica on the broker.
 
-    The broker's four bytes are searched first: most rows of a big chunk are somebody else's, and are not looked at.
+    A search for the broker's four bytes skips most rows of other brokers.
     """
     offsets = row_offsets(chunk)
     if not offsets:

@@ -1,4 +1,4 @@
-"""ACLs, SCRAM credentials and delegation tokens, as images and as changes to them."""
+"""The images and the deltas of ACLs, SCRAM credentials and delegation tokens."""
 
 import uuid
 from collections.abc import Iterator
@@ -25,14 +25,14 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 
 @attrs.frozen
 class AclsImage:
-    """Every ACL. No ACL is there twice."""
+    """All ACLs, without duplicates."""
 
     EMPTY: ClassVar["AclsImage"]
 
     by_id: Map[uuid.UUID, Acl] = attrs.field(repr=False)
     ids: Map[Acl, uuid.UUID] = attrs.field(repr=False, eq=False)
     index: AclIndex = attrs.field(repr=False, eq=False)
-    """The same ACLs, as decisions look them up."""
+    """The same ACLs, indexed for authorization."""
 
     def __len__(self) -> int:
         return len(self.by_id)
@@ -42,7 +42,7 @@ AclsImage.EMPTY = AclsImage(Map(), Map(), AclIndex.EMPTY)
 
 
 class AclsDelta:
-    """Changes to ACLs; None is an ACL that is gone."""
+    """Changes to ACLs. None marks a removed one."""
 
     __slots__ = ("_base", "_ids", "changed")
 
@@ -56,10 +56,10 @@ class AclsDelta:
         if record.operation < 0:
             raise ReplayError(f"{record} has a negative operation")
         if self._of(record.id) is not None:
-            raise ReplayError(f"{record} makes a second ACL with that id")
+            raise ReplayError(f"{record} creates a second ACL with that id")
         same = self._ids[acl] if acl in self._ids else self._base.ids.get(acl)
         if same is not None:
-            raise ReplayError(f"{record} makes an ACL that exists as {same}")
+            raise ReplayError(f"{record} creates an ACL that already exists as {same}")
         self.changed[record.id] = acl
         self._ids[acl] = record.id
 
@@ -123,7 +123,7 @@ CredentialsImage.EMPTY = CredentialsImage(Map())
 
 
 class CredentialsDelta:
-    """Changes to SCRAM credentials; None is one that is gone."""
+    """Changes to SCRAM credentials. None marks a removed one."""
 
     __slots__ = ("_base", "changed")
 
@@ -181,7 +181,7 @@ TokensImage.EMPTY = TokensImage(Map())
 
 
 class TokensDelta:
-    """Changes to delegation tokens; None is one that is gone."""
+    """Changes to delegation tokens. None marks a removed one."""
 
     __slots__ = ("_base", "changed")
 
@@ -200,7 +200,7 @@ class TokensDelta:
         )
 
     def replay_remove(self, record: RemoveDelegationTokenRecord) -> None:
-        # Kafka lets a token be removed twice: expiry and an operator may both have asked for it.
+        # Kafka lets a token be removed twice: expiry and an operator may both remove it.
         self.changed[record.token_id] = None
 
     def apply(self) -> TokensImage:

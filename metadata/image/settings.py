@@ -1,4 +1,4 @@
-"""Feature levels, client quotas and the producer id allocator, as images and as changes to them."""
+"""The images and the deltas of feature levels, client quotas and the producer id allocator."""
 
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, Final, TypeAlias
@@ -23,7 +23,7 @@ class FeaturesImage:
 
     @property
     def metadata_version(self) -> int:
-        """The finalized metadata.version; the lowest one while a log has not named any."""
+        """The finalized metadata.version, or the lowest one if the log has none yet."""
         return self.levels.get(METADATA_VERSION, LOWEST_METADATA_VERSION)
 
     def level(self, feature: str) -> int:
@@ -35,7 +35,7 @@ FeaturesImage.EMPTY = FeaturesImage(Map())
 
 
 class FeaturesDelta:
-    """Changes to feature levels; None is a feature that is not used any more."""
+    """Changes to feature levels. None marks a disabled feature."""
 
     __slots__ = ("_base", "changed")
 
@@ -47,7 +47,7 @@ class FeaturesDelta:
         if record.name == KRAFT_VERSION:
             return  # As in Kafka: only the control record counts.
         if record.name == METADATA_VERSION and record.feature_level not in METADATA_VERSIONS:
-            raise ReplayError(f"{record} is a metadata.version that this node does not know")
+            raise ReplayError(f"{record} has a metadata.version that this node does not know")
         self.changed[record.name] = record.feature_level or None
 
     def apply(self) -> FeaturesImage:
@@ -61,7 +61,7 @@ _NO_QUOTAS: Final[Map[str, float]] = Map()
 
 
 def quota_key(entity: tuple[QuotaEntity, ...]) -> QuotaKey:
-    """The entity of a record; of two parts with one type the later counts."""
+    """The key of a record's entity. If two parts have the same type, the later one wins."""
     return tuple(sorted({e.entity_type: e.entity_name for e in entity}.items()))
 
 
@@ -119,16 +119,18 @@ class QuotasDelta:
 
 @attrs.frozen
 class ProducerIdsImage:
-    """The producer id allocator: ids below the next one are given away, -1 before the first block."""
+    """The producer id allocator. Ids below the next one are allocated; it is -1 before the first block."""
 
     EMPTY: ClassVar["ProducerIdsImage"]
 
     next_producer_id: int
 
     def after(self, record: ProducerIdsRecord) -> "ProducerIdsImage":
-        """The allocator moved on; it never goes back, or two producers would share an id."""
+        """The allocator after a record. It never goes back, or two producers would share an id."""
         if record.next_producer_id <= self.next_producer_id:
-            raise ReplayError(f"{record} does not move the next producer id on from {self.next_producer_id}")
+            raise ReplayError(
+                f"{record} does not advance the next producer id beyond {self.next_producer_id}"
+            )
         return ProducerIdsImage(record.next_producer_id)
 
 

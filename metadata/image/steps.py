@@ -1,4 +1,4 @@
-"""Long work as a generator: it yields wherever a shell may serve others, and returns its result (pure)."""
+"""Long work as a generator, which yields where the caller may pause and returns its result (pure)."""
 
 from collections.abc import Generator
 from typing import TypeAlias, TypeVar, cast
@@ -9,7 +9,7 @@ Steps: TypeAlias = Generator[None, None, T]
 
 
 def at_once(steps: Steps[T]) -> T:
-    """The result, without a pause."""
+    """Runs all steps without a pause, and returns the result."""
     try:
         while True:
             next(steps)

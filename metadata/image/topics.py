@@ -1,7 +1,7 @@
-"""Topics and their partitions, as an image and as changes to one.
+"""The image and the delta of topics and their partitions.
 
-Partitions lie in packed chunks (`rows`), found by topic; `partitions_with_replica` goes through an index
-(`replica_index`) and never walks topics that have nothing to do with the broker.
+Each topic stores its partitions in packed chunks (`rows`). `partitions_with_replica` uses an index (`replica_index`),
+so it skips topics without a replica on the broker.
 """
 
 import uuid
@@ -52,7 +52,7 @@ from quorate.metadata.records import (
 from quorate.metadata.values import value_class
 
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
-"""A partition number at or above this is refused: the rows of a topic are found by number."""
+"""Replay rejects a partition number at or above this, because a topic's rows are indexed by number."""
 
 _other_fields: Final = attrgetter(
     *[
@@ -110,13 +110,13 @@ class TopicImage:
                 yield place * CHUNK_SLOTS + slot, unpack_row(chunk, begin)
 
     def indexes(self) -> Iterator[int]:
-        """The numbers of all partitions, rising."""
+        """The numbers of all partitions, ascending."""
         for place, chunk in enumerate(self._chunks):
             for slot, _ in rows_of(chunk):
                 yield place * CHUNK_SLOTS + slot
 
     def reassigning(self) -> Iterator[tuple[int, PartitionRegistration]]:
-        """(number, partition) of those on the move, by number."""
+        """(number, partition) of the partitions that are being reassigned, by number."""
         for place, chunk in enumerate(self._chunks):
             for slot, begin in rows_of(chunk):
                 if row_is_reassigning(chunk, begin):
@@ -217,7 +217,7 @@ class TopicsImage:
                         yield topic, place * CHUNK_SLOTS, chunk
 
     def brokers_with_replicas(self) -> list[int]:
-        """The ids of all brokers that hold a replica, rising; registered or not."""
+        """The ids of all brokers that hold a replica, ascending; registered or not."""
         ids = {key - state for key in self.index.pages for state in (IN_SYNC, OUT_OF_SYNC)}
         return sorted(one for one in ids if -(2**31) <= one < 2**31)
 
@@ -234,7 +234,7 @@ TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 
 
 
 class TopicsDelta:
-    """Changes to topics, replayed in order; the image it starts from is never touched."""
+    """Changes to topics, replayed in order. The base image is not modified."""
 
     __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rows")
 
@@ -248,12 +248,12 @@ class TopicsDelta:
 
     @property
     def created(self) -> Mapping[uuid.UUID, str]:
-        """id -> name of the topics that are new, in the order in which they came."""
+        """id -> name of the new topics, in the order of their creation."""
         return self._names
 
     @property
     def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
-        """The topics that are gone, as they were."""
+        """The last state of each deleted topic."""
         return self._deleted
 
     def changed(self) -> dict[uuid.UUID, dict[int, PartitionRegistration]]:
@@ -265,15 +265,15 @@ class TopicsDelta:
 
     def replay_topic(self, record: TopicRecord) -> None:
         if self._id_of(record.name) is not None:
-            raise ReplayError(f"{record} makes a second topic named {record.name!r}")
+            raise ReplayError(f"{record} creates a second topic named {record.name!r}")
         if self._name_of(record.topic_id) is not None:
-            raise ReplayError(f"{record} makes a second topic with that id")
+            raise ReplayError(f"{record} creates a second topic with that id")
         self._created[record.name] = record.topic_id
         self._names[record.topic_id] = record.name
         self._rows[record.topic_id] = {}
 
     def replay_remove(self, record: RemoveTopicRecord) -> str:
-        """Removes a topic; says its name."""
+        """Removes a topic and returns its name."""
         name = self._name_of(record.topic_id)
         if name is None:
             raise ReplayError(f"{record} removes a topic that does not exist")
@@ -288,7 +288,7 @@ class TopicsDelta:
         if self._name_of(record.topic_id) is None:
             raise ReplayError(f"{record} belongs to a topic that does not exist")
         if not 0 <= record.partition_id < MAX_PARTITIONS_PER_TOPIC:
-            raise ReplayError(f"{record} has a number outside 0 to {MAX_PARTITIONS_PER_TOPIC - 1}")
+            raise ReplayError(f"{record} has a partition number outside 0 to {MAX_PARTITIONS_PER_TOPIC - 1}")
         if record.directories and len(record.directories) != len(record.replicas):
             raise ReplayError(f"{record} does not name one directory per replica")
         _check_recovery_state(record.leader_recovery_state, record)
@@ -454,8 +454,8 @@ def _rewrite(
 
 
 def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> PartitionRegistration:
-    """A partition after a change record. Every change is a new partition epoch; a leader that is named, even
-    the same one again, is a new leader epoch.
+    """The partition after a change record. Every change raises the partition epoch. A record with a leader also raises
+    the leader epoch, even if the leader is the same.
 
     Raises:
         ReplayError: not one directory per replica, an unknown recovery state, or an epoch that overflows.

@@ -1,6 +1,6 @@
 """An image as a tree to browse: directories, and leaves that are plain JSON values.
 
-Paths are those of kafka-metadata-shell's `/image`, so that an operator finds things where they always were:
+Paths are those of kafka-metadata-shell's `/image`, which operators know:
 
     provenance
     features/{metadataVersion,finalized_<feature>}
@@ -52,12 +52,12 @@ Sensitive: TypeAlias = Callable[[int, str], bool]
 
 @attrs.frozen
 class Directory:
-    """A place with named things in it."""
+    """A node with named children."""
 
     names: Callable[[], list[str]]
-    """All names, in the order to show them in."""
+    """The names of the children, in display order."""
     get: Callable[[str], "Node | None"]
-    """What has that name, or None."""
+    """The child with that name, or None."""
 
 
 @attrs.frozen
@@ -71,7 +71,7 @@ Node: TypeAlias = Directory | Leaf
 
 
 class NoSuchPath(LookupError):
-    """A path that leads nowhere; the text says how far it goes and what is there."""
+    """A path does not exist. The message names its last existing directory and that directory's entries."""
 
 
 def browse(image: MetadataImage, sensitive: Sensitive) -> Directory:
@@ -103,7 +103,7 @@ def find(root: Directory, path: str) -> Node:
     """The node at a path; slashes at either end do not matter.
 
     Raises:
-        NoSuchPath: there is nothing.
+        NoSuchPath: the path does not exist.
     """
     node: Node = root
     walked = ""
@@ -127,7 +127,7 @@ _NAMES_SHOWN: Final = 10
 
 
 def matching(root: Directory, pattern: str) -> Iterator[tuple[str, Node]]:
-    """(path, node) of all that fits a path with `*`, `?` and `[…]` in its parts; at least one, or none at all."""
+    """(path, node) of every match of a path with `*`, `?` and `[…]` in its parts."""
     found: list[tuple[str, Node]] = [("", root)]
     for part in _split(pattern):
         found = [step for path, node in found for step in _below(path, node, part)]
@@ -192,7 +192,7 @@ def _fixed(children: Mapping[str, Callable[[], Node]]) -> Directory:
 
 
 def _quoted(name: str) -> str:
-    """A name that users chose, without slashes."""
+    """Escapes the slashes in a user-defined name."""
     return name.replace("%", "%25").replace("/", "%2F")
 
 

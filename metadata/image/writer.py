@@ -1,11 +1,10 @@
 """An image as records, and the digest of an image.
 
-Records come in the order in which Kafka writes a snapshot, metadata.version first, everything else sorted: two equal
-images give the same records. Both walks are lazy, so that a shell can do them in slices of its own size: pull a few,
-look at the clock, let others run.
+Records are in the order of Kafka's snapshots, with metadata.version first and each type sorted, so equal images give
+the same records. Records and digests are computed lazily, so that the caller can pause between steps.
 
-A record version follows the image's own metadata.version. A value that this version cannot hold (only an unsafe
-downgrade could leave one) is refused by the codec, with the field's name, rather than lost.
+Record versions follow the image's metadata.version. The codec raises for a value that the version cannot hold, which
+only an unsafe downgrade could leave.
 """
 
 import uuid
@@ -51,7 +50,7 @@ from quorate.metadata.records.codec import EncodedRecords, encode_payload
 from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADATA_VERSION, record_version
 
 DIGEST_FORM: Final = b"\x01"
-"""The first byte of every digest: digests of different forms say nothing about each other."""
+"""The first byte of every digest: digests of different forms cannot be compared."""
 _DIGEST_LEVEL: Final = 30
 """Other records are hashed as this metadata.version writes them, whatever the image's own is: it loses nothing."""
 _SUM_BYTES: Final = 32
@@ -61,7 +60,7 @@ _Record = TypeVar("_Record")
 
 
 def image_records(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    """Records that make the same image out of the empty one."""
+    """The records that rebuild the image from the empty one."""
     return _records_at(image, image.features.metadata_version, _topic)
 
 
@@ -86,7 +85,7 @@ def _records_at(
 
 
 def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    """What follows the topics."""
+    """The records after those of the topics."""
     for (kind, resource), settings in image.configs.resources():
         for name in sorted(settings):
             yield ConfigRecord(resource_type=kind, resource_name=resource, name=name, value=settings[name])
@@ -103,7 +102,7 @@ def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
 
 
 def _features(features: FeaturesImage) -> Iterator[AnyDataRecord]:
-    # metadata.version goes first: it says how everything after it is to be read.
+    # metadata.version comes first, since it determines how the other records are read.
     for name in sorted(features.levels, key=lambda n: (n != METADATA_VERSION, n)):
         yield FeatureLevelRecord(name=name, feature_level=features.levels[name])
 
@@ -187,7 +186,7 @@ def partition_record(
     topic: TopicImage, index: int, partition: PartitionRegistration, version: int
 ) -> PartitionRecord:
     """A partition as its record."""
-    # Version 0 has no directories, and says with that what the reserved id says: wherever it always was.
+    # Version 0 has no directories, which means MIGRATING_DIRECTORY for every replica.
     has_directories = version > 0 or any(d.int for d in partition.directories)
     return PartitionRecord(
         version=version,
@@ -216,7 +215,7 @@ def _quotas(quotas: QuotasImage) -> Iterator[AnyDataRecord]:
 
 def _producer_ids(producer_ids: ProducerIdsImage) -> Iterator[AnyDataRecord]:
     if producer_ids.next_producer_id >= 0:
-        # Who asked for the last block is not kept, as in Kafka.
+        # As in Kafka, the image does not keep the broker that requested the last block.
         yield ProducerIdsRecord(
             broker_id=_NO_BROKER, broker_epoch=-1, next_producer_id=producer_ids.next_producer_id
         )
@@ -228,7 +227,7 @@ def _acls(image: MetadataImage) -> Iterator[AnyDataRecord]:
 
 
 def acl_record(acl_id: uuid.UUID, acl: Acl) -> AccessControlEntryRecord:
-    """What makes an ACL."""
+    """An ACL as its record."""
     return convert_acl(acl, AccessControlEntryRecord, id=acl_id)
 
 
@@ -261,9 +260,9 @@ def _tokens(image: MetadataImage) -> Iterator[AnyDataRecord]:
 class DigestWork:
     """The digest of an image, in steps: `for _ in work: …`, then `work.value`.
 
-    The digest is the sum of the SHA-256 of every topic and of every other record. A sum needs no order, so nothing is
-    sorted in one long go, and topics are hashed as the packed rows they are: two million partitions in seconds, not
-    in a minute. Where the image comes from is not part of it: equal metadata, equal digest.
+    The digest is the sum of the SHA-256 of every topic and of every other record. A sum needs no sorting. Topics are
+    hashed as packed rows, so two million partitions take seconds. The provenance is excluded: equal metadata has an
+    equal digest.
     """
 
     def __init__(self, image: MetadataImage) -> None:
@@ -272,7 +271,7 @@ class DigestWork:
         self._done = False
 
     def __iter__(self) -> Iterator[None]:
-        """One step per topic or record; microseconds each, but for a topic of thousands of partitions."""
+        """One step per topic or record. A step takes microseconds, unless a topic has thousands of partitions."""
         self._sum = 0
         self._done = False
         without_topics = attrs.evolve(self._image, topics=TopicsImage.EMPTY)
@@ -294,13 +293,13 @@ class DigestWork:
     @property
     def value(self) -> bytes:
         """The digest, once all steps were taken."""
-        check(self._done, "the digest was asked for before its last step")
+        check(self._done, "the digest was read before its last step")
         total: int = self._sum % 2 ** (8 * _SUM_BYTES)
         return DIGEST_FORM + total.to_bytes(_SUM_BYTES, "big")
 
 
 def digest(image: MetadataImage) -> bytes:
-    """The digest of an image in one go."""
+    """The digest of an image, computed without pauses."""
     work = DigestWork(image)
     for _ in work:
         pass

@@ -108,7 +108,7 @@ AnyRecord: TypeAlias = AnyDataRecord | AnyControlRecord | OpaqueRecord
 """Any record, as a union: a `match` over it can end with `assert_never`."""
 
 DATA_RECORDS: Final[Mapping[int, type[DataRecord]]] = {c.api_key: c for c in get_args(AnyDataRecord)}
-"""Every data record by Kafka's api key; our own have numbers that Kafka will not reach."""
+"""Every data record by Kafka's api key; Quorate's own have numbers that Kafka will not reach."""
 CONTROL_RECORDS: Final[Mapping[int, type[ControlRecord]]] = {
     c.control_type: c for c in get_args(AnyControlRecord)
 }

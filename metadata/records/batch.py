@@ -1,7 +1,7 @@
 """Record batches: the unit that is appended, replicated, checked and recovered as a whole.
 
-A batch is sealed once, by the leader, and its bytes never change afterwards: disk, wire and every replica
-hold the same ones, so the CRC computed by the leader is the one a reader checks years later.
+The leader seals a batch once, and its bytes never change. The disk, the network and every replica have the same bytes,
+so every reader checks the leader's CRC.
 
     length u32 · crc32c u32 · format u8 · attributes u8 · base_offset i64 · epoch i32 · record_count u32
     · append_time_ms i64 · payload                                                        (big-endian)
@@ -37,17 +37,17 @@ _UNCOUNTED: Final = 4  # the length field does not count itself
 
 
 class CorruptBatch(ValueError):
-    """Bytes that are not a whole, intact batch. The text says what is wrong with them."""
+    """The bytes are not a complete, intact batch. The message has the reason."""
 
 
 @value_class
 class RecordBatch:
     """One sealed batch.
 
-    Guarantees, checked at the gateways `seal` and `decode` only:
+    Guarantees, checked by `seal` and `decode` only:
     1. `data` is exactly the encoded batch and its CRC fits; 2. `record_count` ≥ 1;
     3. the payload was produced by `codec.encode_payload`, of control records if and only if `is_control`, or is
-       refused when `records` is read.
+       rejected when `records` is read.
     """
 
     base_offset: Offset
@@ -165,10 +165,10 @@ class RecordBatch:
 
     @classmethod
     def decode(cls, buffer: bytes | memoryview, position: int = 0) -> Self:
-        """Reads the batch that starts at `position`; bytes behind it are left alone.
+        """Reads the batch that starts at `position`; later bytes are ignored.
 
         Raises:
-            CorruptBatch: too short, an impossible header, or a CRC that does not fit.
+            CorruptBatch: too short, an impossible header, or a CRC that does not match.
         """
         view = memoryview(buffer)[position:]
         if len(view) < HEADER_BYTES:

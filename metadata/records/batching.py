@@ -16,7 +16,7 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, R
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 
 MAX_PAYLOAD: Final = MAX_BATCH_BYTES - 64
-"""For the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
+"""The limit for the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
 
 _SMALL_BATCH: Final = 512 * 1024
 _SMALL_RECORD: Final = 4 * 1024
@@ -42,7 +42,7 @@ class BatchLimit(NamedTuple):
 SNAPSHOT_BATCH: Final = BatchLimit(max_records=320, max_bytes=512 * 1024)
 """Writing, converting or loading such a batch is a short slice. It holds five chunks of partitions."""
 LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
-"""For records that need not be in one batch of the log. Several of these fill a batch well."""
+"""For records that need not share a batch of the log."""
 
 
 def cut_into_batches(

@@ -1,12 +1,12 @@
-"""Objects to rows and back: for every record class and version, two functions made from its declaration.
+"""Converts records to rows and back, with two functions generated for every record class and version.
 
 A row is what CBOR holds: `[type, version, field, field, …]`, a struct is a row without the first two. Rows that come
 in are tuples, rows that go out are lists. Both functions check every value, so every encoded row can be decoded. They
 run for every record that is ever written or read; therefore they are generated as straight code with the common checks
-inline, as attrs generates constructors: a third to a half of the time of a loop over the fields. On refusal the fields
-are tried one by one, for the message.
+inline, as attrs generates constructors: a third to a half of the time of a loop over the fields. After an error the
+fields are tried one by one, for the message.
 
-No bytes here: see `codec`.
+`codec` converts rows to bytes.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -61,12 +61,12 @@ class RowForm:
     """A row as an object. Raises InvalidValue."""
 
     def why_not_packed(self, source: Any, error: InvalidValue) -> str:
-        """The text for an object that was refused."""
+        """The error message for an invalid object."""
         found = self._first_invalid((conv.pack, getattr(source, name)) for name, conv in self.fields)
         return found or str(error)
 
     def why_not_unpacked(self, row: tuple[Any, ...], error: InvalidValue) -> str:
-        """The text for a row that was refused."""
+        """The error message for an invalid row."""
         values = row[len(row) - len(self.fields) :] if len(row) >= len(self.fields) else row
         converters = [conv for _, conv in self.fields[: len(values)]]
         found = self._first_invalid((conv.unpack, v) for conv, v in zip(converters, values, strict=True))
@@ -224,7 +224,7 @@ def _only_representable(declared: Declared, converter: _Converter) -> _Converter
         def convert_representable(value: Any) -> Any:
             converted = convert(value)
             if not representable(value):
-                raise InvalidValue(f"{value!r:.50} cannot be said in this field")
+                raise InvalidValue(f"{value!r:.50} is reserved in this field")
             return converted
 
         return convert_representable
@@ -323,7 +323,7 @@ def _compiled(name: str, argument: str, lines: list[str], names: dict[str, Any])
 
 
 def _wrong_count(head: int, wanted: int, row: tuple[Any, ...]) -> _WrongCount:
-    return _WrongCount(f"{len(row) - head} fields where {wanted} belong")
+    return _WrongCount(f"{len(row) - head} fields instead of {wanted}")
 
 
 def _slot(record_class: type[Any], name: str) -> Callable[[Any, Any], None]:

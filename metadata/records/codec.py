@@ -1,6 +1,6 @@
 """Records to bytes and back: one canonical CBOR array per payload, `[[type, version, field, field, …], …]`.
 
-- `type` is Kafka's api key; for a control record minus Kafka's control type. Fields stand in Kafka's order,
+- `type` is Kafka's api key; for a control record minus Kafka's control type. Fields are in Kafka's order;
   those that the version does not have are absent. A UUID is 16 bytes, UNCHANGED is null, a struct is an
   array.
 - The codec accepts exactly what it emits: `encode_payload(decode_payload(b)) == b`, anything else is
@@ -9,7 +9,7 @@
   of strings, and fields that the version lacks (silently dropped, the leader's image would differ from all
   others).
 
-How one record becomes a row of values and comes back is in `cbor_rows`.
+`cbor_rows` converts between a record and its row of values.
 """
 
 from collections.abc import Iterable, Sequence
@@ -54,7 +54,7 @@ def encode_payload(records: Sequence[Record]) -> bytes:
 
 
 def encode_records(records: Sequence[Record]) -> bytes:
-    """The records as they stand inside a payload, for one that grows piece by piece (`join_payload`).
+    """The records without the array header, for a payload that is built in pieces (`join_payload`).
 
     Raises:
         MalformedRecord: see `encode_payload`.
@@ -101,14 +101,12 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
     # Once for the whole payload: the types were checked above, so this compares lengths, number sizes and the
     # tail.
     if dumps(rows, canonical=True) != data:
-        raise MalformedRecord(
-            "a payload that is not canonical: a longer form than needed, or bytes behind its end"
-        )
+        raise MalformedRecord("a payload that is not canonical: a longer form than needed, or trailing bytes")
     return records
 
 
 def _reject_tag(*_: object) -> NoReturn:
-    # Left alone, cbor2 turns tag 35 into a compiled regular expression and tag 36 into a MIME message.
+    # By default, cbor2 turns tag 35 into a compiled regular expression and tag 36 into a MIME message.
     raise CBORDecodeError("tags are not allowed")
 
 

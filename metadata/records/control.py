@@ -1,4 +1,4 @@
-"""Control records: what the quorum writes about itself (KIP-595, KIP-630, KIP-853).
+"""Control records, which Raft writes about the quorum itself (KIP-595, KIP-630, KIP-853).
 
 In Kafka's form each of them begins with its own version and is identified by the record's key; here the
 version is the one that every record has, and the type numbers are negative.
@@ -29,7 +29,7 @@ from quorate.metadata.values import value_class
 
 @value_class(kw_only=True)
 class LeaderChangeVoter:
-    """A voter as a LeaderChange record names it."""
+    """A voter in a LeaderChange record."""
 
     voter_id: NodeId = field(metadata=kafka(INT32, "The voter."))
     voter_directory_id: uuid.UUID = field(
@@ -64,14 +64,10 @@ class SnapshotHeaderRecord(ControlRecord):
     versions: ClassVar = (0, 0)
 
     last_contained_log_timestamp: int = field(
-        metadata=kafka(INT64, "Append time of the last batch of the log that is inside, wall clock ms.")
+        metadata=kafka(INT64, "Append time of the last batch that the snapshot covers, wall clock ms.")
     )
-    end_offset: int = field(
-        default=0, metadata=ours(INT64, "The snapshot holds the log below this offset: its id says the same.")
-    )
-    epoch: int = field(
-        default=0, metadata=ours(INT32, "The epoch of the last record inside: its id says the same.")
-    )
+    end_offset: int = field(default=0, metadata=ours(INT64, "The end offset of the snapshot's id."))
+    epoch: int = field(default=0, metadata=ours(INT32, "The epoch of the snapshot's id."))
 
 
 @value_class(kw_only=True)
@@ -81,8 +77,10 @@ class SnapshotFooterRecord(ControlRecord):
     control_type: ClassVar = 4
     versions: ClassVar = (0, 0)
 
-    record_count: int = field(default=0, metadata=ours(INT64, "How many data records stand before it."))
-    digest: bytes = field(default=b"", metadata=ours(BYTES, "The digest of the image that they describe."))
+    record_count: int = field(default=0, metadata=ours(INT64, "The number of data records before it."))
+    digest: bytes = field(
+        default=b"", metadata=ours(BYTES, "The SHA-256 of all bytes before the footer's batch.")
+    )
 
 
 @value_class(kw_only=True)
@@ -97,7 +95,7 @@ class KRaftVersionRecord(ControlRecord):
 
 @value_class(kw_only=True)
 class VersionRange:
-    """The levels of kraft.version that a voter can work at."""
+    """The levels of kraft.version that a voter supports."""
 
     min_supported_version: int = field(metadata=kafka(INT16, "The lowest level it supports."))
     max_supported_version: int = field(metadata=kafka(INT16, "The highest level it supports."))
@@ -117,7 +115,7 @@ _ENDPOINT = struct_of(
 
 @value_class(kw_only=True)
 class Voter:
-    """A voter as a Voters record names it."""
+    """A voter in a Voters record."""
 
     voter_id: NodeId = field(metadata=kafka(INT32, "The voter."))
     voter_directory_id: uuid.UUID = field(metadata=kafka(UUID, "Its directory."))

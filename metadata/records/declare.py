@@ -1,9 +1,8 @@
-"""The vocabulary of record declarations: field types, versions and tags.
+"""The building blocks of record declarations: field types, versions and tags.
 
-A record is declared once, as a value class; what attrs does not know about a field (Kafka's type, the
-first record version that has it, its tag, a sentence) stands in the field's metadata as a `Declared`.
-Both forms are derived from there: rows for CBOR (`cbor_rows`), Kafka's form (`kafka_format`). This module has no
-records and no encoding.
+A record is declared once, as a value class. Each field's attrs metadata holds a `Declared`: Kafka's type, the first
+version with the field, its tag and a description. The CBOR rows (`cbor_rows`) and Kafka's form (`kafka_format`) are
+derived from it.
 
 Source of every declaration: the schemas in Kafka's own jars (`common/metadata/*.json` and
 `common/message/*.json` of 4.3.1); a test compares them field by field.
@@ -69,7 +68,7 @@ INT_RANGES: Final[Mapping[Scalar, tuple[int, int]]] = {
     INT64: (-(2**63), 2**63 - 1),
 }
 MAX_STRING_BYTES: Final = 2**15 - 1
-"""Kafka refuses longer strings (UTF-8) in any message, so no record may hold one."""
+"""Kafka rejects longer strings (UTF-8) in any message, so no record may hold one."""
 
 
 @attrs.frozen
@@ -92,11 +91,11 @@ Kind: TypeAlias = Scalar | ArrayOf | StructOf
 
 @attrs.frozen(kw_only=True)
 class Declared:
-    """What Kafka's schema says about a field."""
+    """A field's entry in Kafka's schema."""
 
     kind: Kind
     about: str
-    """One sentence: meaning, unit, what special values stand for."""
+    """One sentence: meaning, unit, the meaning of special values."""
     since: int = 0
     """The first version of the record that has the field."""
     tag: int | None = None
@@ -161,7 +160,7 @@ def kafka(
 
 
 def ours(kind: Kind, about: str) -> dict[str, Declared]:
-    """The attrs metadata of a field that only we have."""
+    """The attrs metadata of a field that only Quorate has."""
     return {_DECLARED: Declared(kind=kind, about=about, ours=True)}
 
 
@@ -184,10 +183,10 @@ def struct_of(struct: type[Any], **foreign: dict[str, Declared]) -> StructOf:
 
 @value_class(kw_only=True)
 class Record:
-    """What every record has: a type, a range of versions, and the version of this one.
+    """The base of all records: a type, a range of versions, and this record's version.
 
     The version decides which fields exist. The writer chooses it by the finalized metadata.version
-    (`features.record_version`); it is stored, and never reconsidered.
+    (`features.record_version`); it is stored with the record.
     """
 
     versions: ClassVar[tuple[int, int]]
@@ -210,11 +209,11 @@ class Record:
 
 @value_class(kw_only=True)
 class DataRecord(Record):
-    """A record that changes the metadata image (or, like NoOp, could have)."""
+    """A record for the state machine, usually a change of the metadata image."""
 
     api_key: ClassVar[int]
     in_kafka: ClassVar[bool] = True
-    """False: a record of our own. In Kafka's form a NoOp stands at its offset."""
+    """False for a record that only Quorate has. Kafka's form has a NoOp at its offset."""
 
     def __init_subclass__(cls, **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
@@ -223,7 +222,7 @@ class DataRecord(Record):
 
 @value_class(kw_only=True)
 class ControlRecord(Record):
-    """A record of the quorum itself; it stands in control batches only and never reaches the image."""
+    """A record of Raft itself. It occurs only in control batches, and is not replayed on the image."""
 
     control_type: ClassVar[int]
 

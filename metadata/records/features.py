@@ -1,7 +1,7 @@
-"""Feature levels: what each metadata.version brought, which ones we offer, which record versions go with them.
+"""Feature levels: the changes of each metadata.version, the supported levels, and their record versions.
 
 A cluster finalizes one level per feature, and every node must support it. metadata.version decides which
-records and record versions may be written; the version is stored with each record, so a reader never asks
+records and record versions may be written; the version is stored with each record, so readers do not need
 this table. Only levels whose whole meaning is implemented are offered (`SUPPORTED`); the others are known so
 that foreign logs can be read and explained.
 
@@ -272,7 +272,7 @@ def parse_metadata_version(text: str) -> int:
     if not matching:
         known = METADATA_VERSIONS[max(METADATA_VERSIONS)]
         raise ValueError(
-            f"{text!r} is no metadata.version: give a level from {LOWEST_METADATA_VERSION} to {known.level}, "
+            f"{text!r} is not a metadata.version: give a level from {LOWEST_METADATA_VERSION} to {known.level}, "
             f"or a name such as {METADATA_VERSIONS[DEFAULT_METADATA_VERSION].name}"
         )
     return max(matching)
@@ -287,7 +287,7 @@ def metadata_changed_between(one: int, other: int) -> bool:
 def format_records(
     metadata_version: int = DEFAULT_METADATA_VERSION, other_features: Mapping[str, int] | None = None
 ) -> tuple[AnyDataRecord, ...]:
-    """The first records of a new cluster: metadata.version before all else, since it says how to read the rest."""
+    """The first records of a new cluster: metadata.version comes first, since it determines how to read the rest."""
     others = sorted((other_features or {}).items())
     return (
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=metadata_version),

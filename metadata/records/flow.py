@@ -1,4 +1,4 @@
-"""Records that steer the log itself: no-ops, transactions (KIP-868), the migration state (KIP-866)."""
+"""Records that change no metadata of their own: no-ops, transactions (KIP-868), the migration state (KIP-866)."""
 
 import enum
 from typing import ClassVar
@@ -54,7 +54,7 @@ class EndTransactionRecord(DataRecord):
 
 @value_class(kw_only=True)
 class AbortTransactionRecord(DataRecord):
-    """Throws the transaction's records away."""
+    """Discards the transaction's records."""
 
     api_key: ClassVar = 25
     versions: ClassVar = (0, 0)

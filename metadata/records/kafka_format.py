@@ -1,7 +1,7 @@
 """Kafka's form of records and batches, derived from the declarations in `records`.
 
-Kafka's own brokers follow the log in this form, at the same offsets. Nothing is written by hand per record: which
-fields there are at a version, in which order, of which type, tagged or not, all stands in the declarations.
+Kafka's brokers follow the log in this form, at the same offsets. No record has code of its own: the declarations give
+its fields, their order, their types and their tags.
 
     data record   unsigned varint frame (1) · unsigned varint api key · unsigned varint version · body
     control       key: i16 0 · i16 control type; value: the body, whose first field is its version
@@ -10,7 +10,7 @@ fields there are at a version, in which order, of which type, tagged or not, all
 
 Flexible encoding throughout (KIP-482): lengths are unsigned varints plus one, 0 is null. A tagged field that has its
 default is left out. Fields of our own (in snapshot headers and footers) do not exist here and come back as defaults;
-for a record of our own a NoOp stands at its offset.
+for a record of our own there is a NoOp at its offset.
 """
 
 import contextlib
@@ -64,7 +64,7 @@ _VARINT_BYTES: Final = 10
 
 
 class _Reader:
-    """Bytes, and how far they were read."""
+    """A buffer and the read position in it."""
 
     __slots__ = ("at", "data")
 

@@ -1,8 +1,8 @@
 """The operator's orders for the migration from ZooKeeper. The migration state is Kafka's record (`flow`).
 
-Kafka's migration begins by itself when the last broker has registered, and its way back is a list of znodes to delete
-by hand. Here both are orders, kept in the log: they survive every leader, and who gave them can be read. Kafka knows
-no such record: in Kafka's form a NoOp stands at its offset.
+Kafka's migration starts automatically when the last broker has registered, and is rolled back by deleting znodes by
+hand. In Quorate both are orders in the log, which survive leader changes and name their operator. Kafka's form has a
+NoOp at their offsets.
 """
 
 import enum
@@ -27,7 +27,7 @@ class MigrationOrder(enum.IntEnum):
     HAND_BACK = 3
     """The quorum accepts no more changes, so that ZooKeeper can be synchronized, verified and released."""
     ROLLED_BACK = 4
-    """ZooKeeper has the cluster again. This quorum's log is of no use any more."""
+    """ZooKeeper has the cluster again. This quorum's log is obsolete."""
 
 
 @value_class(kw_only=True)

@@ -36,7 +36,7 @@ class BrokerEndpoint:
 
 @value_class(kw_only=True)
 class FeatureRange:
-    """The levels of one feature that a node can work at."""
+    """The levels of one feature that a node supports."""
 
     name: str = field(metadata=kafka(STRING, "The feature's name."))
     min_supported_version: int = field(metadata=kafka(INT16, "The lowest level it supports."))
@@ -62,7 +62,7 @@ class RegisterBrokerRecord(DataRecord):
         default=False,
         metadata=kafka(BOOL, "Still a ZooKeeper-mode broker, in the middle of a migration.", since=2),
     )
-    incarnation_id: uuid.UUID = field(metadata=kafka(UUID, "Drawn by the broker process when it starts."))
+    incarnation_id: uuid.UUID = field(metadata=kafka(UUID, "A random id of the broker's process."))
     broker_epoch: int = field(
         metadata=kafka(INT64, "The epoch of this registration: the offset of the record that made it.")
     )
@@ -75,7 +75,7 @@ class RegisterBrokerRecord(DataRecord):
         default=True, metadata=kafka(BOOL, "Fenced brokers lead nothing and serve no clients.")
     )
     in_controlled_shutdown: bool = field(
-        default=False, metadata=kafka(BOOL, "The broker is handing over what it leads, to stop.", since=1)
+        default=False, metadata=kafka(BOOL, "The broker hands over its leaderships before it stops.", since=1)
     )
     log_dirs: tuple[uuid.UUID, ...] = field(
         default=(), metadata=kafka(ArrayOf(UUID), "The log directories that are online.", since=3, tag=0)
@@ -84,7 +84,7 @@ class RegisterBrokerRecord(DataRecord):
         default=None,
         metadata=kafka(
             ArrayOf(UUID),
-            "Log directories that take no new replicas; none until the broker has said so in a heartbeat.",
+            "Log directories that take no new replicas; none until the broker reports them in a heartbeat.",
             since=4,
             tag=1,
             nullable=True,
@@ -147,7 +147,7 @@ class BrokerRegistrationChangeRecord(DataRecord):
         default=UNCHANGED,
         metadata=kafka(
             BOOL,
-            "True: it shuts down now. There is no way back.",
+            "True: the controlled shutdown begins. It cannot be cancelled.",
             since=1,
             tag=1,
             unchanged=0,
@@ -186,7 +186,7 @@ class RegisterControllerRecord(DataRecord):
     versions: ClassVar = (0, 0)
 
     controller_id: NodeId = field(metadata=kafka(INT32, "The controller."))
-    incarnation_id: uuid.UUID = field(metadata=kafka(UUID, "Drawn by the controller process when it starts."))
+    incarnation_id: uuid.UUID = field(metadata=kafka(UUID, "A random id of the controller's process."))
     zk_migration_ready: bool = field(
         metadata=kafka(BOOL, "The controller is configured for a migration from ZooKeeper.")
     )

@@ -1,6 +1,6 @@
 """The record of a recovery without a majority of the old quorum (`quorate storage recover|restore`).
 
-Kafka knows no such thing: in Kafka's form a NoOp stands at its offset (`DataRecord.in_kafka`).
+Kafka has no such record: its form has a NoOp at this offset (`DataRecord.in_kafka`).
 """
 
 import uuid
@@ -43,5 +43,5 @@ class QuorumRecoveryRecord(DataRecord):
     epoch: int = field(metadata=ours(INT32, "The first epoch of the new quorum."))
     digest: bytes = field(metadata=ours(BYTES, "The digest of the image at the end of what was kept."))
     shown: tuple[str, ...] = field(
-        metadata=ours(ArrayOf(STRING), "All logs that were looked at, one sentence each.")
+        metadata=ours(ArrayOf(STRING), "All logs that were compared, one sentence each.")
     )

@@ -26,13 +26,13 @@ class AccessControlEntryRecord(DataRecord):
     api_key: ClassVar = 18
     versions: ClassVar = (0, 0)
 
-    id: uuid.UUID = field(metadata=kafka(UUID, "The ACL's id; it is removed by it."))
+    id: uuid.UUID = field(metadata=kafka(UUID, "The id by which the ACL is removed."))
     resource_type: int = field(
         metadata=kafka(INT8, "2 topic, 3 group, 4 cluster, 5 transactional id, 6 delegation token, 7 user.")
     )
     resource_name: str = field(metadata=kafka(STRING, "The resource, or the prefix, or *."))
     pattern_type: int = field(metadata=kafka(INT8, "3 literal, 4 prefixed."))
-    principal: str = field(metadata=kafka(STRING, "Whom it is about, as type:name."))
+    principal: str = field(metadata=kafka(STRING, "The principal, as type:name."))
     host: str = field(metadata=kafka(STRING, "The client's address, or *."))
     operation: int = field(
         metadata=kafka(INT8, "2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, and so on.")
@@ -59,9 +59,9 @@ class UserScramCredentialRecord(DataRecord):
 
     name: str = field(metadata=kafka(STRING, "The user."))
     mechanism: int = field(metadata=kafka(INT8, "1 SCRAM-SHA-256, 2 SCRAM-SHA-512."))
-    salt: bytes = field(repr=False, metadata=kafka(BYTES, "The salt that the client drew."))
-    stored_key: bytes = field(repr=False, metadata=kafka(BYTES, "What the server checks the client with."))
-    server_key: bytes = field(repr=False, metadata=kafka(BYTES, "What the server proves itself with."))
+    salt: bytes = field(repr=False, metadata=kafka(BYTES, "The salt that the client chose."))
+    stored_key: bytes = field(repr=False, metadata=kafka(BYTES, "The key that verifies the client's proof."))
+    server_key: bytes = field(repr=False, metadata=kafka(BYTES, "The key of the server's signature."))
     iterations: int = field(metadata=kafka(INT32, "How often the password was hashed."))
 
 
@@ -86,7 +86,7 @@ class DelegationTokenRecord(DataRecord):
     api_key: ClassVar = 10
     versions: ClassVar = (0, 0)
 
-    owner: str = field(metadata=kafka(STRING, "The principal that the token stands for."))
+    owner: str = field(metadata=kafka(STRING, "The principal that the token authenticates."))
     requester: str = field(metadata=kafka(STRING, "The principal that asked for it."))
     renewers: tuple[str, ...] = field(metadata=kafka(ArrayOf(STRING), "The principals that may renew it."))
     issue_timestamp: int = field(metadata=kafka(INT64, "When it was made, wall clock ms."))

@@ -1,4 +1,4 @@
-"""Records of what operators set (configs, client quotas, feature levels) and of the producer id allocator."""
+"""Records of configs, client quotas, feature levels and the producer id allocator."""
 
 from typing import ClassVar
 
@@ -52,10 +52,10 @@ class ClientQuotaRecord(DataRecord):
     versions: ClassVar = (0, 0)
 
     entity: tuple[QuotaEntity, ...] = field(
-        metadata=kafka(ArrayOf(struct_of(QuotaEntity)), "Whom the quota applies to, all parts together.")
+        metadata=kafka(ArrayOf(struct_of(QuotaEntity)), "The parts of the entity that has the quota.")
     )
     key: str = field(metadata=kafka(STRING, "The quota, such as producer_byte_rate."))
-    value: float = field(metadata=kafka(FLOAT64, "Its value; means nothing in a removal."))
+    value: float = field(metadata=kafka(FLOAT64, "Its value; ignored in a removal."))
     remove: bool = field(metadata=kafka(BOOL, "The quota is removed rather than set."))
 
 

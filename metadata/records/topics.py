@@ -64,10 +64,10 @@ class PartitionRecord(DataRecord):
     )
     isr: tuple[int, ...] = field(metadata=kafka(ArrayOf(INT32), "The replicas that are in sync."))
     removing_replicas: tuple[int, ...] = field(
-        default=(), metadata=kafka(ArrayOf(INT32), "Replicas that a reassignment is taking away.")
+        default=(), metadata=kafka(ArrayOf(INT32), "Replicas that a reassignment removes.")
     )
     adding_replicas: tuple[int, ...] = field(
-        default=(), metadata=kafka(ArrayOf(INT32), "Replicas that a reassignment is bringing in.")
+        default=(), metadata=kafka(ArrayOf(INT32), "Replicas that a reassignment adds.")
     )
     leader: int = field(metadata=kafka(INT32, "The leading replica, or -1 if there is none."))
     leader_recovery_state: int = field(
@@ -135,11 +135,11 @@ class PartitionChangeRecord(DataRecord):
     )
     removing_replicas: tuple[int, ...] | Unchanged = field(
         default=UNCHANGED,
-        metadata=kafka(ArrayOf(INT32), "The new list of replicas being taken away.", tag=3, nullable=True),
+        metadata=kafka(ArrayOf(INT32), "The new list of removing replicas.", tag=3, nullable=True),
     )
     adding_replicas: tuple[int, ...] | Unchanged = field(
         default=UNCHANGED,
-        metadata=kafka(ArrayOf(INT32), "The new list of replicas being brought in.", tag=4, nullable=True),
+        metadata=kafka(ArrayOf(INT32), "The new list of adding replicas.", tag=4, nullable=True),
     )
     leader_recovery_state: int | Unchanged = field(
         default=UNCHANGED,
@@ -167,7 +167,7 @@ class PartitionChangeRecord(DataRecord):
 
 @value_class(kw_only=True)
 class ClearElrRecord(DataRecord):
-    """Forgets eligible and last known leader replicas, of one topic or of all (KIP-966)."""
+    """Clears the eligible and last known leader replicas, of one topic or of all (KIP-966)."""
 
     api_key: ClassVar = 28
     versions: ClassVar = (0, 0)

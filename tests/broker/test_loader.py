@@ -268,7 +268,7 @@ def test_control_records_move_the_offset_on() -> None:
 def test_a_record_that_cannot_be_true_ends_the_process() -> None:
     loader = MetadataLoader()
     impossible = sealed([FIRST, [RemoveTopicRecord(topic_id=uuid.UUID(int=5))]])
-    with pytest.raises(InvariantViolated, match="offset 1, epoch 1, cannot be interpreted"):
+    with pytest.raises(InvariantViolated, match="offset 1, epoch 1, cannot be replayed"):
         loader.take(impossible, Offset(2))
 
 

@@ -61,7 +61,7 @@ async def test_a_directory_that_is_not_formatted_leaves_no_port_bound(tmp_path: 
 
 
 async def test_another_nodes_directory_is_refused_and_stays_free(formatted: ControllerConfig) -> None:
-    with pytest.raises(StorageRefused, match="belongs to node 1, the configuration is of node 2"):
+    with pytest.raises(StorageRefused, match="belongs to node 1, but the configuration is for node 2"):
         await run_controller(attrs.evolve(formatted, node_id=NodeId(2)), stop=trio.Event())
 
     await started_and_stopped(formatted)
@@ -94,7 +94,7 @@ async def test_two_processes_worth_of_a_node_do_not_share_a_directory(formatted:
             await nursery.start(partial(run_controller, formatted, stop=stop))
             (listener,) = formatted.listeners
             twin = attrs.evolve(formatted, listeners=(attrs.evolve(listener, port=free_port()),))
-            with pytest.raises(StorageRefused, match="Another process runs on this directory"):
+            with pytest.raises(StorageRefused, match="Another process is using this directory"):
                 await run_controller(twin, stop=trio.Event())
             stop.set()
 

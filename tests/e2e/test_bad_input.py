@@ -192,7 +192,7 @@ async def test_a_torn_tail_is_cut_and_reported_and_nothing_acknowledged_is_lost(
 
     said = await _started(left)
 
-    assert f"cut at offset {last.batch.end_offset} (byte {end} of {left.segment.name}" in said
+    assert f"truncated at offset {last.batch.end_offset} (byte {end} of {left.segment.name}" in said
     check_golden("log-torn-tail", "\n".join(log_lines(said, "torn tail")), {str(left.node.data): "DIR"})
 
 

@@ -37,14 +37,14 @@ class _Point:
     x: int
 
 
-def test_a_test_that_assigns_to_a_value_fails() -> None:
+def test_assigning_to_a_value_raises_in_tests() -> None:
     for value in (_Point(1), EMPTY_PROVENANCE):
         with pytest.raises(attrs.exceptions.FrozenInstanceError):
             value.offset = 2  # type: ignore[misc, union-attr]
 
 
 @pytest.mark.parametrize(("variable", "said"), [(None, "plain"), ("0", "plain"), ("1", "frozen")])
-def test_one_variable_chooses(variable: str | None, said: str) -> None:
+def test_the_environment_variable_decides_whether_values_are_frozen(variable: str | None, said: str) -> None:
     environment = {name: text for name, text in os.environ.items() if name != FROZEN_VALUES}
     if variable is not None:
         environment[FROZEN_VALUES] = variable

@@ -10,7 +10,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.errors import CorruptLog
 from quorate.metadata.raft.log.segment import Segment
 from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
-from tests.metadata.raft.log.test_crashes import Expected, Script, check_what_is_left, life_goes_on
+from tests.metadata.raft.log.test_crashes import Expected, Script, check_log_is_usable, check_recovered_log
 from tests.sim.planted_bugs import planted
 
 CRASHES: Final = 40
@@ -31,8 +31,8 @@ def files_and_crashes(seed: int) -> str | None:
         except ProcessEnds:
             files.crash(rng)
         try:
-            log = check_what_is_left(files, known)
-            life_goes_on(files, known, log, seed)
+            log = check_recovered_log(files, known)
+            check_log_is_usable(files, known, log, seed)
         except (AssertionError, KeyError, CorruptLog) as wrong:
             return f"a crash at operation {stop} leaves a log that is not what was promised: {wrong!r}"
     return None

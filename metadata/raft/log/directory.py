@@ -155,7 +155,7 @@ def _already_formatted(plan: FormatPlan, known: MetaProperties) -> Formatted:
     if plan.ignore_formatted and same:
         return Formatted(meta=known, already=True)
     raise AlreadyFormatted(
-        f"This directory is formatted already, for node {known.node_id} of cluster {known.cluster_id}",
+        f"This directory is already formatted, for node {known.node_id} of cluster {known.cluster_id}",
         where=where,
         why=f"formatting it for node {plan.node_id} of cluster {plan.cluster_id} would make its data unusable",
         remedy="nothing, if that is what you want to start (--ignore-formatted makes this command succeed then);\n"
@@ -168,7 +168,7 @@ def _check_directory_id(plan: FormatPlan, known: MetaProperties, where: Path) ->
     for voter in plan.initial:
         if voter.id == known.node_id and voter.directory_id != known.directory_id:
             raise AlreadyFormatted(
-                f"This directory is formatted already, with the directory id {uuid_to_text(known.directory_id)}",
+                f"This directory is already formatted, with the directory id {uuid_to_text(known.directory_id)}",
                 where=where,
                 why="the list of initial controllers gives this node the directory id "
                 + uuid_to_text(voter.directory_id),
@@ -209,7 +209,7 @@ def _voter(node_id: NodeId, directory_id: uuid.UUID, endpoint: Endpoint) -> Vote
 
 def _refused(plan: FormatPlan, why: str) -> FormatRefused:
     return FormatRefused(
-        f"{plan.quorum.value} does not fit this node",
+        f"{plan.quorum.value} is not valid for this node",
         where=plan.directory,
         why=why,
         remedy="format brokers, and controllers that are added later, with --no-initial-controllers",
@@ -389,7 +389,7 @@ def _read_bootstrap(files: Files, directory: Path) -> tuple[DataRecord, ...]:
                 where=path,
                 why=str(problem),
                 remedy="copy it from another initial controller, where it is the same; a cluster that has run before\n"
-                "does not need it: then move it away",
+                "does not need the file: move it away",
             ) from problem
         finally:
             file.close()

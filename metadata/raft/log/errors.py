@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.metadata.ids import Offset
 
 REPLACE: str = (
-    "this replica can no longer keep its promises, so it must come back as a new one:\n"
+    "this replica may have lost acknowledged data, so it must rejoin as a new one:\n"
     "move this directory away (keep it until the cluster is healthy), run `quorate storage format`\n"
     "on an empty one, start the node, and if it was a voter run `quorate quorum replace-controller`;\n"
     "everything is then fetched from the quorum. If no majority of the voters is left, see docs/recovery.md"

@@ -249,20 +249,18 @@ def storage_failed(doing: str, path: Path, error: OSError) -> StorageFailed:
     name = errno.errorcode.get(error.errno or 0, "no error number")
     lines = [f"{doing} failed: {error.strerror or error} ({name})", f"  where: {path}"]
     if error.errno == errno.ENOSPC:
-        lines.append(
-            "  why: the file system is full, and the reserve kept for this moment is used up or too small"
-        )
-        lines.append("  what to do: make room on this file system, then start the node again")
+        lines.append("  why: the file system is full, and the node's reserve is used up or too small")
+        lines.append("  what to do: free some space on this file system, then start the node again")
     elif error.errno in _NOT_ALLOWED:
-        lines.append("  why: the system does not let this user do it")
+        lines.append("  why: this user lacks the permission")
         lines.append(
             "  what to do: start the node as the user who owns the directory, or give it that directory;"
         )
         lines.append("    the file system must not be mounted read-only")
     else:
         lines.append("  why: after such an error the content of the disk is unknown, so nothing is retried")
-        lines.append("  what to do: look at the system's log for disk errors, then start the node again;")
-        lines.append("    it reads the whole log and refuses if acknowledged data is missing")
+        lines.append("  what to do: check the system log for disk errors, then start the node again;")
+        lines.append("    it reads the whole log and refuses to start if acknowledged data is missing")
     return StorageFailed("\n".join(lines))
 
 

@@ -78,7 +78,7 @@ def read_meta(files: Files, directory: Path) -> MetaProperties:
         except FileNotFoundError:
             raise _no_directory(directory, "the directory does not exist") from None
         except NotADirectoryError:
-            raise _no_directory(directory, "that is the name of a file, or goes through one") from None
+            raise _no_directory(directory, "the path or one of its parents is a file") from None
         if META_PROPERTIES not in names:
             raise _without_meta(directory, names)
         return _parse(read_whole(files, path), path)
@@ -116,21 +116,21 @@ def _without_meta(directory: Path, names: list[str]) -> NotFormatted | HalfForma
         return IdentityLost(
             f"{META_PROPERTIES} is missing",
             where=directory,
-            why=f"data of some node lies there ({data[0]}), but nothing says which node and which cluster",
+            why=f"the directory holds data ({data[0]}), but its node and cluster are unknown",
             remedy="restore the file from a backup of this directory, or:\n" + REPLACE,
         )
     if BOOTSTRAP in names or QUORUM_STATE in names:
         return HalfFormatted(
             "The directory is only half formatted",
             where=directory,
-            why=f"`storage format` did not come to its end: {META_PROPERTIES}, which it writes last, is missing",
-            remedy="run `quorate storage format` again with the same arguments; nothing is lost by it",
+            why=f"`storage format` did not finish: {META_PROPERTIES}, which it writes last, is missing",
+            remedy="run `quorate storage format` again with the same arguments; no data is lost",
         )
     others = occupants(names)
     return NotFormatted(
         "The metadata directory is not formatted",
         where=directory,
-        why=f"nothing in it is a node's; it holds {others[0]}" if others else "it is empty",
+        why=f"it has no files of a node; it holds {others[0]}" if others else "it is empty",
         remedy="run `quorate storage format` with this node's configuration, once, before its first start",
     )
 
@@ -150,14 +150,14 @@ def _parse(content: bytes, path: Path) -> MetaProperties:
         )
     if pairs.get(_FORMAT_KEY, FORMAT) != FORMAT:
         raise ForeignDirectory(
-            f"This directory has format {pairs[_FORMAT_KEY]}, this program reads format {FORMAT}",
+            f"This directory has format {pairs[_FORMAT_KEY]}, but this release reads format {FORMAT}",
             where=path,
             why="a later release wrote it",
             remedy="start the release that wrote it",
         )
     try:
         if not pairs["node.id"].isdecimal():
-            raise ValueError(f"node.id={pairs['node.id']} is no number")
+            raise ValueError(f"node.id={pairs['node.id']} is not a number")
         return MetaProperties(
             cluster_id=pairs["cluster.id"],
             node_id=NodeId(int(pairs["node.id"])),
@@ -183,9 +183,9 @@ def check_identity(meta: MetaProperties, directory: Path, *, node_id: NodeId, cl
     where = directory / META_PROPERTIES
     if meta.node_id != node_id:
         raise IdentityMismatch(
-            f"This directory belongs to node {meta.node_id}, the configuration is of node {node_id}",
+            f"This directory belongs to node {meta.node_id}, but the configuration is for node {node_id}",
             where=where,
-            why=f"node.id={meta.node_id} stands in {META_PROPERTIES}, node.id={node_id} in the configuration",
+            why=f"{META_PROPERTIES} has node.id={meta.node_id}, and the configuration has node.id={node_id}",
             remedy=f"if this is node {meta.node_id}'s disk, correct node.id in the configuration;\n"
             f"if it is node {node_id}'s configuration, correct metadata.log.dir",
         )
@@ -193,7 +193,7 @@ def check_identity(meta: MetaProperties, directory: Path, *, node_id: NodeId, cl
         raise IdentityMismatch(
             f"This directory belongs to cluster {meta.cluster_id}, not to {cluster_id}",
             where=where,
-            why=f"cluster.id={meta.cluster_id} stands in {META_PROPERTIES}, {cluster_id} was expected",
+            why=f"{META_PROPERTIES} has cluster.id={meta.cluster_id}, but {cluster_id} was expected",
             remedy="give each cluster its own directory (metadata.log.dir), or use the cluster id of this one",
         )
 
@@ -201,7 +201,7 @@ def check_identity(meta: MetaProperties, directory: Path, *, node_id: NodeId, cl
 def locked_by(files: Files, directory: Path) -> str | None:
     """The id of the process that uses a directory; None: there is none. Changes nothing."""
     path = directory / LOCK
-    with failing_storage("Looking at the lock", path):
+    with failing_storage("Checking the lock", path):
         try:
             file = files.open(path, "read")
         except FileNotFoundError:
@@ -245,7 +245,7 @@ class DirectoryLock:
                 holder = _holder(file)
                 file.close()
                 raise DirectoryLocked(
-                    "Another process runs on this directory",
+                    "Another process is using this directory",
                     where=path,
                     why=f"its lock is held by process {holder}",
                     remedy="stop that process, or give this node another directory (metadata.log.dir)",

@@ -23,11 +23,11 @@ _SAME_LIST: Final = (
     "brokers and controllers that are added later take --no-initial-controllers"
 )
 _UNIQUE_VALUES: Final = (
-    "give each controller an id, an address and a directory id of its own; draw the directory ids with\n"
+    "give each controller a unique id, address and directory id; create the directory ids with\n"
     "`quorate storage random-uuid`"
 )
 _SAME_ADDRESS: Final = (
-    "write the address under which the others reach this node, in the list and in advertised.listeners;\n"
+    "use the address at which the others reach this node, in the list and in advertised.listeners;\n"
     "or correct node.id, if this is another node's configuration"
 )
 
@@ -81,9 +81,7 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
             )
     for one in voters:
         if one.directory_id.int < FIRST_FREE_UUID:
-            why = (
-                f"the directory id {uuid_to_text(one.directory_id)} of controller {one.id} is a reserved one"
-            )
+            why = f"the directory id {uuid_to_text(one.directory_id)} of controller {one.id} is reserved"
             raise _refused(voters, why, _UNIQUE_VALUES)
     mine = next((one for one in voters if one.id == node_id), None)
     if mine is None:
@@ -123,8 +121,8 @@ def initial_voter_warnings(
     local = [one for one in voters if _is_loopback(one.host)]
     if local and len(local) < len(voters):
         lines.append(
-            f"of the initial controllers {', '.join(str(one.id) for one in local)} can be reached on its own machine "
-            f"only, at {local[0].address}, unlike the others"
+            f"initial controller {', '.join(str(one.id) for one in local)} has a loopback address, "
+            f"{local[0].address}: controllers on other machines cannot reach it"
         )
     return tuple(lines)
 

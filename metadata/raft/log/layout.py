@@ -103,7 +103,7 @@ def unpack_prefix(base: Offset, position: int, buffer: bytes | memoryview) -> Of
         raise BadPrefix("no batch begins here")
     head = bytes(buffer[PREFIX_BYTES:SEALED_HEAD_BYTES])
     if crc32c(_COVERED.pack(base, position, flushed_to, head)) != crc:
-        raise BadPrefix("the bytes in front of the batch do not fit their crc")
+        raise BadPrefix("the crc of the batch prefix does not match")
     return Offset(flushed_to)
 
 

@@ -64,7 +64,7 @@ class MemoryLog:
         return self._history.summary()
 
     def append(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
-        check(flushed_to <= self.end_offset, f"nothing is flushed at {flushed_to}, behind the end")
+        check(flushed_to <= self.end_offset, f"the flushed offset {flushed_to} is beyond the log end")
         for batch in batches:
             self._history.on_append(batch)
             self._batches.append(batch)
@@ -124,8 +124,8 @@ class MemoryLog:
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
         newest = self._history.newest_snapshot
-        check(newest is not None and newest.offset >= start, "the log would begin behind its newest snapshot")
-        check(newest not in snapshots, "the newest snapshot is never let go")
+        check(newest is not None and newest.offset >= start, "the log would start after its newest snapshot")
+        check(newest not in snapshots, "the newest snapshot must not be deleted")
         self._batches.drop_below(start)
         self._history.remove_snapshots(snapshots)
         self._history.on_drop(max(start, self._history.start))
@@ -228,7 +228,7 @@ class _MemorySnapshotWriter:
         try:
             self._checker.add(batch)
         except BadSnapshot as error:
-            raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
+            raise InvariantViolated(f"snapshot {self._id} is malformed: {error}") from error
         self._data += batch.data
 
     def flush(self) -> None:
@@ -240,7 +240,7 @@ class _MemorySnapshotWriter:
         try:
             checked = self._checker.finish()
         except BadSnapshot as error:
-            raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
+            raise InvariantViolated(f"snapshot {self._id} is malformed: {error}") from error
         self._log._hold(checked, bytes(self._data))
         self._data = None
 

@@ -73,7 +73,7 @@ class QuorumStateFile:
         except StorageFailed as error:
             if isinstance(error.__cause__, FileNotFoundError):
                 raise self._refused(
-                    "is missing", "the directory is formatted, so the file was there"
+                    "is missing", "the directory is formatted, so the file must have been deleted"
                 ) from None
             raise
         try:
@@ -83,7 +83,7 @@ class QuorumStateFile:
 
     def _refused(self, what: str, why: str) -> QuorumStateRefused:
         return QuorumStateRefused(
-            f"The file {QUORUM_STATE} {what}: this replica no longer knows whom it voted for",
+            f"The file {QUORUM_STATE} {what}: this replica's last vote is unknown",
             where=self._path,
             why=f"{why}. Starting without it could mean voting twice in one epoch",
             remedy=REPLACE,
@@ -98,10 +98,10 @@ def check_against_log(election: ElectionState, last_epoch: Epoch, path: Path) ->
     """
     if election.epoch < last_epoch:
         raise QuorumStateRefused(
-            f"The file {QUORUM_STATE} is older than the log beside it",
+            f"The file {QUORUM_STATE} is older than the log",
             where=path / QUORUM_STATE,
-            why=f"it knows epoch {election.epoch}, the log has records of epoch {last_epoch}: it was restored from a "
-            "copy, and votes given since are forgotten",
+            why=f"it has epoch {election.epoch}, but the log has records of epoch {last_epoch}: it was restored from a "
+            "copy, and later votes are lost",
             remedy=REPLACE,
         )
 
@@ -134,12 +134,12 @@ def _decode(content: bytes) -> ElectionState:
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):
-        raise ValueError("its content is no JSON") from None
+        raise ValueError("its content is not JSON") from None
     if not isinstance(fields, dict) or fields.get("data_version") != DATA_VERSION:
-        raise ValueError(f"it is not of data_version {DATA_VERSION}")
+        raise ValueError(f"its data_version is not {DATA_VERSION}")
     crc = fields.pop("crc32c", None)
     if crc != _crc(fields):
-        raise ValueError("its content does not fit its crc")
+        raise ValueError("its crc does not match its content")
     leader, voted = _number(fields, "leaderId", -1), _number(fields, "votedId", -1)
     directory = fields.get("votedDirectoryId", False)
     if not isinstance(directory, str | None):

@@ -42,7 +42,7 @@ _DECODED_AT_START: Final = 5_000
 """How many records after the snapshot a starting node decodes here. It finds a later unknown record when it replays."""
 _NEWER_RELEASE: Final = (
     "start the release that wrote it again;\n"
-    "a node cannot go back behind a release whose records it has stored"
+    "a node cannot be downgraded below a release whose records it has stored"
 )
 
 
@@ -94,11 +94,11 @@ class RecoveryReport:
         if self.torn is not None:
             torn = self.torn
             lines.append(
-                f"torn tail cut at offset {torn.offset} (byte {torn.position} of {torn.name}: {torn.reason}); "
+                f"torn tail truncated at offset {torn.offset} (byte {torn.position} of {torn.name}: {torn.reason}); "
                 f"known to be flushed: offset {torn.flushed_to}"
             )
             if torn.removed:
-                lines.append("segments behind the torn tail removed: " + ", ".join(torn.removed))
+                lines.append("segments after the torn tail removed: " + ", ".join(torn.removed))
         if self.dropped is not None:
             gone = self.dropped
             lines.append(
@@ -349,7 +349,7 @@ class _Surveyor:
                 path=segment.path,
                 position=found.position,
                 offset=end,
-                why=f"an intact batch with offset {batch.base_offset} stands where offset {end} belongs",
+                why=f"an intact batch with offset {batch.base_offset} is where offset {end} was expected",
             )
         if batch.epoch < self._last_epoch:
             raise CorruptLog(
@@ -425,7 +425,7 @@ def _compare_with_snapshot(found: Survey, newest: OffsetAndEpoch | None, directo
     needed = newest or LOG_START
     if history.start > needed.offset:
         raise LogStartsTooLate(
-            f"The log starts at offset {history.start}, behind everything that the snapshots hold",
+            f"The log starts at offset {history.start}, after the end of every snapshot",
             where=directory / segment_name(history.start),
             why=f"offsets {needed.offset} to {history.start - 1} are missing: "
             + (f"the newest snapshot is {snapshot_name(newest)}" if newest else "there is no snapshot"),

@@ -48,7 +48,7 @@ class Reserve:
         if not self._held:
             return False
         self._held = False
-        with contextlib.suppress(FileNotFoundError):  # an operator may have made room
+        with contextlib.suppress(FileNotFoundError):  # an operator may have freed space
             self._files.remove(self._path)
         self._files.sync_directory(self._directory)  # only then the file system reuses the blocks
         return True

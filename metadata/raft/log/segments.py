@@ -118,7 +118,7 @@ class SegmentedLog:
         """
         recovered = recover(files, directory, found or survey(files, directory, "update"))
         log = cls(files, directory, config or LogConfig(), recovered)
-        with failing_storage("Reserving room", directory):
+        with failing_storage("Reserving disk space", directory):
             log.reserve.ensure()
         return log, recovered.report()
 
@@ -130,7 +130,7 @@ class SegmentedLog:
     def append(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
         self._raise_if_failed()
         if flushed_to > self._written_end:
-            raise InvariantViolated(f"nothing is flushed at {flushed_to}, behind the end")
+            raise InvariantViolated(f"the flushed offset {flushed_to} is beyond the log end")
         for batch in batches:
             self._history.on_append(batch)
         for segment, group in self._placed(batches):
@@ -195,7 +195,7 @@ class SegmentedLog:
             self.reserve.retry_if_full(lambda: segment.allocate(end))
 
     def _roll(self, base: Offset) -> Segment:
-        with self._failing("Beginning a new segment", self._directory):
+        with self._failing("Creating a segment", self._directory):
             fresh = self.reserve.retry_if_full(
                 lambda: Segment.open(self._files, self._directory, base, "new")
             )
@@ -279,7 +279,7 @@ class SegmentedLog:
 
     def truncate_to(self, end: Offset) -> None:
         self._raise_if_failed()
-        self._check_no_flush("cut")
+        self._check_no_flush("truncated")
         if end == self._history.end_offset:
             return
         self._history.on_truncate(end)
@@ -287,7 +287,7 @@ class SegmentedLog:
         keep = max(1, bisect_right(self._segments, end - 1, key=_BASE))
         kept, gone = self._segments[:keep], self._segments[keep:]
         last = kept[-1]
-        with self._failing("Cutting the log", last.path):
+        with self._failing("Truncating the log", last.path):
             last.reopen()
             position = last.position_of(end)
             # First the mark: if it exceeded the new end, the truncation would look like lost data. It must not exceed
@@ -373,7 +373,7 @@ class SegmentedLog:
         self._raise_if_failed()
         self._check_no_flush("replaced by a snapshot")
         held = self._fetched.install(snapshot_id)
-        with self._failing("Restarting the log behind a snapshot", self._directory):
+        with self._failing("Resetting the log to a snapshot", self._directory):
             fresh = reset_segments(self._files, self._directory, self._segments, snapshot_id.offset)
         self._segments = [fresh]
         self._add_snapshot(held)
@@ -384,8 +384,8 @@ class SegmentedLog:
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
         self._raise_if_failed()
         newest = self._history.newest_snapshot
-        check(newest is not None and newest.offset >= start, "the log would begin behind its newest snapshot")
-        check(newest not in snapshots, "the newest snapshot is never let go")
+        check(newest is not None and newest.offset >= start, "the log would start after its newest snapshot")
+        check(newest not in snapshots, "the newest snapshot must not be deleted")
         keep = next(
             (at for at, segment in enumerate(self._segments) if segment.end_offset > start),
             len(self._segments) - 1,
@@ -397,7 +397,7 @@ class SegmentedLog:
                 self._files.remove(segment.path)
                 self._files.sync_directory(self._directory)
             for snapshot_id in snapshots:
-                with contextlib.suppress(FileNotFoundError):  # an operator may have made room
+                with contextlib.suppress(FileNotFoundError):  # an operator may have freed space
                     self._files.remove(self._directory / snapshot_name(snapshot_id))
         self._close_dropped(gone)
         active = self._segments[-1]
@@ -407,7 +407,7 @@ class SegmentedLog:
         # After a restart the log may start earlier, at its oldest segment: harmless.
         self._history.on_drop(max(start, self._history.start))
         self._tail.drop_below(start)
-        with self._failing("Reserving room", self._directory):
+        with self._failing("Reserving disk space", self._directory):
             self.reserve.ensure()
 
     def _close_dropped(self, gone: list[Segment]) -> None:
@@ -422,7 +422,7 @@ class SegmentedLog:
             if segment not in busy:
                 segment.close()
 
-    # The rest
+    # Disk use and checks
 
     def use(self) -> LogUse:
         return LogUse(
@@ -452,7 +452,7 @@ class SegmentedLog:
                     raise FileLost(path, "replaced")
 
     def free_bytes(self) -> int:
-        with failing_storage("Asking for the room that is left", self._directory):
+        with failing_storage("Reading the free disk space", self._directory):
             return self.reserve.free_bytes()
 
     def close(self) -> None:

@@ -35,8 +35,8 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, Record
 
 _LENGTH_BYTES: Final = 4
 _HASHED_AT_START: Final = 16 * 1024 * 1024
-"""Of a larger snapshot a starting node checks CRCs, offsets and the footer's count. The SHA-256 would take four times
-as long. It is checked whenever the snapshot is loaded or fetched, and by `quorate log verify`."""
+"""For a larger snapshot, a starting node checks only CRCs, offsets and the footer's count. The SHA-256 would take four
+times as long. It is checked when the snapshot is loaded or fetched, and by `quorate log verify`."""
 
 Failing = Callable[[str, Path], AbstractContextManager[None]]
 """(doing what, where): converts a system error like `failing_storage`, and marks the whole log as failed."""
@@ -92,7 +92,7 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mo
             raise SnapshotRefused(
                 f"Snapshot {snapshot_id} is damaged",
                 where=directory / name,
-                why=f"{error}. It was whole when it got its name, so the disk has changed it",
+                why=f"{error}. It was intact when it was written, so it was corrupted on disk",
                 remedy=REPLACE,
             ) from error
         finally:
@@ -122,7 +122,7 @@ class FileSnapshotWriter:
         self._checker = SnapshotChecker(snapshot_id)
         self._position = 0
         self._on_finished = on_finished
-        with failing_storage("Beginning a snapshot", self._part):
+        with failing_storage("Creating a snapshot", self._part):
             self._file: File | None = files.open(self._part, "replace")
 
     def append(self, batch: RecordBatch) -> None:
@@ -131,7 +131,7 @@ class FileSnapshotWriter:
         try:
             self._checker.add(batch)
         except BadSnapshot as error:
-            raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
+            raise InvariantViolated(f"snapshot {self._id} is malformed: {error}") from error
         with failing_storage("Writing a snapshot", self._part):
             self._position = write_fully(self._file, [batch.data], self._position)
 
@@ -146,7 +146,7 @@ class FileSnapshotWriter:
         try:
             checked = self._checker.finish()
         except BadSnapshot as error:
-            raise InvariantViolated(f"snapshot {self._id} is put together wrongly: {error}") from error
+            raise InvariantViolated(f"snapshot {self._id} is malformed: {error}") from error
         with failing_storage("Making a snapshot durable", self._part):
             self._file.fsync()
             self._files.rename(self._part, self._target)
@@ -217,7 +217,7 @@ class FetchedPart:
         if position == 0:
             self.discard()
             self._id, self._checker = snapshot_id, _ChunkChecker(snapshot_id)
-            with self._failing("Beginning to fetch a snapshot", self._path(snapshot_id)):
+            with self._failing("Creating a fetched snapshot", self._path(snapshot_id)):
                 self._file = self._files.open(self._path(snapshot_id), "replace")
         file = self._current(snapshot_id)
         check(position == self._size, f"snapshot {snapshot_id} has {self._size} bytes so far, not {position}")
@@ -251,7 +251,7 @@ class FetchedPart:
         if self._id is not None:
             part = self._path(self._id)
             self._close()
-            with self._failing("Giving up a fetched snapshot", part):
+            with self._failing("Deleting an incomplete snapshot", part):
                 self._files.remove(part)
 
     def close(self) -> None:

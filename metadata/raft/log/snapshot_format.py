@@ -112,11 +112,11 @@ class SnapshotChecker:
     def add(self, batch: RecordBatch) -> None:
         """Raises: BadSnapshot."""
         if self._finished:
-            raise BadSnapshot("something follows the footer")
+            raise BadSnapshot("there is data after the footer")
         if batch.base_offset != self._next:
-            raise BadSnapshot(f"a batch has offset {batch.base_offset}, {self._next} is next")
+            raise BadSnapshot(f"a batch has offset {batch.base_offset}, but {self._next} was expected")
         if batch.epoch != self._id.epoch:
-            raise BadSnapshot(f"a batch is of epoch {batch.epoch}, the snapshot of epoch {self._id.epoch}")
+            raise BadSnapshot(f"a batch has epoch {batch.epoch}, but the snapshot has epoch {self._id.epoch}")
         if self._header is None:
             self._take_header(batch)
         elif batch.is_control:
@@ -159,10 +159,10 @@ class SnapshotChecker:
         footer = records[0]
         if footer.record_count != self._data_records:
             raise BadSnapshot(
-                f"the footer says {footer.record_count} records, {self._data_records} stand before it"
+                f"the footer says {footer.record_count} records, {self._data_records} precede it"
             )
         if self._digest is not None and footer.digest != self._digest.digest():
-            raise BadSnapshot("the footer's SHA-256 does not fit the bytes before it")
+            raise BadSnapshot("the footer's SHA-256 does not match the bytes before it")
         self._finished = True
 
 

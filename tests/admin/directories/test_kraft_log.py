@@ -99,7 +99,7 @@ def test_a_torn_tail_is_not_damage(run, data, kept, zeros):
     *whole, last = _batches(data / SEGMENT)
     _write(data / SEGMENT, whole, last.data[:kept] + bytes(zeros))
     ran = run("log", "verify", str(data))
-    assert (ran.code, f"torn tail cut at offset {last.base_offset}" in ran.out) == (0, kept > 0)
+    assert (ran.code, f"torn tail truncated at offset {last.base_offset}" in ran.out) == (0, kept > 0)
 
 
 @pytest.mark.parametrize(

@@ -175,7 +175,7 @@ def test_the_same_bytes_are_one_when_nobody_runs(disk):
     info = describe_directory(disk.path)
 
     assert info.process is None
-    assert "torn tail cut at offset 5" in info.log.lines()[1]
+    assert "torn tail truncated at offset 5" in info.log.lines()[1]
 
 
 def test_a_batch_that_is_whole_at_the_second_look_is_read(disk, half_written, monkeypatch):

@@ -142,7 +142,7 @@ def test_a_committed_record_that_makes_no_sense_stops_the_process() -> None:
     node = SteppedController()
     node.log += [data_batch(0, 1, [RemoveTopicRecord(topic_id=directory(1))])]
 
-    with pytest.raises(InvariantViolated, match="cannot be interpreted"):
+    with pytest.raises(InvariantViolated, match="cannot be replayed"):
         node.commit()
 
 

@@ -1,4 +1,4 @@
-"""Which clients the host of an ACL means (KIP-1276), with the values of Kafka's tests; and which hosts match none."""
+"""The clients that an ACL's host matches (KIP-1276), with the values of Kafka's tests."""
 
 import pytest
 
@@ -31,7 +31,7 @@ ALLOW, DENY = Permission.ALLOW, Permission.DENY
         ("fe80::/10", ("fe80::1%eth0",), ("fd00::1",)),
     ],
 )
-def test_a_network_means_every_client_in_it(
+def test_a_network_matches_exactly_the_clients_in_it(
     network: str, inside: tuple[str, ...], outside: tuple[str, ...]
 ) -> None:
     allowing, denying = index_of(acl("orders", host=network)), acl("orders", permission=DENY, host=network)
@@ -52,7 +52,7 @@ def test_a_network_means_every_client_in_it(
         ("10.0.1.5", "10.0.1.0/24", {"10.0.1.5": False}),
     ],
 )
-def test_a_denial_counts_however_the_networks_overlap(
+def test_deny_wins_over_allow_in_overlapping_networks(
     allowed: str, denied: str, clients: dict[str, bool]
 ) -> None:
     index = index_of(acl("foo", host=allowed), acl("foo", permission=DENY, host=denied))
@@ -60,7 +60,7 @@ def test_a_denial_counts_however_the_networks_overlap(
     assert {host: decide(index, name="foo", host=host).allowed for host in clients} == clients
 
 
-def test_a_network_counts_until_its_last_acl_is_gone() -> None:
+def test_a_network_matches_until_its_last_acl_is_removed() -> None:
     """Also if it was written in two ways."""
     one, same, other = (
         acl("orders", host="10.0.0.0/8"),
@@ -79,14 +79,14 @@ def test_a_network_counts_until_its_last_acl_is_gone() -> None:
     assert not index.hosts._hosts
 
 
-def test_plain_hosts_leave_what_is_known_of_clients_as_it_is() -> None:
+def test_acls_with_plain_hosts_do_not_change_the_host_index() -> None:
     assert index_of(acl("orders"), acl("orders", host="10.0.0.1")).hosts is HostIndex.EMPTY
 
 
 @pytest.mark.parametrize(
     "host", ["192.168.0.0/24", "172.16.0.0/16", "2001:db8:abcd::/48", "::1/128", "::1", "127.0.0.1", "*"]
 )
-def test_what_a_host_may_be(host: str) -> None:
+def test_addresses_networks_and_the_wildcard_can_match_a_client(host: str) -> None:
     assert can_match_a_client(host)
 
 
@@ -111,7 +111,7 @@ def test_what_a_host_may_be(host: str) -> None:
         "example.com/test",
     ],
 )
-def test_what_matches_nobody(host: str) -> None:
+def test_host_names_and_invalid_networks_match_no_client(host: str) -> None:
     index = index_of(acl("orders", host=host))
 
     assert not can_match_a_client(host)
@@ -119,7 +119,7 @@ def test_what_matches_nobody(host: str) -> None:
     assert not index.changed((acl("orders", host=host),), ()).hosts._hosts
 
 
-def test_the_hosts_that_match_nobody_are_named() -> None:
+def test_warnings_name_the_hosts_that_match_no_client() -> None:
     acls = [
         acl("a", host="*"),
         acl("a", host="10.0.0.0/8"),

@@ -1,4 +1,4 @@
-"""The decision about a request, against one that is written down rule by rule (StandardAuthorizer, KIP-11, KIP-290)."""
+"""The ACL index, compared with a rule-by-rule model of StandardAuthorizer (KIP-11, KIP-290)."""
 
 import weakref
 
@@ -63,7 +63,7 @@ def decide(
         acl("orders", Operation.ALL),
     ],
 )
-def test_what_allows(about: Acl) -> None:
+def test_a_matching_allow_acl_allows_the_operation(about: Acl) -> None:
     assert decide(index_of(about)) == Decision(True)
 
 
@@ -82,13 +82,13 @@ def test_what_allows(about: Acl) -> None:
         acl("*", pattern=PREFIXED),
     ],
 )
-def test_what_does_not_allow(about: Acl) -> None:
+def test_an_allow_acl_that_does_not_match_allows_nothing(about: Acl) -> None:
     assert decide(index_of(about)) == Decision(False)
 
 
 @pytest.mark.parametrize("first", [ALLOW, DENY])
 @pytest.mark.parametrize("denying", [acl("*", permission=DENY), acl("o", permission=DENY, pattern=PREFIXED)])
-def test_a_denial_counts_whatever_else_there_is(first: Permission, denying: Acl) -> None:
+def test_a_matching_deny_wins_over_every_allow(first: Permission, denying: Acl) -> None:
     allowing = acl("orders", Operation.ALL)
     index = index_of(allowing, denying) if first is ALLOW else index_of(denying, allowing)
 
@@ -97,25 +97,25 @@ def test_a_denial_counts_whatever_else_there_is(first: Permission, denying: Acl)
 
 
 @pytest.mark.parametrize("allowed", [Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER])
-def test_who_may_do_something_with_a_topic_may_describe_it(allowed: Operation) -> None:
+def test_allowing_a_topic_operation_implies_describe(allowed: Operation) -> None:
     assert decide(index_of(acl("orders", allowed)), Operation.DESCRIBE).allowed
     assert not decide(index_of(acl("orders", allowed)), Operation.DESCRIBE_CONFIGS).allowed
 
 
-def test_who_may_change_configs_may_see_them_and_no_more() -> None:
+def test_allowing_alter_configs_implies_only_describe_configs() -> None:
     index = index_of(acl("orders", Operation.ALTER_CONFIGS))
 
     assert decide(index, Operation.DESCRIBE_CONFIGS).allowed
     assert not decide(index, Operation.DESCRIBE).allowed
 
 
-def test_to_forbid_reading_does_not_forbid_describing() -> None:
+def test_denying_read_does_not_deny_describe() -> None:
     index = index_of(acl("orders", Operation.READ, DENY), acl("orders", Operation.DESCRIBE))
 
     assert decide(index, Operation.DESCRIBE).allowed
 
 
-def test_a_resource_that_no_acl_is_about_is_left_to_the_setting() -> None:
+def test_a_resource_without_acls_follows_allow_everyone_if_no_acl_found() -> None:
     assert decide(index_of(), if_no_acl=True) == Decision(True)
     assert decide(index_of(acl("payments")), if_no_acl=True) == Decision(True)
     assert decide(index_of(acl("orders", principal="User:bob")), if_no_acl=True) == Decision(False)
@@ -138,7 +138,7 @@ _IMPLIED = {
 }
 
 
-def by_the_book(
+def reference_decision(
     acls: set[Acl], principal: str, host: str, operation: Operation, name: str, otherwise: bool
 ) -> bool:
     def about(one: Acl) -> bool:
@@ -170,7 +170,7 @@ def by_the_book(
     name=_NAMES,
     otherwise=st.booleans(),
 )
-def test_the_index_decides_as_the_rules_do(
+def test_the_index_agrees_with_the_reference_model(
     acls: list[Acl],
     removed: list[Acl],
     principal: str,
@@ -179,16 +179,16 @@ def test_the_index_decides_as_the_rules_do(
     name: str,
     otherwise: bool,
 ) -> None:
-    """Also after others came and went."""
+    """Also after other ACLs were added and removed."""
     come_and_gone = [one for one in removed if one not in acls]
     full = index_of(*acls, *come_and_gone)
     index = full.changed(come_and_gone, ())
 
-    for here, there in ((index, acls), (full, [*acls, *come_and_gone])):  # the older one is what it was
+    for here, there in ((index, acls), (full, [*acls, *come_and_gone])):  # the older index is unchanged
         found = here.decide(
             here.caller(principal, host), operation, Resource.TOPIC, name, if_no_acl=otherwise
         )
-        assert found.allowed == by_the_book(set(there), principal, host, operation, name, otherwise)
+        assert found.allowed == reference_decision(set(there), principal, host, operation, name, otherwise)
         if found.forbidden_by is not None:
             assert not found.allowed
             assert found.forbidden_by in there
@@ -199,7 +199,7 @@ def test_the_index_decides_as_the_rules_do(
 
 
 @pytest.mark.parametrize("written", ["2001:db8::1", "2001:db8:0:0:0:0:0:1", "2001:0DB8::0:1"])
-def test_a_host_of_ipv6_is_the_same_in_every_spelling(written: str) -> None:
+def test_an_ipv6_host_matches_in_every_notation(written: str) -> None:
     index = index_of(acl("orders", host=written))
 
     assert decide(index, host="2001:db8::1").allowed

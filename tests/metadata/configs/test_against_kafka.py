@@ -1,4 +1,4 @@
-"""Our answers about configs beside those that a real Kafka 4.3.1 gave to the same questions."""
+"""Responses about configs, compared with those of a real Kafka 4.3.1 to the same requests."""
 
 import json
 from typing import Any
@@ -38,7 +38,7 @@ OVERRIDDEN = {
 
 
 def changes_of(alter: dict[str, Any]) -> dict[str, str]:
-    """What the topic, broker, … would have; APPEND is judged before anything is set."""
+    """The resource's configs after the request. APPEND is validated before anything is set."""
     resource = ResourceType[alter["type"]]
     changes = {}
     for operation, name, value in alter["changes"]:
@@ -48,7 +48,7 @@ def changes_of(alter: dict[str, Any]) -> dict[str, str]:
     return changes
 
 
-def judge(alter: dict[str, Any]) -> None:
+def validate(alter: dict[str, Any]) -> None:
     changes = changes_of(alter)
     match alter["type"]:
         case "TOPIC":
@@ -63,10 +63,10 @@ def judge(alter: dict[str, Any]) -> None:
 
 
 ALTERS = [alter for alter in ANSWERS["alter"] if alter["type"] == "BROKER" or alter["name"]]
-"""The names of other resources are judged by the handler."""
+"""The handler validates the names of other resources."""
 
 BEYOND_KAFKA = ("log.cleaner.min.compaction.lag.ms",)
-"""Kafka takes a pair of defaults that contradict each other, and then no topic can be changed."""
+"""Kafka accepts contradictory defaults, after which no topic can be changed."""
 
 
 def asked(alter: dict[str, Any]) -> str:
@@ -74,20 +74,20 @@ def asked(alter: dict[str, Any]) -> str:
 
 
 @pytest.mark.parametrize("alter", [a for a in ALTERS if a["code"] == "none"], ids=asked)
-def test_what_kafka_accepts_is_accepted(alter: dict[str, Any]) -> None:
+def test_changes_that_kafka_accepts_are_accepted(alter: dict[str, Any]) -> None:
     if alter["changes"][0][1] in BEYOND_KAFKA:
         with pytest.raises(RequestRejected, match="the first must not exceed the second"):
-            judge(alter)
+            validate(alter)
     else:
-        judge(alter)
+        validate(alter)
 
 
 @pytest.mark.parametrize("alter", [a for a in ALTERS if a["code"] != "none"], ids=asked)
-def test_what_kafka_refuses_is_refused_with_its_code(alter: dict[str, Any]) -> None:
-    with pytest.raises(RequestRejected) as refusal:
-        judge(alter)
+def test_changes_that_kafka_rejects_are_rejected_with_its_error_code(alter: dict[str, Any]) -> None:
+    with pytest.raises(RequestRejected) as rejection:
+        validate(alter)
 
-    assert refusal.value.code is ErrorCode[alter["code"]]
+    assert rejection.value.code is ErrorCode[alter["code"]]
 
 
 SAME_WORDS = (
@@ -107,11 +107,11 @@ SAME_WORDS = (
     [a for a in ALTERS if a["message"] and any(words in a["message"] for words in SAME_WORDS)],
     ids=asked,
 )
-def test_the_words_are_kafkas_so_that_operators_find_them(alter: dict[str, Any]) -> None:
-    with pytest.raises(RequestRejected) as refusal:
-        judge(alter)
+def test_error_messages_contain_kafkas_wording(alter: dict[str, Any]) -> None:
+    with pytest.raises(RequestRejected) as rejection:
+        validate(alter)
 
-    assert alter["message"] in refusal.value.message
+    assert alter["message"] in rejection.value.message
 
 
 def dynamic(per_broker: bool) -> dict[str, str]:
@@ -146,7 +146,7 @@ def described(resource: str) -> list[EffectiveConfig]:
             return effective_client_metrics_configs({"interval.ms": "1000"})
 
 
-MORE_TRUTHFUL = {
+KNOWN_DIFFERENCES = {
     "leader.replication.throttled.rate": "Kafka does not say what its default is",
     "segment.jitter.ms": "Kafka drops synonyms before the first one with a default: log.roll.jitter.hours",
     "log.retention.hours": "Kafka shows 168 while the file says 24, once log.retention.ms is dynamic",
@@ -173,11 +173,11 @@ CAME_WITH_4_4 = {
     "streams.assignor.name",
     "streams.rack.aware.assignment.tags",
 }
-"""What a 4.3.1 does not know; how a 4.4 shows them, tests/e2e/java compares."""
+"""Keys that 4.3.1 lacks. tests/e2e/java compares them with 4.4."""
 
 
 @pytest.mark.parametrize("resource", ANSWERS["describe"])
-def test_describe_configs_is_kafkas(resource: str) -> None:
+def test_described_configs_equal_kafkas_except_for_known_differences(resource: str) -> None:
     kafkas = {row[0]: row for row in ANSWERS["describe"][resource]}
     ours = {
         config.name: [
@@ -195,10 +195,10 @@ def test_describe_configs_is_kafkas(resource: str) -> None:
 
     assert ours.keys() == kafkas.keys()
     different = {name for name in ours if ours[name] != kafkas[name]}
-    assert different == kafkas.keys() & MORE_TRUTHFUL.keys()
+    assert different == kafkas.keys() & KNOWN_DIFFERENCES.keys()
 
 
-def test_where_we_differ_the_answer_is_the_truth() -> None:
+def test_known_differences_report_the_actual_source_and_value() -> None:
     topic = {config.name: config for config in described("TOPIC:plain")}
     broker = {config.name: config for config in described("BROKER:1")}
 

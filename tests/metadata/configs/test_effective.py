@@ -1,4 +1,4 @@
-"""Which value counts, and where it is said to come from."""
+"""The effective value of a config, and its source."""
 
 import attrs
 import pytest
@@ -41,7 +41,7 @@ FULL = NodeConfigs(
         ({}, NodeConfigs(), "604800000", ConfigSource.DEFAULT),
     ],
 )  # fmt: skip
-def test_levels_come_first_and_synonyms_within_a_level(
+def test_precedence_goes_by_level_then_by_synonym(
     overrides: dict[str, str], node: NodeConfigs, value: str, source: ConfigSource
 ) -> None:
     config = one(effective_topic_configs(overrides, node, ["retention.ms"]))
@@ -52,7 +52,7 @@ def test_levels_come_first_and_synonyms_within_a_level(
     assert topic_defaults(node).get("retention.ms", "604800000") == value or overrides
 
 
-def test_every_place_is_listed_from_the_highest_down() -> None:
+def test_synonyms_list_every_source_by_precedence() -> None:
     config = one(effective_topic_configs({"retention.ms": " 2"}, FULL, ["retention.ms"]))
 
     assert [(synonym.source, synonym.name, synonym.value) for synonym in config.synonyms] == [
@@ -74,20 +74,20 @@ def test_a_topic_shows_all_its_keys_and_hidden_ones_only_when_set() -> None:
     assert {config.name for config in hidden} - set(plain) == {"internal.segment.bytes"}
 
 
-def test_what_a_topic_key_is() -> None:
+def test_a_topic_config_has_its_type_flags_and_documentation() -> None:
     config = one(effective_topic_configs({}, NodeConfigs(), ["cleanup.policy"]))
 
     assert (config.type, config.read_only, config.sensitive) == (ConfigType.LIST, False, False)
     assert "retention policy" in config.documentation
 
 
-def test_a_stored_value_that_no_longer_parses_is_shown_as_it_stands() -> None:
+def test_a_stored_value_that_no_longer_parses_is_shown_unchanged() -> None:
     config = one(effective_topic_configs({"retention.ms": "soon"}, NodeConfigs(), ["retention.ms"]))
 
     assert config.value == "soon"
 
 
-def test_a_stored_key_that_nobody_knows_is_not_shown_in_the_clear() -> None:
+def test_the_value_of_an_unknown_stored_key_is_hidden() -> None:
     overrides = {"message.format.version": "2.8"}
     config = one(effective_topic_configs(overrides, NodeConfigs(), list(overrides)))
 
@@ -95,7 +95,7 @@ def test_a_stored_key_that_nobody_knows_is_not_shown_in_the_clear() -> None:
     assert [synonym.value for synonym in config.synonyms] == [None]
 
 
-def test_secrets_are_hidden_in_every_place() -> None:
+def test_sensitive_values_are_hidden_in_every_synonym() -> None:
     node = NodeConfigs(
         broker_dynamic={"listener.name.ext.ssl.key.password": "one"}, static={"ssl.key.password": "two"}
     )
@@ -112,7 +112,7 @@ def test_secrets_are_hidden_in_every_place() -> None:
     )
 
 
-def test_a_listeners_key_falls_back_on_the_general_one() -> None:
+def test_a_listener_key_falls_back_to_its_base_key() -> None:
     node = NodeConfigs(
         broker_dynamic={"listener.name.ext.max.connections": "7"}, static={"max.connections": "9"}
     )
@@ -126,7 +126,7 @@ def test_a_listeners_key_falls_back_on_the_general_one() -> None:
     ]
 
 
-def test_names_select() -> None:
+def test_requested_names_limit_the_described_configs() -> None:
     asked = ["log.retention.hours", "node.id", "nonsense"]
     configs = effective_broker_configs(NodeConfigs(static={"node.id": "3"}), asked)
 
@@ -136,14 +136,14 @@ def test_names_select() -> None:
     ]
 
 
-def test_no_names_select_everything() -> None:
+def test_an_empty_list_of_names_describes_all_configs() -> None:
     everything = effective_broker_configs(NodeConfigs())
 
     assert effective_broker_configs(NodeConfigs(), []) == everything
     assert len(everything) > 300
 
 
-def test_keys_of_our_own_are_shown_with_their_documentation() -> None:
+def test_quorate_keys_are_described_with_their_documentation() -> None:
     key = ConfigKey(name="quorate.x", type=ConfigType.INT, default="1", documentation="What x is.")
     node = NodeConfigs(static={"quorate.x": "02"})
     config = one(effective_broker_configs(node, ["quorate.x"], {"quorate.x": key}))
@@ -156,7 +156,7 @@ def test_keys_of_our_own_are_shown_with_their_documentation() -> None:
     assert config.sensitive is False
 
 
-def test_cluster_defaults_are_only_what_is_set() -> None:
+def test_cluster_defaults_list_only_keys_that_are_set() -> None:
     config = one(cluster_default_configs({"log.retention.ms": "5"}))
 
     assert (config.name, config.value, config.source) == (
@@ -167,7 +167,7 @@ def test_cluster_defaults_are_only_what_is_set() -> None:
     assert len(config.synonyms) == 1
 
 
-def test_a_group_inherits_from_the_node() -> None:
+def test_a_group_config_inherits_the_node_default() -> None:
     node = NodeConfigs(static={"group.share.heartbeat.interval.ms": "6000"})
     config = one(effective_group_configs({}, node, ["share.heartbeat.interval.ms"]))
 

@@ -1,4 +1,4 @@
-"""The tables of keys, and what a text means for one key."""
+"""The tables of keys, and the parsing of values."""
 
 import subprocess
 import sys
@@ -31,7 +31,7 @@ EVERY_KEY = [key for table in TABLES.values() for key in table.values()]
 @pytest.mark.parametrize(
     "key", [key for key in TOPIC_KEYS.values() if not key.hidden], ids=lambda key: key.name
 )
-def test_a_topic_key_that_is_shown_accepts_its_own_default(key: ConfigKey) -> None:
+def test_every_visible_topic_key_accepts_its_default(key: ConfigKey) -> None:
     assert key.default is not None
 
     assert key.canonical(key.default) == key.default
@@ -47,7 +47,7 @@ def test_every_default_is_accepted_by_its_key_and_in_canonical_form() -> None:
             assert key.default is None or key.canonical(key.default) == key.default
 
 
-def test_every_key_says_what_it_is_for_and_what_it_allows() -> None:
+def test_every_key_has_documentation_and_allowed_values() -> None:
     assert [key.name for key in EVERY_KEY if not key.documentation and not key.hidden] == []
     assert [key.name for key in EVERY_KEY if not key.allowed] == []
 
@@ -89,11 +89,11 @@ def test_broker_synonyms_come_in_kafkas_order(name: str, synonyms: list[tuple[st
         ("leader.replication.throttled.rate", Scope.CLUSTER_WIDE),
     ],
 )
-def test_scope_says_how_a_broker_key_can_change(name: str, scope: Scope) -> None:
+def test_broker_keys_have_kafkas_update_modes(name: str, scope: Scope) -> None:
     assert BROKER_KEYS[name].scope is scope
 
 
-def test_nothing_is_read_before_the_first_look() -> None:
+def test_importing_reads_no_key_table() -> None:
     script = (
         "import quorate.metadata.configs.keys as keys\n"
         "tables = [keys.TOPIC_KEYS, keys.BROKER_KEYS, keys.GROUP_KEYS, keys.CLIENT_METRICS_KEYS]\n"
@@ -129,7 +129,7 @@ def test_a_table_is_read_once() -> None:
         ("compression.type", " zstd ", "zstd"),
     ],
 )
-def test_a_text_means(name: str, text: str, value: object) -> None:
+def test_parse_returns_the_typed_value(name: str, text: str, value: object) -> None:
     parsed = TOPIC_KEYS[name].parse(text)
 
     assert parsed == value
@@ -163,13 +163,13 @@ def test_a_text_means(name: str, text: str, value: object) -> None:
         ("cleanup.policy", None, "Values must not be null"),
     ],
 )
-def test_a_text_is_refused(name: str, text: str | None, why: str) -> None:
-    with pytest.raises(InvalidConfigValue) as refusal:
+def test_parse_rejects_invalid_topic_values(name: str, text: str | None, why: str) -> None:
+    with pytest.raises(InvalidConfigValue) as rejection:
         TOPIC_KEYS[name].parse(text)
 
-    assert refusal.value.key == name
-    assert refusal.value.reason.startswith(why)
-    assert str(refusal.value).startswith(
+    assert rejection.value.key == name
+    assert rejection.value.reason.startswith(why)
+    assert str(rejection.value).startswith(
         f"Invalid value {'null' if text is None else text} for configuration {name}: "
     )
 
@@ -188,7 +188,7 @@ def test_a_text_is_refused(name: str, text: str | None, why: str) -> None:
         ("listeners", "", False),
     ],
 )
-def test_broker_values(name: str, text: str, ok: bool) -> None:
+def test_parse_validates_broker_values(name: str, text: str, ok: bool) -> None:
     if ok:
         BROKER_KEYS[name].parse(text)
     else:
@@ -212,7 +212,7 @@ def test_broker_values(name: str, text: str, ok: bool) -> None:
         ("none", False),
     ],
 )
-def test_where_a_share_group_starts(text: str, ok: bool) -> None:
+def test_share_offset_reset_accepts_only_valid_strategies(text: str, ok: bool) -> None:
     key = GROUP_KEYS["share.auto.offset.reset"]
 
     assert (key.validator is not None and key.validator.error_for(text) is None) is ok
@@ -238,14 +238,14 @@ def test_numbers_are_shown_as_java_writes_them(text: str, shown: str) -> None:
 
 
 @given(st.floats(allow_nan=False, allow_infinity=False))
-def test_a_shown_number_means_the_same(value: float) -> None:
+def test_the_canonical_text_of_a_double_parses_to_the_same_number(value: float) -> None:
     key = ConfigKey(name="x", type=ConfigType.DOUBLE, default=None)
 
     assert key.parse(key.canonical(repr(value))) == value
 
 
 @given(st.sampled_from(EVERY_KEY), st.text(max_size=30))
-def test_what_is_shown_means_what_was_said(key: ConfigKey, text: str) -> None:
+def test_the_canonical_text_parses_to_the_same_value(key: ConfigKey, text: str) -> None:
     try:
         value = key.parse(text)
     except InvalidConfigValue:
@@ -256,14 +256,14 @@ def test_what_is_shown_means_what_was_said(key: ConfigKey, text: str) -> None:
 
 
 @given(st.lists(st.sampled_from(["compact", "delete", " compact", "delete "]), max_size=5))
-def test_a_list_is_read_without_blanks_and_repetitions(words: list[str]) -> None:
+def test_parsing_a_list_drops_whitespace_and_duplicates(words: list[str]) -> None:
     value = TOPIC_KEYS["cleanup.policy"].parse(",".join(words))
 
     assert value == tuple(dict.fromkeys(word.strip() for word in words))
 
 
 @given(st.integers(-(2**65), 2**65))
-def test_an_int_is_taken_exactly_in_its_range(number: int) -> None:
+def test_parse_accepts_exactly_the_range_of_an_int(number: int) -> None:
     key = TOPIC_KEYS["flush.messages"]
     if 1 <= number < 2**63:
         assert key.parse(str(number)) == number
@@ -272,7 +272,7 @@ def test_an_int_is_taken_exactly_in_its_range(number: int) -> None:
             key.parse(str(number))
 
 
-def test_a_listeners_own_key_is_known_by_the_key_it_stands_for() -> None:
+def test_key_for_resolves_a_listener_key_to_its_base_key() -> None:
     one = key_for(ResourceType.BROKER, "listener.name.external.ssl.keystore.password")
     other = key_for(ResourceType.BROKER, "listener.name.sasl.scram-sha-256.sasl.jaas.config")
 
@@ -292,11 +292,11 @@ def test_a_listeners_own_key_is_known_by_the_key_it_stands_for() -> None:
         (ResourceType.BROKER_LOGGER, "anything", True),
     ],
 )
-def test_what_is_secret_or_unknown_is_not_shown(resource: ResourceType, name: str, sensitive: bool) -> None:
+def test_passwords_and_unknown_keys_are_sensitive(resource: ResourceType, name: str, sensitive: bool) -> None:
     assert is_sensitive(resource, name) is sensitive
 
 
-def test_a_secret_is_not_in_its_own_error() -> None:
+def test_the_error_for_an_invalid_password_omits_its_value() -> None:
     key = ConfigKey(
         name="secret",
         type=ConfigType.PASSWORD,
@@ -304,10 +304,10 @@ def test_a_secret_is_not_in_its_own_error() -> None:
         validator=TOPIC_KEYS["compression.type"].validator,
     )
 
-    with pytest.raises(InvalidConfigValue) as refusal:
+    with pytest.raises(InvalidConfigValue) as rejection:
         key.parse("hunter2")
 
-    assert "hunter2" not in str(refusal.value)
+    assert "hunter2" not in str(rejection.value)
 
 
 def test_resource_types_are_kafkas_numbers() -> None:

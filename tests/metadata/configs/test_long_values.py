@@ -7,6 +7,6 @@ from quorate.metadata.errors import RequestRejected
 
 
 @pytest.mark.parametrize("value", ["${:" * 10_900, "1" * 32_000 + "x"], ids=["open placeholders", "digits"])
-def test_a_long_value_that_is_no_number_is_rejected(value: str) -> None:
+def test_a_long_non_numeric_value_is_rejected(value: str) -> None:
     with pytest.raises(RequestRejected):
         validate_broker_configs({"log.cleaner.min.cleanable.ratio": value}, per_broker=False)

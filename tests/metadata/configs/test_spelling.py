@@ -1,4 +1,4 @@
-"""What was probably meant by a name that does not exist."""
+"""Suggestions for unknown names."""
 
 import pytest
 
@@ -8,19 +8,19 @@ KNOWN = ("retention.ms", "local.retention.ms", "ssl.keystore.location", "min.ins
 
 
 @pytest.mark.parametrize(
-    ("name", "meant"),
+    ("name", "suggested"),
     [
         ("retention.msx", "retention.ms"),
         ("retention_ms", "retention.ms"),
         ("RetentionMs", "retention.ms"),
         ("min.insync.replica", "min.insync.replicas"),
         ("topic", "topics"),
-        # Something else, however alike the letters are:
+        # Different keys, despite similar letters:
         ("log.retention.ms", None),
         ("ssl.truststore.location", None),
         ("max.insync.replicas", None),
         ("", None),
     ],
 )
-def test_a_misspelt_name(name: str, meant: str | None) -> None:
-    assert closest(name, KNOWN) == meant
+def test_closest_suggests_a_name_only_for_a_misspelling(name: str, suggested: str | None) -> None:
+    assert closest(name, KNOWN) == suggested

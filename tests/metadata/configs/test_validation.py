@@ -1,4 +1,4 @@
-"""What a resource may have: names, values, what keys demand of each other; APPEND and SUBTRACT."""
+"""Validation of config names, values and constraints between keys; APPEND and SUBTRACT."""
 
 import re
 from collections.abc import Callable
@@ -22,17 +22,17 @@ from quorate.metadata.configs.validation import (
 from quorate.metadata.errors import ErrorCode, RequestRejected
 
 
-def refusal_of(validate: Callable[[], object]) -> tuple[ErrorCode, str]:
-    with pytest.raises(RequestRejected) as refusal:
+def rejection_of(validate: Callable[[], object]) -> tuple[ErrorCode, str]:
+    with pytest.raises(RequestRejected) as rejection:
         validate()
-    return refusal.value.code, refusal.value.message
+    return rejection.value.code, rejection.value.message
 
 
 # --- topics
 
 
-def test_an_unknown_topic_key_is_refused_with_the_nearest_one() -> None:
-    assert refusal_of(lambda: validate_topic_configs({"retention.msec": "1"})) == (
+def test_an_unknown_topic_key_is_rejected_with_a_suggestion() -> None:
+    assert rejection_of(lambda: validate_topic_configs({"retention.msec": "1"})) == (
         ErrorCode.invalid_config,
         "Unknown topic config name: retention.msec. Did you mean retention.ms?",
     )
@@ -48,22 +48,24 @@ def test_an_unknown_topic_key_is_refused_with_the_nearest_one() -> None:
         ("replication.factor", ""),
     ],
 )
-def test_a_key_of_brokers_is_answered_with_the_one_of_topics(name: str, suggestion: str) -> None:
-    _, message = refusal_of(lambda: validate_topic_configs({name: "1"}))
+def test_a_broker_key_on_a_topic_is_rejected_with_the_topic_key_as_suggestion(
+    name: str, suggestion: str
+) -> None:
+    _, message = rejection_of(lambda: validate_topic_configs({name: "1"}))
 
     assert message == f"Unknown topic config name: {name}{suggestion}"
 
 
-def test_a_key_of_topics_is_known_by_another_name_to_brokers() -> None:
-    meant = suggest_key(BROKER_KEYS, "retention.ms")
+def test_suggest_key_maps_a_topic_key_to_its_broker_key() -> None:
+    suggested = suggest_key(BROKER_KEYS, "retention.ms")
 
-    assert meant == Synonym("log.retention.ms")
+    assert suggested == Synonym("log.retention.ms")
 
 
-def test_all_nulls_are_named() -> None:
+def test_the_error_for_null_values_names_all_their_keys() -> None:
     configs = {"retention.ms": None, "segment.ms": "5", "flush.ms": None}
 
-    assert refusal_of(lambda: validate_topic_configs(configs)) == (
+    assert rejection_of(lambda: validate_topic_configs(configs)) == (
         ErrorCode.invalid_config,
         "Null value not supported for topic configs: retention.ms,flush.ms",
     )
@@ -73,7 +75,7 @@ def test_a_value_has_at_most_32767_characters() -> None:
     longest = ",".join(["0:1"] * 8192)
     validate_topic_configs({"leader.replication.throttled.replicas": longest})
 
-    code, message = refusal_of(
+    code, message = rejection_of(
         lambda: validate_topic_configs({"leader.replication.throttled.replicas": longest + " "})
     )
 
@@ -93,11 +95,13 @@ def test_a_value_has_at_most_32767_characters() -> None:
         ({"retention.ms": "5"}, {"min.compaction.lag.ms": "6", "max.compaction.lag.ms": "5"}, True),
     ],
 )
-def test_compaction_lags_must_not_cross(configs: dict[str, str], defaults: dict[str, str], ok: bool) -> None:
+def test_a_min_compaction_lag_above_the_max_is_rejected(
+    configs: dict[str, str], defaults: dict[str, str], ok: bool
+) -> None:
     if ok:
         validate_topic_configs(configs, defaults=defaults)
     else:
-        code, message = refusal_of(lambda: validate_topic_configs(configs, defaults=defaults))
+        code, message = rejection_of(lambda: validate_topic_configs(configs, defaults=defaults))
         assert code is ErrorCode.invalid_config
         assert "min.compaction.lag.ms (6) > max.compaction.lag.ms (5)" in message
 
@@ -127,31 +131,33 @@ REMOTE = {"remote.storage.enable": "true"}
         ({"remote.log.copy.disable": "true", "local.retention.bytes": "8"}, "must be set to the identical value"),
     ],
 )  # fmt: skip
-def test_what_remote_storage_demands(more: dict[str, str], why: str | None) -> None:
+def test_remote_storage_rejects_conflicting_retention_and_cleanup_configs(
+    more: dict[str, str], why: str | None
+) -> None:
     def validate() -> None:
         validate_topic_configs(REMOTE | more, remote_storage_system=True)
 
     if why is None:
         validate()
     else:
-        code, message = refusal_of(validate)
+        code, message = rejection_of(validate)
         assert code is ErrorCode.invalid_config
         assert why in message
 
 
-def test_remote_storage_rules_do_not_touch_other_topics() -> None:
+def test_remote_storage_rules_do_not_apply_to_local_topics() -> None:
     validate_topic_configs({"retention.ms": "10", "local.retention.ms": "11", "cleanup.policy": "compact"})
 
 
-def test_remote_storage_needs_a_node_that_has_it() -> None:
-    code, message = refusal_of(lambda: validate_topic_configs(REMOTE))
+def test_remote_storage_is_rejected_if_the_node_has_it_disabled() -> None:
+    code, message = rejection_of(lambda: validate_topic_configs(REMOTE))
 
     assert code is ErrorCode.invalid_config
     assert "Tiered Storage functionality is disabled" in message
 
 
-def test_a_retention_given_by_the_node_counts_for_remote_storage() -> None:
-    code, _ = refusal_of(
+def test_remote_storage_validation_uses_the_default_retention_of_the_node() -> None:
+    code, _ = rejection_of(
         lambda: validate_topic_configs(
             REMOTE | {"local.retention.ms": "11"}, defaults={"retention.ms": "10"}, remote_storage_system=True
         )
@@ -161,10 +167,10 @@ def test_a_retention_given_by_the_node_counts_for_remote_storage() -> None:
 
 
 @pytest.mark.parametrize("configs", [{}, {"remote.storage.enable": "false"}, {"retention.ms": "5"}])
-def test_remote_storage_is_not_turned_off_by_accident(configs: dict[str, str]) -> None:
+def test_disabling_remote_storage_without_deleting_its_data_is_rejected(configs: dict[str, str]) -> None:
     existing = {"remote.storage.enable": "TRUE"}
 
-    code, message = refusal_of(lambda: validate_topic_configs(configs, existing=existing))
+    code, message = rejection_of(lambda: validate_topic_configs(configs, existing=existing))
 
     assert code is ErrorCode.invalid_config
     assert "invalid to disable remote storage without deleting" in message
@@ -175,10 +181,10 @@ def test_remote_storage_is_not_turned_off_by_accident(configs: dict[str, str]) -
 # --- brokers
 
 
-def test_read_only_keys_are_all_named() -> None:
+def test_the_error_for_read_only_keys_names_all_of_them() -> None:
     changes = {"node.id": "1", "log.retention.ms": "1", "controller.quorum.voters": "x"}
 
-    assert refusal_of(lambda: validate_broker_configs(changes, per_broker=True)) == (
+    assert rejection_of(lambda: validate_broker_configs(changes, per_broker=True)) == (
         ErrorCode.invalid_request,
         "Cannot update these configs dynamically: controller.quorum.voters, node.id",
     )
@@ -198,18 +204,18 @@ def test_read_only_keys_are_all_named() -> None:
         ("a.plugins.own.key", "x", True),
     ],
 )
-def test_what_may_be_set_for_the_whole_cluster(name: str, value: str, for_all: bool) -> None:
+def test_per_broker_keys_are_rejected_as_cluster_defaults(name: str, value: str, for_all: bool) -> None:
     validate_broker_configs({name: value}, per_broker=True)
     if for_all:
         validate_broker_configs({name: value}, per_broker=False)
     else:
-        code, message = refusal_of(lambda: validate_broker_configs({name: value}, per_broker=False))
+        code, message = rejection_of(lambda: validate_broker_configs({name: value}, per_broker=False))
         assert code is ErrorCode.invalid_request
         assert message.endswith(f"broker id must be specified: {name}")
 
 
-def test_a_listeners_value_is_judged_like_the_key_it_stands_for() -> None:
-    code, message = refusal_of(
+def test_a_listener_key_is_validated_like_its_base_key() -> None:
+    code, message = rejection_of(
         lambda: validate_broker_configs({"listener.name.x.max.connections": "many"}, per_broker=True)
     )
 
@@ -217,24 +223,24 @@ def test_a_listeners_value_is_judged_like_the_key_it_stands_for() -> None:
     assert "Not a number of type INT" in message
 
 
-def test_what_a_broker_looks_up_itself_is_not_judged() -> None:
+def test_a_value_with_a_config_provider_placeholder_is_not_validated() -> None:
     validate_broker_configs({"log.retention.ms": "${file:/etc/keys:retention}"}, per_broker=True)
 
 
-def test_a_long_broker_value_is_refused() -> None:
-    code, _ = refusal_of(lambda: validate_broker_configs({"any": "x" * 32768}, per_broker=True))
+def test_a_broker_value_above_the_length_limit_is_rejected() -> None:
+    code, _ = rejection_of(lambda: validate_broker_configs({"any": "x" * 32768}, per_broker=True))
 
     assert code is ErrorCode.invalid_config
 
 
 @pytest.mark.parametrize(("name", "node"), [("", None), ("0", 0), ("2147483647", 2147483647), ("+7", 7)])
-def test_a_broker_resource_names_a_node_or_all(name: str, node: int | None) -> None:
+def test_broker_id_of_parses_an_id_or_the_cluster_default(name: str, node: int | None) -> None:
     assert broker_id_of(name) == node
 
 
 @pytest.mark.parametrize("name", ["-1", "one", "1.0", "2147483648", " 1", "1_0", "9" * 5000])
-def test_a_broker_resource_that_names_no_node(name: str) -> None:
-    code, _ = refusal_of(lambda: broker_id_of(name))
+def test_broker_id_of_rejects_invalid_names(name: str) -> None:
+    code, _ = rejection_of(lambda: broker_id_of(name))
 
     assert code is ErrorCode.invalid_request
 
@@ -260,14 +266,16 @@ def test_a_broker_resource_that_names_no_node(name: str) -> None:
         ({"consumer.session": "1"}, {}, "Unknown group config name: consumer.session"),
     ],
 )  # fmt: skip
-def test_groups(configs: dict[str, str], static: dict[str, str], why: str | None) -> None:
+def test_group_configs_outside_their_bounds_are_rejected(
+    configs: dict[str, str], static: dict[str, str], why: str | None
+) -> None:
     def validate() -> None:
         validate_group_configs(configs, static=static)
 
     if why is None:
         validate()
     else:
-        code, message = refusal_of(validate)
+        code, message = rejection_of(validate)
         assert code is ErrorCode.invalid_config
         assert why in message
 
@@ -285,7 +293,7 @@ def test_groups(configs: dict[str, str], static: dict[str, str], why: str | None
         {"match": " client_source_port = 9\\d+ "},
     ],
 )
-def test_client_metrics_that_are_accepted(configs: dict[str, str]) -> None:
+def test_valid_client_metrics_configs_are_accepted(configs: dict[str, str]) -> None:
     validate_client_metrics_configs(configs)
 
 
@@ -303,8 +311,8 @@ def test_client_metrics_that_are_accepted(configs: dict[str, str]) -> None:
         ({"match": "client_name=a"}, ErrorCode.invalid_config),
     ],
 )
-def test_client_metrics_that_are_refused(configs: dict[str, str | None], code: ErrorCode) -> None:
-    assert refusal_of(lambda: validate_client_metrics_configs(configs))[0] is code
+def test_invalid_client_metrics_configs_are_rejected(configs: dict[str, str | None], code: ErrorCode) -> None:
+    assert rejection_of(lambda: validate_client_metrics_configs(configs))[0] is code
 
 
 # --- lists
@@ -322,7 +330,7 @@ TOPIC = ResourceType.TOPIC
         ("compact , delete", "", "compact,delete"),
     ],
 )
-def test_append_adds_what_is_missing_at_the_end(current: str | None, additions: str, result: str) -> None:
+def test_append_adds_missing_members_at_the_end(current: str | None, additions: str, result: str) -> None:
     assert append_to_list(TOPIC, "cleanup.policy", current, additions) == result
 
 
@@ -335,7 +343,9 @@ def test_append_adds_what_is_missing_at_the_end(current: str | None, additions: 
         ("compact,compact,delete", "compact", "delete"),
     ],
 )
-def test_subtract_takes_away_what_is_there(current: str | None, removals: str, result: str) -> None:
+def test_subtract_removes_the_members_that_are_present(
+    current: str | None, removals: str, result: str
+) -> None:
     assert subtract_from_list(TOPIC, "cleanup.policy", current, removals) == result
 
 
@@ -343,12 +353,12 @@ def test_subtract_takes_away_what_is_there(current: str | None, removals: str, r
     ("resource", "name"),
     [(TOPIC, "retention.ms"), (TOPIC, "unknown"), (ResourceType.BROKER_LOGGER, "listeners"), (3, "x")],
 )
-def test_only_lists_are_changed_by_members(resource: int, name: str) -> None:
+def test_append_and_subtract_reject_keys_that_are_not_lists(resource: int, name: str) -> None:
     for change, operation in (
         (append_to_list, "APPEND"),
         (subtract_from_list, "SUBTRACT"),
     ):
-        code, message = refusal_of(lambda change=change: change(resource, name, None, "x"))
+        code, message = rejection_of(lambda change=change: change(resource, name, None, "x"))
         assert code is ErrorCode.invalid_config
         assert message.startswith(f"Can't {operation} to key {name} because its type is not LIST.")
 
@@ -358,7 +368,7 @@ REPLICAS = "leader.replication.throttled.replicas"
 
 
 @given(words, words)
-def test_append_holds_both_and_subtract_undoes_it(current: str, more: str) -> None:
+def test_append_gives_the_union_and_subtract_reverses_it(current: str, more: str) -> None:
     both = append_to_list(TOPIC, REPLICAS, current, more)
 
     assert both.startswith(current)
@@ -391,14 +401,16 @@ def test_append_holds_both_and_subtract_undoes_it(current: str, more: str) -> No
         ({"retention.ms": "5000", "remote.copy.lag.ms": "-1"}, None),
     ],
 )
-def test_a_segment_is_copied_while_it_is_still_here(configs: dict[str, str], why: str | None) -> None:
+def test_a_remote_copy_lag_above_the_local_retention_is_rejected(
+    configs: dict[str, str], why: str | None
+) -> None:
     told = {"remote.storage.enable": "true", **configs}
     if why is None:
         validate_topic_configs(told, remote_storage_system=True)
     else:
-        with pytest.raises(RequestRejected, match=re.escape(why)) as refusal:
+        with pytest.raises(RequestRejected, match=re.escape(why)) as rejection:
             validate_topic_configs(told, remote_storage_system=True)
-        assert refusal.value.code is ErrorCode.invalid_config
+        assert rejection.value.code is ErrorCode.invalid_config
     validate_topic_configs(configs)
 
 
@@ -427,7 +439,7 @@ def test_a_segment_is_copied_while_it_is_still_here(configs: dict[str, str], why
         ("streams.rack.aware.assignment.tags", "zone,rack , zone", "must not contain duplicate tag keys"),
     ],
 )
-def test_groups_of_4_4(key: str, value: str, why: str | None) -> None:
+def test_group_keys_of_kafka_4_4_are_validated(key: str, value: str, why: str | None) -> None:
     if why is None:
         validate_group_configs({key: value})
     else:
@@ -435,7 +447,7 @@ def test_groups_of_4_4(key: str, value: str, why: str | None) -> None:
             validate_group_configs({key: value})
 
 
-def test_the_keys_that_4_4_does_not_document_are_shown_where_they_are_set() -> None:
+def test_undocumented_group_keys_are_described_only_when_set() -> None:
     """Kafka's defaults, and its broker keys behind them."""
     defaults = {
         "consumer.assignor.offload.enable": "true",
@@ -455,7 +467,7 @@ def test_the_keys_that_4_4_does_not_document_are_shown_where_they_are_set() -> N
         ]
 
 
-def test_a_node_may_have_other_assignors() -> None:
+def test_an_assignor_that_the_node_configures_is_accepted() -> None:
     validate_group_configs(
         {"streams.assignor.name": "mine"}, static={"group.streams.assignors": "mine,sticky"}
     )

@@ -32,7 +32,7 @@ def batches(data: list[list[AnyRecord]]) -> list[RecordBatch]:
 
 
 @pytest.mark.parametrize("size", [1, 3, 1000])
-def test_a_snapshot_becomes_the_image_that_it_was_written_from(size: int) -> None:
+def test_loading_a_snapshot_restores_its_image(size: int) -> None:
     image = image_of(everything())
     written: list[AnyRecord] = list(image_records(image))
     pieces = batches([written[i : i + size] for i in range(0, len(written), size)])
@@ -42,9 +42,9 @@ def test_a_snapshot_becomes_the_image_that_it_was_written_from(size: int) -> Non
     assert load.image().provenance == Provenance(offset=499, epoch=7, append_time_ms=1_700_000_000_000)
 
 
-def test_a_snapshot_that_cannot_be_true_stops_the_process() -> None:
+def test_loading_an_inconsistent_snapshot_is_fatal() -> None:
     load = SnapshotLoad(ID)
     with pytest.raises(
-        InvariantViolated, match=r"snapshot 500@7 cannot be interpreted: offset 1: .*does not exist"
+        InvariantViolated, match=r"snapshot 500@7 cannot be replayed: offset 1: .*does not exist"
     ):
         list(load.steps(batches([[partition()]])))

@@ -1,4 +1,4 @@
-"""What each record does to the image, and what cannot be true."""
+"""The effect of each record on the image, and the records that replay rejects."""
 
 import uuid
 from typing import Any
@@ -99,8 +99,8 @@ PRODUCER_IDS = ProducerIdsRecord(broker_id=NodeId(1), broker_epoch=5, next_produ
         ([], RemoveTopicRecord(topic_id=A), "removes a topic that does not exist"),
         ([topic(), RemoveTopicRecord(topic_id=A)], RemoveTopicRecord(topic_id=A), "does not exist"),
         ([], partition(), "a topic that does not exist"),
-        ([topic()], partition(-1), "a number outside 0 to 999999"),
-        ([topic()], partition(1_000_000), "a number outside 0 to 999999"),
+        ([topic()], partition(-1), "a partition number outside 0 to 999999"),
+        ([topic()], partition(1_000_000), "a partition number outside 0 to 999999"),
         ([topic()], partition(directories=(DIRECTORIES[1],)), "one directory per replica"),
         ([topic()], partition(leader_recovery_state=2), "unknown leader recovery state"),
         ([topic()], change(), "changes a partition that does not exist"),
@@ -122,11 +122,11 @@ PRODUCER_IDS = ProducerIdsRecord(broker_id=NodeId(1), broker_epoch=5, next_produ
             "the broker's epoch is 5",
         ),
         ([acl(1)], acl(1, resource_name="b"), "a second ACL with that id"),
-        ([acl(1)], acl(2), "an ACL that exists as 00000000-0000-0000-0000-000000000001"),
+        ([acl(1)], acl(2), "an ACL that already exists as 00000000-0000-0000-0000-000000000001"),
         ([], RemoveAccessControlEntryRecord(id=A), "removes an ACL that does not exist"),
         ([], scram(3), "unknown mechanism"),
         ([scram(1)], RemoveUserScramCredentialRecord(name="u", mechanism=2), "does not exist"),
-        ([PRODUCER_IDS], PRODUCER_IDS, "does not move the next producer id on from 1000"),
+        ([PRODUCER_IDS], PRODUCER_IDS, "does not advance the next producer id beyond 1000"),
         ([], level(34), "a metadata.version that this node does not know"),
         ([level(21)], level(0), "a metadata.version that this node does not know"),
         ([], ZkMigrationStateRecord(zk_migration_state=9), "an unknown migration state"),
@@ -142,7 +142,9 @@ PRODUCER_IDS = ProducerIdsRecord(broker_id=NodeId(1), broker_epoch=5, next_produ
         ),
     ],
 )
-def test_what_cannot_be_true_is_refused(before: list[AnyRecord], record: AnyRecord, why: str) -> None:
+def test_replay_rejects_inconsistent_records_and_names_the_offset(
+    before: list[AnyRecord], record: AnyRecord, why: str
+) -> None:
     """In the same batch and in a later one alike; the text names the offset."""
     for earlier, same_batch in (([], before), (before, [])):
         delta = MetadataDelta(image_of(earlier))
@@ -151,7 +153,7 @@ def test_what_cannot_be_true_is_refused(before: list[AnyRecord], record: AnyReco
             delta.replay(record, 42)
 
 
-def test_a_partition_is_what_its_record_says() -> None:
+def test_a_partition_record_sets_every_field_of_the_partition() -> None:
     record = partition(
         7,
         isr=(2,),
@@ -178,7 +180,7 @@ def test_a_partition_is_what_its_record_says() -> None:
     assert there.is_reassigning
 
 
-def test_a_number_outside_a_topic_is_no_partition() -> None:
+def test_looking_up_a_missing_partition_index_returns_none() -> None:
     found = image_of([topic(), partition(0), partition(130)]).topics.by_id(A)
     assert found is not None
     assert list(found.indexes()) == [0, 130]
@@ -200,7 +202,7 @@ def changed(*changes: PartitionChangeRecord) -> tuple[int, int, int]:
     return there.leader, there.leader_epoch, there.partition_epoch
 
 
-def test_every_change_is_a_new_partition_epoch_and_a_named_leader_a_new_leader_epoch() -> None:
+def test_a_change_bumps_the_partition_epoch_and_with_a_leader_the_leader_epoch() -> None:
     assert changed(change()) == (1, 3, 6)
     assert changed(change(isr=(1, 2))) == (1, 3, 6)
     assert changed(change(leader=2)) == (2, 4, 6)
@@ -208,15 +210,15 @@ def test_every_change_is_a_new_partition_epoch_and_a_named_leader_a_new_leader_e
     assert changed(change(leader=-1), change(leader=3), change(isr=())) == (3, 5, 8)
 
 
-def test_replicas_that_never_had_directories_may_change_in_number_without_them() -> None:
-    """Below metadata.version 17 no record has directories; all replicas are where they always were."""
+def test_a_change_without_directories_may_change_the_number_of_replicas() -> None:
+    """Below metadata.version 17 records have no directories, so every replica has MIGRATING_DIRECTORY."""
     image = image_of([topic(), partition(version=0, directories=())])
     assert [p.directories for _, p in image.topics.by_id(A).partitions()] == [(MIGRATING_DIRECTORY,) * 3]  # type: ignore[union-attr]
     image = image_of([change(replicas=(1, 2, 3, 4))], image)
     assert [p.directories for _, p in image.topics.by_id(A).partitions()] == [(MIGRATING_DIRECTORY,) * 4]  # type: ignore[union-attr]
 
 
-def test_a_topic_goes_with_its_partitions_and_settings() -> None:
+def test_removing_a_topic_removes_its_partitions_and_configs() -> None:
     image = image_of([topic(), partition(), config("x", "1"), config("x", "2", 4), broker()])
     after = image_of([RemoveTopicRecord(topic_id=A)], image)
     assert after.topics == MetadataImage.EMPTY.topics
@@ -226,7 +228,7 @@ def test_a_topic_goes_with_its_partitions_and_settings() -> None:
     assert dict(after.configs.of(4, "a")) == {"x": "2"}
 
 
-def test_a_topic_may_be_made_again_in_the_same_batch() -> None:
+def test_a_topic_can_be_removed_and_recreated_in_one_batch() -> None:
     image = image_of([topic(), partition(replicas=(1,)), config("x", "1")])
     after = image_of(
         [RemoveTopicRecord(topic_id=A), topic("a", B), partition(0, B, replicas=(2,)), config("y", "2")],
@@ -241,7 +243,7 @@ def test_a_topic_may_be_made_again_in_the_same_batch() -> None:
     assert not after.topics.has_replicas(1)
 
 
-def test_eligible_leaders_are_forgotten_for_one_topic_or_all() -> None:
+def test_clear_elr_applies_to_one_topic_or_to_all() -> None:
     elr: dict[str, Any] = {"eligible_leader_replicas": (2,), "last_known_elr": (3,)}
     records: list[AnyRecord] = [
         topic(),
@@ -266,7 +268,7 @@ def test_eligible_leaders_are_forgotten_for_one_topic_or_all() -> None:
     assert image_of([ClearElrRecord(topic_name="")], image_of(records)) == every
 
 
-def test_a_broker_is_what_its_records_say() -> None:
+def test_broker_records_register_change_and_unregister_a_broker() -> None:
     supported = FeatureRange(name="metadata.version", min_supported_version=21, max_supported_version=25)
     image = image_of([broker(features=(supported,), rack="r", in_controlled_shutdown=False)])
     found = image.cluster.broker(1)
@@ -293,7 +295,7 @@ def _changed(**changes: Any) -> BrokerRegistrationChangeRecord:
     return BrokerRegistrationChangeRecord(version=3, broker_id=NodeId(1), broker_epoch=5, **changes)
 
 
-def test_old_records_fence_and_unfence() -> None:
+def test_legacy_fence_and_unfence_records_change_a_broker() -> None:
     image = image_of([broker(), UnfenceBrokerRecord(id=NodeId(1), epoch=5)])
     assert image.cluster.is_active(1)
     image = image_of([FenceBrokerRecord(id=NodeId(1), epoch=5)], image)
@@ -301,7 +303,7 @@ def test_old_records_fence_and_unfence() -> None:
     assert not image_of([UnregisterBrokerRecord(broker_id=NodeId(1), broker_epoch=5)], image).cluster.brokers
 
 
-def test_a_directory_is_online_as_kafka_sees_it() -> None:
+def test_has_online_directory_follows_kafkas_rules() -> None:
     image = image_of([broker(log_dirs=(A,)), broker(2, log_dirs=())])
     one, old = image.cluster.broker(1), image.cluster.broker(2)
     assert one is not None
@@ -311,7 +313,7 @@ def test_a_directory_is_online_as_kafka_sees_it() -> None:
     assert [old.has_online_directory(d) for d in (A, B, *reserved)] == [True, True, True, True, False]
 
 
-def test_a_controller_is_what_its_record_says() -> None:
+def test_a_controller_record_sets_every_field_of_the_registration() -> None:
     record = RegisterControllerRecord(
         controller_id=NodeId(3000),
         incarnation_id=A,
@@ -325,7 +327,7 @@ def test_a_controller_is_what_its_record_says() -> None:
     assert found.listener("PLAINTEXT") == record.end_points[0]
 
 
-def test_a_controller_that_is_unregistered_is_in_no_snapshot() -> None:
+def test_an_unregistered_controller_is_left_out_of_snapshots() -> None:
     both = [
         RegisterControllerRecord(
             controller_id=NodeId(i), incarnation_id=A, zk_migration_ready=False, end_points=(), features=()
@@ -341,7 +343,7 @@ def test_a_controller_that_is_unregistered_is_in_no_snapshot() -> None:
     assert image_of([both[0]], image_of([*both, gone])) == image_of(both)
 
 
-def test_a_setting_is_set_and_deleted() -> None:
+def test_config_records_set_and_delete_keys() -> None:
     image = image_of([config("x", "1"), config("y", "2"), config("x", "3")])
     assert dict(image.configs.of(2, "a")) == {"x": "3", "y": "2"}
     image = image_of([config("x", None), config("z", None)], image)
@@ -351,7 +353,7 @@ def test_a_setting_is_set_and_deleted() -> None:
     assert image.configs == MetadataImage.EMPTY.configs
 
 
-def test_quotas_of_one_entity_meet_whatever_the_order_of_its_parts() -> None:
+def test_quota_records_address_one_entity_in_any_order_of_its_parts() -> None:
     user, client = (
         QuotaEntity(entity_type=t, entity_name=n) for t, n in (("user", "u"), ("client-id", None))
     )
@@ -367,14 +369,14 @@ def test_quotas_of_one_entity_meet_whatever_the_order_of_its_parts() -> None:
     assert image.quotas == MetadataImage.EMPTY.quotas
 
 
-def test_an_acl_that_was_removed_may_come_back_under_another_id() -> None:
+def test_a_removed_acl_can_be_recreated_with_another_id() -> None:
     image = image_of([acl(1), RemoveAccessControlEntryRecord(id=uuid.UUID(int=1)), acl(2)])
     assert dict(image.acls.by_id) == {uuid.UUID(int=2): Acl(**ACL)}
     assert dict(image.acls.ids) == {Acl(**ACL): uuid.UUID(int=2)}
     assert len(image_of([RemoveAccessControlEntryRecord(id=uuid.UUID(int=2))], image).acls) == 0
 
 
-def test_credentials_stand_by_user_and_mechanism() -> None:
+def test_scram_credentials_are_stored_by_user_and_mechanism() -> None:
     image = image_of([scram(1), scram(2)])
     secret = ScramCredential(salt=b"s", stored_key=b"k", server_key=b"v", iterations=4096)
     assert image.credentials.mechanisms_of("u") == {1: secret, 2: secret}
@@ -384,7 +386,7 @@ def test_credentials_stand_by_user_and_mechanism() -> None:
     assert "s" not in repr(secret).replace("ScramCredential", "").replace("iterations", "")
 
 
-def test_a_token_is_renewed_and_removed_even_twice() -> None:
+def test_a_token_can_be_renewed_and_removed_twice() -> None:
     def token(expires: int) -> DelegationTokenRecord:
         return DelegationTokenRecord(
             owner="o",
@@ -402,7 +404,7 @@ def test_a_token_is_renewed_and_removed_even_twice() -> None:
     assert image_of([remove, remove], image).tokens == MetadataImage.EMPTY.tokens
 
 
-def test_features_are_finalized_and_removed() -> None:
+def test_feature_records_set_and_remove_levels() -> None:
     image = image_of([level(21), FeatureLevelRecord(name="group.version", feature_level=1)])
     assert (image.features.metadata_version, image.features.level("group.version")) == (21, 1)
     image = image_of([level(25), FeatureLevelRecord(name="group.version", feature_level=0)], image)
@@ -410,19 +412,19 @@ def test_features_are_finalized_and_removed() -> None:
     assert MetadataImage.EMPTY.features.metadata_version == 1
 
 
-def test_kraft_version_is_not_taken_from_a_feature_record() -> None:
+def test_a_feature_record_for_kraft_version_is_ignored() -> None:
     assert image_of([FeatureLevelRecord(name="kraft.version", feature_level=1)]).same_metadata(
         MetadataImage.EMPTY
     )
 
 
-def test_the_allocator_and_the_migration_move_on() -> None:
+def test_records_advance_the_producer_ids_and_the_migration_state() -> None:
     image = image_of([PRODUCER_IDS, ZkMigrationStateRecord(zk_migration_state=2)])
     assert image.producer_ids.next_producer_id == 1000
     assert image.migration is MigrationState.PRE_MIGRATION
 
 
-def test_the_last_order_about_the_migration_counts() -> None:
+def test_the_image_keeps_the_last_migration_order() -> None:
     image = image_of([migration_order(1), migration_order(2)])
     assert image.migration_order == migration_order(2)
     assert image_of(list(image_records(image))).same_metadata(image)
@@ -434,7 +436,7 @@ def test_recoveries_are_kept_in_their_order() -> None:
     assert image_of(list(image_records(image))).same_metadata(image)
 
 
-def test_what_no_record_touched_is_shared() -> None:
+def test_apply_shares_unchanged_parts_with_the_previous_image() -> None:
     image = image_of([level(21), broker(), topic(), *(partition(i) for i in range(200)), config("x", "1")])
     after = image_of([change(70, isr=(1,))], image)
     for name in ("features", "cluster", "configs", "quotas", "acls", "credentials", "tokens"):
@@ -446,7 +448,7 @@ def test_what_no_record_touched_is_shared() -> None:
     assert nothing.provenance == HERE
 
 
-def test_a_delta_says_what_changed() -> None:
+def test_a_delta_lists_its_changes() -> None:
     image = image_of([topic("b", B), partition(0, B), broker()])
     delta = MetadataDelta(image)
     delta.replay_all(
@@ -468,20 +470,20 @@ def test_a_delta_says_what_changed() -> None:
     assert not MetadataDelta(image).changes()
 
 
-def test_a_topic_that_came_and_went_in_one_batch_is_no_change() -> None:
+def test_a_topic_created_and_removed_in_one_batch_is_not_a_change() -> None:
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all([topic(), partition(), RemoveTopicRecord(topic_id=A)])
     assert not delta.changes()
     assert delta.apply(HERE).same_metadata(MetadataImage.EMPTY)
 
 
-def test_unchanged_leaves_all_as_it_was() -> None:
+def test_change_records_with_only_unchanged_fields_keep_the_metadata() -> None:
     image = image_of([broker(fenced=False, cordoned_log_dirs=())])
     after = image_of([_changed(fenced=UNCHANGED)], image)
     assert after.same_metadata(image)
 
 
-def test_a_difference_is_sorted_whatever_the_hashes_of_texts() -> None:
+def test_difference_lists_changes_in_sorted_order() -> None:
     names = [f"feature.{i}" for i in range(20)]
     image = image_of([FeatureLevelRecord(name=name, feature_level=1) for name in reversed(names)])
     assert list(difference(MetadataImage.EMPTY, image).changed_features) == sorted(names)
@@ -501,8 +503,8 @@ def test_images_are_equal_only_if_every_partition_is() -> None:
     assert hash(image.topics.by_id(A)) == hash(image_of([topic()]).topics.by_id(A))
 
 
-def test_an_id_that_lives_on_under_another_name_is_another_topic() -> None:
-    """Nobody uses an id twice; if a snapshot says so, both lives are told apart."""
+def test_difference_reports_a_renamed_topic_id_as_deleted_and_created() -> None:
+    """Ids are never reused. If a snapshot does so, the topic counts as deleted and created."""
     before, after = image_of([topic("a"), partition()]), image_of([topic("b"), partition()])
     changes = difference(before, after)
     assert dict(changes.created_topics) == {A: "b"}
@@ -510,7 +512,7 @@ def test_an_id_that_lives_on_under_another_name_is_another_topic() -> None:
     assert {t: list(p) for t, p in changes.changed_topics.items()} == {A: [0]}
 
 
-def test_earlier_attempts_and_noted_claims_stay_known_also_through_a_snapshot() -> None:
+def test_migration_claims_survive_a_snapshot() -> None:
     first, second, left = (uuid.UUID(int=number << 64) for number in (1, 2, 3))
     orders = [attrs.evolve(migration_order(1), attempt=attempt) for attempt in (first, second)]
     image = image_of([orders[0], MigrationOrderRecord.of_claim(left), orders[1]])

@@ -1,4 +1,4 @@
-"""The direct way between rows and CBOR agrees with the codec, on damaged bytes too."""
+"""The row codec agrees with the general codec, also on corrupt bytes."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -96,12 +96,12 @@ def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
 
 @settings(max_examples=size(15, full=40))
 @given(histories())
-def test_any_history(history: list[AnyDataRecord]) -> None:
+def test_the_row_codec_agrees_with_the_codec_on_any_history(history: list[AnyDataRecord]) -> None:
     check_both_ways(history)
 
 
 @pytest.mark.parametrize("replicas", [1, 3, 5, 6, 300])
-def test_rows_of_any_width_and_with_gaps(replicas: int) -> None:
+def test_the_row_codec_agrees_with_the_codec_on_wide_rows_and_gaps(replicas: int) -> None:
     partitions = [varied(index, tuple(range(replicas))) for index in (0, 5, 200)]
     check_both_ways(
         [
@@ -125,7 +125,7 @@ def test_partitions_become_runs_with_one_row_for_each_offset() -> None:
 @pytest.mark.parametrize("leader", [UNCHANGED, -1, 300])
 @pytest.mark.parametrize("isr", [UNCHANGED, (), (70_000, 1)])
 @pytest.mark.parametrize("more", [{}, {"last_known_elr": ()}, {"leader_recovery_state": 0}])
-def test_a_change_of_a_packed_row_is_that_of_the_partition(
+def test_changing_a_packed_row_equals_changing_the_partition(
     isr: Any, leader: Any, more: dict[str, Any]
 ) -> None:
     changed = change(0, isr, leader=leader, **more)
@@ -140,7 +140,7 @@ def test_a_change_of_a_packed_row_is_that_of_the_partition(
 
 
 @pytest.mark.parametrize("cut", [0, 1, 30])
-def test_a_record_inside_the_bytes_of_another_is_no_record(cut: int) -> None:
+def test_record_bytes_inside_another_record_are_not_decoded_as_a_record(cut: int) -> None:
     hidden = encode_records([varied(2)])
     credential = UserScramCredentialRecord(
         name="u",
@@ -158,17 +158,17 @@ def test_a_record_inside_the_bytes_of_another_is_no_record(cut: int) -> None:
 
 
 @pytest.mark.parametrize("count", [4, 6])
-def test_a_payload_with_another_number_of_records_than_its_head_is_refused(count: int) -> None:
+def test_a_payload_with_a_wrong_record_count_is_rejected(count: int) -> None:
     payload = join_payload(count, [encode_records([TOPIC, *map(varied, range(4))])])
     assert outcome(packed_records, sealed(payload, count)) is MalformedRecord
 
 
-def test_an_item_that_ends_behind_its_piece_is_refused() -> None:
+def test_splitting_rejects_a_truncated_cbor_item() -> None:
     with pytest.raises(ValueError, match="a part of a record"):
         row_codec._split(b"\x45four", 0)
 
 
-def test_every_flipped_bit_has_the_outcome_that_the_codec_gives_it() -> None:
+def test_both_codecs_give_the_same_outcome_for_every_flipped_bit() -> None:
     records = [
         TOPIC,
         varied(0),

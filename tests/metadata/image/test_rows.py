@@ -39,7 +39,7 @@ def registration(replicas: tuple[int, ...], isr: tuple[int, ...] = ()) -> Partit
 
 @pytest.mark.parametrize("replicas", [0, 1, 3, 254, 255, 256, 1000])
 @pytest.mark.parametrize("in_sync", [0, 254, 255])
-def test_a_row_of_any_size_comes_back(replicas: int, in_sync: int) -> None:
+def test_a_row_of_any_size_round_trips(replicas: int, in_sync: int) -> None:
     one = registration(tuple(range(replicas)), tuple(range(in_sync)))
     row = pack_row(one)
     assert unpack_row(row) == one
@@ -47,8 +47,8 @@ def test_a_row_of_any_size_comes_back(replicas: int, in_sync: int) -> None:
     assert unpack_row(b"xx" + row + b"yy", 2) == one
 
 
-def test_three_replicas_take_91_bytes() -> None:
-    """The size that memory is planned with: 2,000,000 partitions are 190 MB and their chunks' offsets."""
+def test_a_row_with_three_replicas_takes_91_bytes() -> None:
+    """Memory planning relies on this size: 2,000,000 partitions take 190 MB, plus the chunks' offsets."""
     plain = image_of([topic(), partition()]).topics.by_id(A)
     found = plain.partition(0) if plain is not None else None
     assert found is not None
@@ -68,14 +68,14 @@ def test_a_chunk_keeps_its_rows_and_gaps() -> None:
     assert row_at(chunk, 64) == (0, 0)
 
 
-def test_the_number_is_not_part_of_what_a_chunk_says() -> None:
+def test_chunk_content_excludes_the_chunk_number() -> None:
     one, other = (join_chunk(number, [b"", pack_row(registration((1,)))]) for number in (1, 2))
     assert one != other
     assert chunk_content(one) == chunk_content(other)
 
 
 @pytest.mark.parametrize("broker", [0, 1, 9, 255, 65536, 2**24, -1])
-def test_a_brokers_rows_are_found_among_bytes_that_look_alike(broker: int) -> None:
+def test_rows_with_ignores_bytes_that_only_look_like_the_broker_id(broker: int) -> None:
     """The search goes by bytes: it must not stop at an ISR, an epoch, an offset, or across two numbers."""
     lists = [(), (broker,), (1, 2, 3), (broker + 1, broker), (0, 0), (256, 1, 65536), (2**24, 9)]
     registrations = [registration(replicas, (broker, 1)) for replicas in lists]
@@ -85,7 +85,7 @@ def test_a_brokers_rows_are_found_among_bytes_that_look_alike(broker: int) -> No
     assert list(rows_with(b"", broker)) == []
 
 
-def test_the_index_forgets_and_never_reuses_numbers() -> None:
+def test_the_index_drops_deleted_chunks_and_never_reuses_their_numbers() -> None:
     edit = ReplicaIndexEdit(ReplicaIndex.EMPTY)
     numbers = [edit.new_chunk(A) for _ in range(1500)]
     for number in numbers:

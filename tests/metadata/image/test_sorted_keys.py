@@ -8,7 +8,7 @@ from quorate.metadata.image import sorted_keys
 from quorate.metadata.image.sorted_keys import SortedKeys
 
 
-def test_every_version_keeps_its_keys_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sorted_keys_stay_in_order_after_every_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sorted_keys, "_PAGE_KEYS", 2)
     rng, names = random.Random(1), [f"t{number}" for number in range(40)]
     versions = [(SortedKeys[str]().extended(names[:5]).extended([]).extended(names[5:9]), names[:9])]

@@ -1,4 +1,4 @@
-"""A transaction is seen whole, or not at all."""
+"""A transaction becomes visible completely or not at all."""
 
 import pytest
 
@@ -58,18 +58,18 @@ def test_records_are_visible_at_the_end_of_their_transaction(
     assert read(*batches) == expected
 
 
-def test_a_transaction_in_a_transaction_is_refused() -> None:
+def test_a_nested_transaction_is_fatal() -> None:
     with pytest.raises(InvariantViolated, match=r"offset 102: .* inside the transaction that began at 100"):
         read([BEGIN, R[0], BEGIN])
 
 
 @pytest.mark.parametrize("closing", [END, ABORT])
-def test_an_end_without_a_beginning_is_refused(closing: AnyRecord) -> None:
+def test_an_end_record_without_a_begin_record_is_fatal(closing: AnyRecord) -> None:
     with pytest.raises(InvariantViolated, match=r"offset 101: .* outside of any transaction"):
         read([R[0], closing])
 
 
-def test_a_snapshot_ends_what_was_open() -> None:
+def test_loading_a_snapshot_discards_an_open_transaction() -> None:
     committed = CommittedImage()
     read([BEGIN, R[0]], committed=committed)
     assert committed.transaction_open

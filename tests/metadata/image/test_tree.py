@@ -19,7 +19,7 @@ def root(image: MetadataImage | None = None) -> Directory:
     return browse(image or image_of(everything()), lambda kind, key: key == "x")
 
 
-def test_the_root_lists_the_parts() -> None:
+def test_the_root_lists_all_parts_of_the_image() -> None:
     assert ls(root()) == [
         "provenance",
         "features/",
@@ -60,7 +60,7 @@ def test_the_root_lists_the_parts() -> None:
         ("/topics/byName/b/0", []),
     ],
 )
-def test_what_is_where(path: str, names: list[str]) -> None:
+def test_ls_lists_the_names_under_each_path(path: str, names: list[str]) -> None:
     assert ls(find(root(), path)) == names
 
 
@@ -80,11 +80,11 @@ def test_what_is_where(path: str, names: list[str]) -> None:
         ("/migration", "POST_MIGRATION"),
     ],
 )
-def test_what_a_value_is(path: str, value: object) -> None:
+def test_cat_returns_the_value_at_each_path(path: str, value: object) -> None:
     assert cat(find(root(), path)) == value
 
 
-def test_a_partition_and_a_broker_as_json() -> None:
+def test_cat_shows_partitions_and_brokers_as_json() -> None:
     image = image_of([broker(cordoned_log_dirs=()), topic(), partition(leader_recovery_state=1)])
     assert cat(find(root(image), "/topics/byName/a/0")) == {
         "replicas": [1, 2, 3],
@@ -132,7 +132,7 @@ def test_a_partition_and_a_broker_as_json() -> None:
         ("/configs/TOPIC:b", "there is no 'TOPIC:b' in /configs, only TOPIC:a, BROKER:"),
     ],
 )
-def test_a_path_that_leads_nowhere_says_how_far_it_goes(path: str, why: str) -> None:
+def test_find_names_the_last_existing_directory_of_a_missing_path(path: str, why: str) -> None:
     with pytest.raises(NoSuchPath, match=why):
         find(root(), path)
 
@@ -149,11 +149,11 @@ def test_a_path_that_leads_nowhere_says_how_far_it_goes(path: str, why: str) -> 
         ("/nowhere", []),
     ],
 )
-def test_patterns_find_what_fits(pattern: str, paths: list[str]) -> None:
+def test_matching_returns_the_paths_that_match_a_glob(pattern: str, paths: list[str]) -> None:
     assert [path for path, _ in matching(root(), pattern)] == paths
 
 
-def test_the_whole_tree_is_json_and_every_line_of_it_can_be_found() -> None:
+def test_the_whole_tree_is_json_and_every_listed_path_exists() -> None:
     whole = json.loads(json.dumps(cat(root())))
     path: list[str] = []
     for depth, name, value in tree(root()):
@@ -170,7 +170,7 @@ def test_the_whole_tree_is_json_and_every_line_of_it_can_be_found() -> None:
     assert [line for line in tree(root()) if line[0] < 2] == list(tree(root(), 2))
 
 
-def test_secrets_never_appear() -> None:
+def test_the_tree_redacts_secrets() -> None:
     secret = b"very-secret"
     image = image_of(
         [
@@ -186,7 +186,7 @@ def test_secrets_never_appear() -> None:
     assert '"iterations": 4096' in shown
 
 
-def test_names_that_users_chose_never_break_a_path() -> None:
+def test_slashes_in_user_names_are_escaped_in_paths() -> None:
     user = "CN=a/b (c) 100%"
     image = image_of(
         [

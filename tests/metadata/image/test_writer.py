@@ -28,7 +28,7 @@ from tests.metadata.records.building import A, B, broker, config, image_of, leve
 
 
 def everything() -> list[AnyRecord]:
-    """One or two of everything, in no good order but the first."""
+    """One or two records of every type, unsorted except for the first."""
     return [
         level(25),
         DelegationTokenRecord(
@@ -92,7 +92,7 @@ def label(record: AnyRecord) -> str:
     return " ".join(parts)
 
 
-def test_records_come_in_kafkas_order_and_sorted_within_it() -> None:
+def test_image_records_are_in_kafkas_order_and_sorted_within_each_type() -> None:
     assert [label(r) for r in image_records(image_of(everything()))] == [
         "FeatureLevel metadata.version",
         "FeatureLevel a.feature",
@@ -119,7 +119,7 @@ def test_records_come_in_kafkas_order_and_sorted_within_it() -> None:
     ]  # fmt: skip
 
 
-def test_settings_are_sorted_whatever_their_hashes() -> None:
+def test_config_records_are_sorted_by_name() -> None:
     """The order in a map of texts differs from process to process."""
     names = [f"key.{i}" for i in range(20)]
     image = image_of([config(name, "v") for name in reversed(names)])
@@ -146,22 +146,22 @@ def test_record_versions_follow_the_images_metadata_version(
     assert [r.version for r in written if isinstance(r, RegisterBrokerRecord)] == [broker_version]
     partitions = [r for r in written if isinstance(r, PartitionRecord)]
     assert [r.version for r in partitions] == [partition_version]
-    # Without directories in the format, "where it always was" is not said; with them it is.
+    # Version 0 omits MIGRATING_DIRECTORY; later versions write it.
     assert [len(r.directories) for r in partitions] == [3 if partition_version else 0]
     assert image_of(written).same_metadata(image_of(plain))
 
 
-def test_what_a_version_cannot_hold_is_refused_rather_than_lost() -> None:
+def test_encoding_rejects_a_field_that_the_record_version_lacks() -> None:
     image = image_of([level(16), topic(), partition()])
     with pytest.raises(MalformedRecord, match="PartitionRecord version 0: this version has no directories"):
         encode_payload(list(image_records(image)))
 
 
-def test_a_digest_does_not_mind_what_a_version_cannot_hold() -> None:
+def test_a_digest_works_for_fields_that_the_metadata_version_lacks() -> None:
     assert digest(image_of([level(16), topic(), partition(), broker()])) != digest(image_of([level(16)]))
 
 
-def test_a_digest_is_known_after_its_last_step_only() -> None:
+def test_reading_a_digest_before_its_last_step_raises() -> None:
     work = DigestWork(image_of(everything()))
     steps = iter(work)
     next(steps)
@@ -180,7 +180,7 @@ def test_a_digest_takes_a_step_per_topic_and_record() -> None:
 
 
 @pytest.mark.parametrize("number", range(len(everything())))
-def test_a_digest_covers_everything(number: int) -> None:
+def test_omitting_any_record_changes_the_digest(number: int) -> None:
     every = everything()
     if label(every[number]) == "Topic b":
         return  # its partitions could not be replayed without it
@@ -189,15 +189,15 @@ def test_a_digest_covers_everything(number: int) -> None:
     assert not image_of(without).same_metadata(image_of(every))
 
 
-def test_a_digest_is_the_same_for_ever() -> None:
-    """Nodes of different releases compare digests, and old snapshots carry them: a new way needs a new first byte."""
+def test_the_digest_of_a_fixed_image_never_changes() -> None:
+    """Releases compare digests, and old snapshots hold them. A new algorithm needs a new first byte."""
     assert digest(MetadataImage.EMPTY).hex() == "01" + "00" * 32
     assert digest(image_of(everything())).hex() == (
         "017899d0e9b64227136cdac1404df03bd4b6f7e9cc3b6c99d4d701101f60b2612f"
     )
 
 
-def test_a_digest_does_not_know_in_which_order_things_came() -> None:
+def test_the_digest_is_independent_of_the_order_of_records() -> None:
     forwards: list[AnyRecord] = [topic(), partition(0), partition(70), topic("b", B), partition(0, B)]
     backwards: list[AnyRecord] = [topic("b", B), partition(0, B), topic(), partition(70), partition(0)]
     assert digest(image_of(forwards)) == digest(image_of(backwards))

@@ -1,4 +1,4 @@
-"""Short ways to records and images for the tests of this folder."""
+"""Builders of records and images for tests."""
 
 import uuid
 from collections.abc import Iterable

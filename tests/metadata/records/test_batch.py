@@ -1,4 +1,4 @@
-"""Record batches: what is sealed is read back, and no flipped bit, cut or shift goes unnoticed."""
+"""Record batches round trip, and every flipped bit, truncation or shift is detected."""
 
 import pytest
 from crc32c import crc32c
@@ -30,7 +30,7 @@ def seal(*records: AnyRecord, base: int = 7, epoch: int = 3, control: bool = Fal
 SMALL = seal(ConfigRecord(resource_type=2, resource_name="t", name="n", value="v"), NO_OP)
 
 
-def test_the_bytes_of_a_batch() -> None:
+def test_a_sealed_batch_has_the_golden_bytes() -> None:
     """Golden: every replica and every later release must find these."""
     assert seal(NO_OP).data.hex(" ", -4) == (
         "00000022 209b3069 01000000 00000000 00070000 00030000 00010000 00000000 04d28182 1400"
@@ -46,7 +46,7 @@ def test_the_bytes_of_a_batch() -> None:
     before=st.binary(max_size=50),
     behind=st.binary(max_size=50),
 )
-def test_what_is_sealed_is_read_back(
+def test_a_sealed_batch_round_trips(
     base: int, epoch: int, time_ms: int, values: list[str], control: bool, before: bytes, behind: bytes
 ) -> None:
     records: list[AnyRecord] = [
@@ -69,7 +69,7 @@ def test_what_is_sealed_is_read_back(
     assert found.end == OffsetAndEpoch(Offset(base + len(values)), Epoch(epoch))
 
 
-def test_batches_one_after_the_other() -> None:
+def test_decode_batches_reads_consecutive_batches() -> None:
     batches = [
         seal(NO_OP, base=0),
         seal(NO_OP, NO_OP, base=1),
@@ -81,28 +81,28 @@ def test_batches_one_after_the_other() -> None:
 
 
 @pytest.mark.parametrize("bit", range(8 * len(SMALL.data)))
-def test_every_flipped_bit_is_noticed(bit: int) -> None:
+def test_decode_detects_every_flipped_bit(bit: int) -> None:
     data = bytearray(SMALL.data)
     data[bit // 8] ^= 1 << bit % 8
     with pytest.raises(CorruptBatch):
         RecordBatch.decode(bytes(data))
     with pytest.raises(CorruptBatch):
-        RecordBatch.decode(bytes(data) + SMALL.data)  # a length that grew finds bytes behind
+        RecordBatch.decode(bytes(data) + SMALL.data)  # a larger length reaches into the next batch
 
 
 @pytest.mark.parametrize("size", range(len(SMALL.data)))
-def test_a_part_of_a_batch_is_none(size: int) -> None:
+def test_decode_rejects_a_truncated_batch(size: int) -> None:
     with pytest.raises(CorruptBatch):
         RecordBatch.decode(SMALL.data[:size])
 
 
-def test_zeros_are_no_batch() -> None:
+def test_decode_rejects_zeros() -> None:
     with pytest.raises(CorruptBatch):
         RecordBatch.decode(bytes(4096))
 
 
 def forged(position: int, new: bytes, data: bytes = SMALL.data) -> bytes:
-    """Other bytes behind the crc, and a crc that fits."""
+    """A batch with changed bytes and a matching CRC."""
     changed = bytearray(data)
     changed[position : position + len(new)] = new
     changed[4:8] = crc32c(bytes(changed[8:])).to_bytes(4, "big")
@@ -122,19 +122,19 @@ def forged(position: int, new: bytes, data: bytes = SMALL.data) -> bytes:
         (22, (MAX_BATCH_RECORDS + 1).to_bytes(4, "big")),
     ],
 )
-def test_an_impossible_header_is_refused_even_under_a_good_crc(position: int, new: bytes) -> None:
+def test_decode_rejects_an_invalid_header_with_a_matching_crc(position: int, new: bytes) -> None:
     assert RecordBatch.decode(forged(0, b"")) == SMALL
     with pytest.raises(CorruptBatch, match="impossible batch header"):
         RecordBatch.decode(forged(position, new))
 
 
 @pytest.mark.parametrize("size", [0, HEADER_BYTES - 4, MAX_BATCH_BYTES - 3, 2**32 - 1])
-def test_an_impossible_length_is_refused_before_anything_is_read(size: int) -> None:
+def test_decode_rejects_an_invalid_length_before_reading_the_batch(size: int) -> None:
     with pytest.raises(CorruptBatch, match="impossible batch length"):
         RecordBatch.decode(size.to_bytes(4, "big") + SMALL.data[4:])
 
 
-def test_a_header_that_counts_other_records_than_there_are_is_noticed_when_they_are_read() -> None:
+def test_reading_records_detects_a_wrong_record_count() -> None:
     found = RecordBatch.decode(forged(22, (3).to_bytes(4, "big")))
     with pytest.raises(MalformedRecord, match="holds 2 records, its header says 3"):
         found.records()
@@ -156,11 +156,11 @@ def test_a_header_that_counts_other_records_than_there_are_is_noticed_when_they_
     ],
     ids=["control record among data", "data record among control records"],
 )
-def test_what_the_batch_is_and_what_its_records_are_must_agree(
+def test_reading_records_rejects_a_record_in_the_wrong_kind_of_batch(
     records: tuple[AnyRecord, ...], is_control: bool, text: str
 ) -> None:
-    """The core looks for voters in control batches only, the image takes data batches only: what stands in the
-    wrong kind would be seen by one and not by the other."""
+    """The core reads only control batches and the image only data batches, so a record in the wrong kind of batch would
+    be missed."""
     found = seal(*records, control=is_control)
     with pytest.raises(MalformedRecord, match=text):
         found.records()

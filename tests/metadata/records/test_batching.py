@@ -34,13 +34,13 @@ def actual(some: list[AnyDataRecord]) -> int:
 
 
 @given(st.lists(DATA_RECORDS, min_size=1, max_size=20))
-def test_small_operations(some: list[AnyDataRecord]) -> None:
+def test_the_rough_kafka_size_is_an_upper_bound(some: list[AnyDataRecord]) -> None:
     assert kafka_size(some, len(encode_records(some))) >= actual(some)
 
 
 @given(st.lists(DATA_RECORDS, min_size=1, max_size=20))
-def test_large_operations(some: list[AnyDataRecord]) -> None:
-    # As if they were many: then the fields are looked at.
+def test_the_measured_kafka_size_is_an_upper_bound(some: list[AnyDataRecord]) -> None:
+    # A large CBOR size makes it measure the fields.
     assert kafka_size(some, 10**9) >= actual(some)
 
 
@@ -65,7 +65,7 @@ def test_large_operations(some: list[AnyDataRecord]) -> None:
     ],
     ids=["long values", "many partitions"],
 )
-def test_what_fits_is_let_through(some: list[AnyDataRecord]) -> None:
+def test_the_kafka_size_of_a_large_legal_operation_stays_within_the_limit(some: list[AnyDataRecord]) -> None:
     bound = kafka_size(some, len(encode_records(some)))
 
     assert actual(some) <= bound <= 8 * 1024 * 1024

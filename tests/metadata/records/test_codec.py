@@ -1,4 +1,4 @@
-"""What the codec refuses, and what it says about it."""
+"""The records and bytes that the codec rejects, and its messages."""
 
 import uuid
 from typing import Any
@@ -58,31 +58,31 @@ def quota(**changes: Any) -> ClientQuotaRecord:
         (PartitionRecord(**PARTITION | {"isr": (2**31,)}), "isr: int32 needed"),
         (PartitionRecord(**PARTITION, directories=(TOPIC,)), "this version has no directories"),
         (PartitionRecord(**PARTITION, version=1, last_known_elr=(1,)), "this version has no last_known_elr"),
-        (PartitionChangeRecord(partition_id=0, topic_id=TOPIC, leader=-2), "leader: -2 cannot be said"),
+        (PartitionChangeRecord(partition_id=0, topic_id=TOPIC, leader=-2), "leader: -2 is reserved"),
         (
             PartitionChangeRecord(partition_id=0, topic_id=TOPIC, leader_recovery_state=-1),
-            "leader_recovery_state: -1 cannot be said",
+            "leader_recovery_state: -1 is reserved",
         ),
         (
             BrokerRegistrationChangeRecord(version=2, broker_id=NodeId(1), broker_epoch=1, log_dirs=()),
-            r"log_dirs: \(\) cannot be said",
+            r"log_dirs: \(\) is reserved",
         ),
         (
             BrokerRegistrationChangeRecord(
                 version=1, broker_id=NodeId(1), broker_epoch=1, in_controlled_shutdown=False
             ),
-            "in_controlled_shutdown: False cannot be said",
+            "in_controlled_shutdown: False is reserved",
         ),
         (quota(entity=("user",)), "QuotaEntity needed"),
         (quota(value=1), "value: float needed, not 1"),
     ],
 )
-def test_a_record_that_no_replica_could_read_is_not_written(record: Any, why: str) -> None:
+def test_encoding_rejects_a_record_that_could_not_be_decoded(record: Any, why: str) -> None:
     with pytest.raises(MalformedRecord, match=why):
         encode_payload([record])
 
 
-def test_text_may_be_as_long_as_kafka_allows() -> None:
+def test_a_string_of_kafkas_maximum_length_round_trips() -> None:
     longest = config(value="é" * 16383 + "x")
     assert decode_payload(encode_payload([longest])) == (longest,)
 
@@ -112,14 +112,14 @@ CONFIG = "86040002617461 6b6176"
         ("8182190100 00", "unknown record: type 256 version 0"),
         ("81821401", "unknown record: type 20 version 1"),
         ("81822000", "unknown record: type -1 version 0"),
-        ("8185040002617461 6b", "ConfigRecord version 0: 3 fields where 4 belong"),
+        ("8185040002617461 6b", "ConfigRecord version 0: 3 fields instead of 4"),
         ("81860400026174616bf7", "value: str needed, not undefined"),
         ("81860400026174616b4176", "value: str needed"),
-        ("818614000000 0000", "NoOpRecord version 0: 4 fields where 0 belong"),
+        ("818614000000 0000", "NoOpRecord version 0: 4 fields instead of 0"),
         ("81840200617443001122", "topic_id: 16 bytes needed"),
     ],
 )
-def test_bytes_that_the_codec_would_not_have_written_are_refused(payload: str, why: str) -> None:
+def test_decoding_rejects_bytes_that_the_codec_would_not_write(payload: str, why: str) -> None:
     with pytest.raises(MalformedRecord, match=why):
         decode_payload(bytes.fromhex(payload))
 
@@ -130,7 +130,7 @@ def test_a_payload_is_read_from_any_buffer() -> None:
     assert encode_payload([config()]) == payload
 
 
-def test_floats_have_their_shortest_form_only() -> None:
+def test_decoding_accepts_only_the_shortest_form_of_a_float() -> None:
     payload = encode_payload([quota()])
     assert payload.hex() == "81860e0080616bf93e00f4"
     for longer in ("fa3fc00000", "fb3ff8000000000000"):
@@ -138,8 +138,8 @@ def test_floats_have_their_shortest_form_only() -> None:
             decode_payload(bytes.fromhex(payload.hex().replace("f93e00", longer)))
 
 
-def test_every_tag_is_refused_before_it_means_anything() -> None:
-    """Left to itself, cbor2 makes regular expressions, dates, sets and shared references out of tags."""
+def test_decoding_rejects_every_cbor_tag() -> None:
+    """By default cbor2 decodes tags to regular expressions, dates, sets and shared references."""
     tags = [*range(400), 1004, 43000, 55799, 2**16, 2**32, 2**64 - 1]
     insides = [b"\x60", b"\x40", b"\x00", b"\x80", b"\x82\x00\x00", b"\xa0"]
     for tag in tags:
@@ -149,7 +149,7 @@ def test_every_tag_is_refused_before_it_means_anything() -> None:
                 decode_payload(b"\x81" + head + inside)
 
 
-def test_deep_nesting_is_refused() -> None:
+def test_decoding_rejects_deep_nesting() -> None:
     with pytest.raises(MalformedRecord, match="depth"):
         decode_payload(b"\x81" * 9 + b"\x80")
 
@@ -157,7 +157,7 @@ def test_deep_nesting_is_refused() -> None:
 @pytest.mark.parametrize(
     "head", ["9b0000000100000000", "9bffffffffffffffff", "5bffffffffffffffff", "bb00000000ffffffff"]
 )
-def test_a_length_that_is_not_there_costs_nothing(head: str) -> None:
+def test_decoding_rejects_a_length_beyond_the_payload(head: str) -> None:
     with pytest.raises(MalformedRecord, match="not CBOR"):
         decode_payload(bytes.fromhex("81" + head))
 
@@ -167,7 +167,7 @@ def test_an_empty_payload_has_no_records() -> None:
     assert encode_payload([]) == b"\x80"
 
 
-def test_a_bool_is_no_version() -> None:
+def test_decoding_rejects_a_bool_as_version() -> None:
     with pytest.raises(MalformedRecord, match="begins with its type and version"):
         decode_payload(cbor2.dumps([[20, False]]))
     assert decode_payload(cbor2.dumps([[20, 0]])) == (NoOpRecord(),)

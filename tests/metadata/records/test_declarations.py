@@ -25,19 +25,19 @@ EVERY = [*DATA_RECORDS.values(), *CONTROL_RECORDS.values()]
 KAFKAS = [made for made in EVERY if not issubclass(made, DataRecord) or made.in_kafka]
 OURS = [made for made in EVERY if made not in KAFKAS]
 _HIGHEST_KEY_EVER = 1_000
-"""Kafka numbers its records one after the other, and is at 29."""
+"""Kafka numbers its records consecutively, and has reached 29."""
 
 
 def kafka_name(made: type[Record]) -> str:
     return {"LeaderChangeRecord": "LeaderChangeMessage"}.get(made.__name__, made.__name__)
 
 
-def test_no_record_is_missing_and_none_is_invented() -> None:
+def test_the_declared_kafka_records_equal_kafkas_schemas() -> None:
     assert sorted(map(kafka_name, KAFKAS)) == sorted(BY_NAME)
 
 
 @pytest.mark.parametrize("made", OURS)
-def test_a_record_of_our_own_is_far_from_kafkas(made: type[Record]) -> None:
+def test_quorate_records_have_api_keys_far_above_kafkas(made: type[Record]) -> None:
     assert made.type_number > _HIGHEST_KEY_EVER
     assert all(field.declared.ours for field in made.fields())
 
@@ -100,7 +100,7 @@ def type_name(kind: Kind) -> str:
 
 
 def kafka_default(field: Field) -> str:
-    """What an absent tagged field means to Kafka, as its schema writes it."""
+    """The default of a tagged field, as Kafka's schema writes it."""
     declared = field.declared
     if declared.empty_is_null or (declared.nullable and field.default in (None, UNCHANGED)):
         return "null"
@@ -114,14 +114,14 @@ def default_of(kafka_type_name: str) -> str:
 
 
 @pytest.mark.parametrize("made", EVERY)
-def test_a_sentence_says_what_each_field_is(made: type[Record]) -> None:
+def test_every_record_and_field_has_a_description(made: type[Record]) -> None:
     assert made.__doc__
     for field in made.fields():
         assert field.declared.about.endswith("."), field.name
 
 
 @pytest.mark.parametrize("made", EVERY)
-def test_every_attribute_is_declared(made: type[Record]) -> None:
+def test_every_attribute_of_a_record_is_a_declared_field(made: type[Record]) -> None:
     assert [a.name for a in attrs.fields(made)] == ["version", *(f.name for f in made.fields())]
 
 
@@ -132,12 +132,12 @@ def test_data_and_control_records_never_share_a_number() -> None:
     assert all(made.type_number >= 0 for made in DATA_RECORDS.values())
 
 
-def test_unchanged_is_no_answer_to_yes_or_no() -> None:
+def test_unchanged_raises_when_used_as_a_bool() -> None:
     with pytest.raises(TypeError, match="is UNCHANGED"):
         bool(UNCHANGED)
     assert repr(UNCHANGED) == "UNCHANGED"
 
 
-def test_a_record_prints_as_the_python_that_makes_it() -> None:
+def test_the_repr_of_a_record_evaluates_to_an_equal_record() -> None:
     record = ConfigRecord(resource_type=2, resource_name="t", name="k", value=None)
     assert eval(repr(record)) == record

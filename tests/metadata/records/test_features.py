@@ -1,4 +1,4 @@
-"""Levels of metadata.version and what goes with them (facts: `MetadataVersion` of Kafka 4.4.0 and 3.9.2)."""
+"""Levels of metadata.version and their record versions, from `MetadataVersion` of Kafka 4.4.0 and 3.9.2."""
 
 import pytest
 
@@ -51,12 +51,12 @@ VERSIONED = (RegisterBrokerRecord, PartitionRecord, PartitionChangeRecord, Broke
 
 
 @pytest.mark.parametrize(("level", "versions"), KAFKA.items())
-def test_record_versions_are_kafkas(level: int, versions: tuple[int, ...]) -> None:
+def test_record_versions_equal_kafkas_at_each_level(level: int, versions: tuple[int, ...]) -> None:
     assert tuple(record_version(made, level) for made in VERSIONED) == versions
 
 
 @pytest.mark.parametrize("made", DATA_RECORDS.values())
-def test_a_record_version_exists_and_never_falls(made: type[DataRecord]) -> None:
+def test_record_versions_never_decrease_with_the_level(made: type[DataRecord]) -> None:
     found: list[int] = []
     for level in METADATA_VERSIONS:
         try:
@@ -79,7 +79,7 @@ def test_a_record_version_exists_and_never_falls(made: type[DataRecord]) -> None
         (FenceBrokerRecord, 6),
     ],
 )
-def test_a_record_that_a_level_does_not_have_is_refused(made: type[DataRecord], level: int) -> None:
+def test_record_version_raises_for_a_level_without_that_record(made: type[DataRecord], level: int) -> None:
     with pytest.raises(
         NotInThisVersion, match=f"{made.__name__} does not exist at metadata.version {level} "
     ):
@@ -87,7 +87,7 @@ def test_a_record_that_a_level_does_not_have_is_refused(made: type[DataRecord], 
     assert record_version(TopicRecord, level) == 0
 
 
-def test_levels_are_numbered_without_holes_and_known_by_name() -> None:
+def test_levels_are_consecutive_and_have_names() -> None:
     assert list(METADATA_VERSIONS) == list(range(1, 34))
     assert [v.level for v in METADATA_VERSIONS.values()] == list(METADATA_VERSIONS)
     assert [METADATA_VERSIONS[i].name for i in (1, 7, 21, 23, 25, 30, 31, 32, 33)] == [
@@ -103,7 +103,7 @@ def test_levels_are_numbered_without_holes_and_known_by_name() -> None:
     ]
 
 
-def test_which_levels_changed_metadata() -> None:
+def test_the_levels_that_changed_metadata_equal_kafkas() -> None:
     changed = [v.level for v in METADATA_VERSIONS.values() if v.changes_metadata]
     assert changed == [1, 3, 5, 6, 7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33]
 
@@ -123,26 +123,26 @@ def test_which_levels_changed_metadata() -> None:
         (33, 32, True),
     ],
 )
-def test_going_back_may_lose_what_a_level_brought(one: int, other: int, changed: bool) -> None:
+def test_metadata_changed_between_detects_lossy_downgrades(one: int, other: int, changed: bool) -> None:
     assert metadata_changed_between(one, other) is changed
 
 
 @pytest.mark.parametrize(
     ("text", "level"), [("21", 21), ("3.9", 21), ("3.9-IV0", 21), ("4.0", 25), ("4.4", 33), ("3.3-IV1", 5)]
 )
-def test_a_level_is_read_as_people_write_it(text: str, level: int) -> None:
+def test_parse_metadata_version_accepts_numbers_names_and_releases(text: str, level: int) -> None:
     assert parse_metadata_version(text) == level
 
 
 @pytest.mark.parametrize("text", ["", "0", "34", "5.0", "4.0-IV9", "3.9-", "²"])
-def test_what_is_no_level_is_refused_with_what_to_give(text: str) -> None:
+def test_parse_metadata_version_rejects_unknown_levels_with_a_hint(text: str) -> None:
     with pytest.raises(
-        ValueError, match=r"is no metadata.version: give a level from 1 to 33, or a name such as 3.9-IV0"
+        ValueError, match=r"is not a metadata.version: give a level from 1 to 33, or a name such as 3.9-IV0"
     ):
         parse_metadata_version(text)
 
 
-def test_what_this_code_offers() -> None:
+def test_supported_ranges_contain_the_default_levels() -> None:
     levels = SUPPORTED[METADATA_VERSION]
     assert DEFAULT_METADATA_VERSION in levels
     assert levels.lowest - 1 not in levels
@@ -166,7 +166,7 @@ def test_what_this_code_offers() -> None:
         (33, {"group.version": 1, "transaction.version": 2, "share.version": 2, "streams.version": 1}),
     ],
 )
-def test_what_a_new_cluster_finalizes_by_default(level: int, defaults: dict[str, int]) -> None:
+def test_default_features_equal_those_of_kafka_storage_format(level: int, defaults: dict[str, int]) -> None:
     """As `kafka-storage format --release-version` of 4.3.1 and 4.4.0 writes it."""
     found = default_features(level)
     assert found == {**defaults, **{name: 1 for name in found if name == ELR_VERSION}}

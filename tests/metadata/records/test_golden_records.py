@@ -1,4 +1,4 @@
-"""The bytes of every record version, in both forms: what a log holds today must be readable for ever.
+"""The bytes of every record version in both formats. Stored logs must stay readable.
 
 `golden/records.txt` holds, for each class and version, a record with every field set and one with as little as
 possible. `python -m tests.metadata.records.test_golden_records --rewrite` writes the file again; a difference in an
@@ -76,11 +76,11 @@ def text() -> str:
     return "\n".join(blocks)
 
 
-def test_every_record_version_has_the_bytes_it_always_had() -> None:
+def test_every_record_version_encodes_to_its_golden_bytes() -> None:
     assert text() == GOLDEN.read_text()
 
 
-def test_the_golden_bytes_are_read_as_the_records_they_were() -> None:
+def test_the_golden_bytes_decode_to_their_records() -> None:
     golden = [line.split()[1] for line in GOLDEN.read_text().splitlines() if line.startswith("  cbor")]
     read = [decode_payload(bytes.fromhex(line))[0] for line in golden]
     assert read == [record for _, record in examples()]

@@ -37,7 +37,7 @@ VECTORS = [line.rpartition(": ") for line in (ARTEFACTS / "record-vectors.txt").
 CONTROL_TYPES = {"LeaderChange": 2, "KRaftVersion": 5, "Voters": 6}
 
 
-def test_the_artefacts_are_there() -> None:
+def test_all_kafka_artefacts_are_found() -> None:
     assert len(FILES) == 6
     assert len(VECTORS) >= 19
 
@@ -52,13 +52,13 @@ def test_a_log_that_kafka_wrote_is_written_again_byte_for_byte(path: pathlib.Pat
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda p: f"{p.parent.name}/{p.name}")
-def test_a_log_that_kafka_wrote_fits_into_our_form(path: pathlib.Path) -> None:
+def test_records_that_kafka_wrote_round_trip_through_cbor(path: pathlib.Path) -> None:
     for batch in decode_batches(path.read_bytes()):
         assert decode_payload(encode_payload(batch.records)) == batch.records
 
 
 @pytest.mark.parametrize(("name", "_", "value"), VECTORS, ids=[v[0] for v in VECTORS])
-def test_a_vector_that_kafka_checked_comes_back(name: str, _: str, value: str) -> None:
+def test_vectors_that_kafka_verified_round_trip(name: str, _: str, value: str) -> None:
     data = bytes.fromhex(value)
     if "batch" in name:
         assert b"".join(map(encode_batch, decode_batches(data))) == data
@@ -69,14 +69,14 @@ def test_a_vector_that_kafka_checked_comes_back(name: str, _: str, value: str) -
         assert encode_record(decode_record(data)) == data
 
 
-def test_a_worked_example() -> None:
+def test_a_feature_level_record_encodes_to_known_bytes() -> None:
     record = FeatureLevelRecord(name="metadata.version", feature_level=21)
     assert encode_record(record).hex(" ") == (
         "01 0c 00 11 6d 65 74 61 64 61 74 61 2e 76 65 72 73 69 6f 6e 00 15 00"
     )
 
 
-def test_an_unchanged_leader_is_not_a_leader_that_is_named() -> None:
+def test_an_unchanged_leader_encodes_differently_from_no_leader() -> None:
     topic = uuid.UUID(int=7)
     unchanged = PartitionChangeRecord(partition_id=0, topic_id=topic)
     none = PartitionChangeRecord(partition_id=0, topic_id=topic, leader=-1)
@@ -85,7 +85,7 @@ def test_an_unchanged_leader_is_not_a_leader_that_is_named() -> None:
     assert decode_record(encode_record(none)) == none
 
 
-def test_what_only_we_have_is_not_in_kafkas_form() -> None:
+def test_kafkas_format_omits_quorate_fields() -> None:
     header = SnapshotHeaderRecord(last_contained_log_timestamp=5, end_offset=272, epoch=2)
     footer = SnapshotFooterRecord(record_count=3, digest=b"d")
     assert encode_control(header) == (bytes.fromhex("00000003"), bytes.fromhex("0000000000000000000500"))
@@ -110,12 +110,12 @@ def test_what_only_we_have_is_not_in_kafkas_form() -> None:
         ("0111000000000100000000000000090100020101", "1 bytes left over"),
     ],
 )
-def test_bytes_that_are_no_record_are_refused(value: str, why: str) -> None:
+def test_decoding_rejects_malformed_records(value: str, why: str) -> None:
     with pytest.raises(MalformedRecord, match=why):
         decode_record(bytes.fromhex(value))
 
 
-def test_an_unknown_control_record_is_refused() -> None:
+def test_decoding_rejects_an_unknown_control_record() -> None:
     with pytest.raises(MalformedRecord, match="unknown control record: type 9"):
         decode_control(bytes.fromhex("00000009"), b"\x00\x00\x00")
     with pytest.raises(MalformedRecord, match="4 bytes needed"):
@@ -136,33 +136,33 @@ def batch() -> bytes:
 
 
 @pytest.mark.parametrize("place", range(17, 100, 7))
-def test_a_damaged_batch_is_refused(place: int) -> None:
+def test_decoding_rejects_a_corrupt_batch(place: int) -> None:
     data = bytearray(batch())
     data[place] ^= 0x10
     with pytest.raises(MalformedRecord):
         list(decode_batches(bytes(data)))
 
 
-def test_a_batch_that_is_cut_off_is_refused() -> None:
+def test_decoding_rejects_a_truncated_batch() -> None:
     data = batch()
     for size in range(8, len(data)):  # the first seven bytes are zero, like the rest of a segment
         with pytest.raises(MalformedRecord, match="bytes"):
             list(decode_batches(data[:size]))
 
 
-def test_zeroes_behind_the_last_batch_are_its_segments_rest() -> None:
+def test_decoding_ignores_zeros_after_the_last_batch() -> None:
     assert len(list(decode_batches(batch() + bytes(1000)))) == 1
     assert list(decode_batches(bytes(1000))) == []
 
 
-def test_a_compressed_batch_is_refused_by_name() -> None:
+def test_decoding_rejects_a_compressed_batch() -> None:
     data = bytearray(batch())
     data[22] |= 1
     with pytest.raises(MalformedRecord, match="attributes 0x1: not a plain batch"):
         list(decode_batches(bytes(data)))
 
 
-def test_control_records_stand_in_control_batches_only() -> None:
+def test_decoding_rejects_a_record_in_the_wrong_kind_of_batch() -> None:
     assert set(CONTROL_RECORDS) == {2, 3, 4, 5, 6}
     mixed = KafkaBatch(
         base_offset=Offset(0),

@@ -1,4 +1,4 @@
-"""Our interpreter against Kafka's: the same log must lead to the image that Kafka's own snapshot describes."""
+"""Replaying a log of Kafka gives the image of Kafka's own snapshot."""
 
 import pathlib
 
@@ -26,7 +26,9 @@ def load(path: pathlib.Path, end: int) -> MetadataImage:
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
-def test_a_log_means_to_us_what_it_means_to_kafka(release: str, end: int, epoch: int, level: int) -> None:
+def test_replaying_kafkas_log_gives_the_image_of_its_snapshot(
+    release: str, end: int, epoch: int, level: int
+) -> None:
     directory = ARTEFACTS / f"log-{release}"
     replayed = load(directory / "00000000000000000000.log", end)
     snapshot = load(directory / f"{end:020}-{epoch:010}.checkpoint", 10**9)
@@ -40,13 +42,13 @@ def test_a_log_means_to_us_what_it_means_to_kafka(release: str, end: int, epoch:
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
-def test_we_write_the_records_that_kafka_writes(release: str, end: int, epoch: int, level: int) -> None:
+def test_a_snapshot_has_the_same_records_as_kafkas(release: str, end: int, epoch: int, level: int) -> None:
     """The same records and versions in the same order of subjects; within one Kafka's order is that of its maps."""
     path = ARTEFACTS / f"log-{release}" / f"{end:020}-{epoch:010}.checkpoint"
     theirs = [r for batch in decode_batches(path.read_bytes()) if not batch.is_control for r in batch.records]
     ours = list(image_records(load(path, 10**9)))
     named = [(type(r).__name__, r.version) for r in theirs]
-    # 3.9 writes that no migration ever was; 4.x, and we, write nothing.
+    # 3.9 writes the migration state NONE; 4.x and Quorate omit it.
     assert [(type(r).__name__, r.version) for r in ours] == [
         n for n in named if n[0] != "ZkMigrationStateRecord"
     ]

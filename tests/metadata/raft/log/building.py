@@ -25,7 +25,7 @@ def point(offset: int, epoch: int) -> OffsetAndEpoch:
 def batch(
     base: int, epoch: int = 1, *, count: int = 2, fill: int = 20, mark: int = 0, time_ms: int = 0
 ) -> RecordBatch:
-    """A data batch of `count` records; `fill` bytes of value in the first, `mark` makes it unlike its twins."""
+    """A data batch of `count` records. The first has a value of `fill` bytes; `mark` varies its content."""
     first = ConfigRecord(resource_type=2, resource_name=f"t{base}", name=f"m{mark}", value="v" * fill)
     records: list[AnyRecord] = [first, *(NoOpRecord() for _ in range(count - 1))]
     return RecordBatch.seal(
@@ -80,7 +80,7 @@ def snapshot_bytes(snapshot_id: OffsetAndEpoch, *node_ids: int, data: int = 3, f
 
 
 def write_snapshot(log: Log, snapshot_id: OffsetAndEpoch, *node_ids: int) -> bytes:
-    """A snapshot of the node's own; returns its bytes."""
+    """Writes a local snapshot and returns its bytes."""
     writer = log.new_snapshot(snapshot_id)
     batches = snapshot_batches(snapshot_id, *node_ids)
     for one in batches:
@@ -90,7 +90,7 @@ def write_snapshot(log: Log, snapshot_id: OffsetAndEpoch, *node_ids: int) -> byt
 
 
 def fetch_snapshot(log: Log, snapshot_id: OffsetAndEpoch, data: bytes, *, chunk: int = 100) -> None:
-    """Hands a snapshot over in pieces, as a leader would; does not install it."""
+    """Writes a fetched snapshot in chunks, without installing it."""
     for position in range(0, len(data), chunk):
         log.write_snapshot_chunk(snapshot_id, position, data[position : position + chunk])
 

@@ -1,13 +1,13 @@
-"""A file system in memory that fails where it is told to, and forgets what was never flushed.
+"""A file system in memory that injects errors and loses unflushed data in a crash.
 
-The kernel's promise is narrow, and this keeps to it exactly:
+It guarantees exactly what the kernel does:
 
 - bytes of a file: safe after `fsync` or `fdatasync` of that file; before it each 512-byte sector that was written is on
   disk or not, in any order, and a new size with or without them
 - names: creating, renaming and removing are safe after the directory's fsync; before it any prefix of them is
 - a failed fsync marks pages clean: a second one says "done" and has done nothing
 
-`crash` makes the disk as the next process finds it. Each call is counted; `stop_at` ends the process in one.
+`crash` leaves the disk as the next process would find it. Calls are counted; `stop_at` ends the process in one.
 """
 
 import errno
@@ -21,7 +21,7 @@ SECTOR = 512
 
 
 class ProcessEnds(BaseException):
-    """The power went at this very operation. No handler for errors may catch it."""
+    """The power failed during this operation. No error handler may catch this."""
 
 
 class _Inode:
@@ -43,7 +43,7 @@ class _Inode:
         self.dirty.clear()
 
     def write_back(self) -> None:
-        """What a flush after a failed one really does: only pages written since."""
+        """A flush after a failed one writes only the pages that were changed since."""
         if len(self.safe) < len(self.now):
             self.safe.extend(bytes(len(self.now) - len(self.safe)))
         del self.safe[len(self.now) :]
@@ -53,7 +53,7 @@ class _Inode:
         self.dirty.clear()
 
     def crash(self, rng: random.Random) -> None:
-        """Some of the dirty sectors got there, in any order; the rest reads as it did before."""
+        """Any subset of the dirty sectors reaches the disk. The others keep their old content."""
         kind = rng.choice(("all", "none", "some", "some"))
         if kind != "none":
             size = len(self.now)
@@ -154,7 +154,7 @@ class FaultyFile:
 
 
 class FaultyFiles:
-    """One directory is enough. `capacity` counts the room that files have taken, as fallocate does."""
+    """A single directory. `capacity` limits the allocated bytes of all files."""
 
     def __init__(self, capacity: int | None = None) -> None:
         self.names_now: dict[str, _Inode] = {}
@@ -179,7 +179,7 @@ class FaultyFiles:
             raise OSError(self.fail[kind], "injected", str(path))
 
     def tear(self, kind: str) -> None:
-        """A write that the power interrupts has reached the cache; what of it reached the disk is `crash`'s choice."""
+        """An interrupted write has reached the cache. `crash` decides how much of it reaches the disk."""
         if self.stop_at is not None and self.operations >= self.stop_at:
             raise ProcessEnds
 

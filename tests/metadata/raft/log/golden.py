@@ -1,7 +1,7 @@
-"""Texts of refusals, compared exactly with `tests/metadata/golden/errors/log-*.txt`; the directory reads DIR there.
+"""Errors at start, compared with `tests/metadata/golden/errors/log-*.txt`, where DIR replaces the directory.
 
-After a change of wording `python -m tests.metadata.raft.log.golden` runs every case and writes its text again; the diff
-is what gets reviewed. A case is a function that makes a directory as it was found and says what opening it says.
+`python -m tests.metadata.raft.log.golden` rewrites the files; review the diff. A case is a function that prepares a
+directory and returns the error of opening it.
 """
 
 import pathlib
@@ -16,7 +16,7 @@ GOLDEN = ROOT / "tests" / "metadata" / "golden" / "errors"
 Case = Callable[[pathlib.Path], str]
 
 
-def told(case: Case, directory: pathlib.Path) -> str:
+def error_text_of(case: Case, directory: pathlib.Path) -> str:
     text = case(directory).replace(str(directory), "DIR")
     return re.sub(r"held by process \d+", "held by process PID", text) + "\n"
 
@@ -28,7 +28,7 @@ def expected(name: str) -> str:
 def rewrite(cases: Mapping[str, Case]) -> None:
     for name, case in cases.items():
         with tempfile.TemporaryDirectory() as directory:
-            (GOLDEN / f"log-{name}.txt").write_text(told(case, pathlib.Path(directory)))
+            (GOLDEN / f"log-{name}.txt").write_text(error_text_of(case, pathlib.Path(directory)))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""The power goes at every single operation, and the disk lies as disks do: what is left must be the truth.
+"""The log recovers all flushed data after a power failure at any operation, and after I/O errors.
 
-A seeded script of appends, flushes, cuts, snapshots and installs runs on `FaultyFiles`; a second run of the same script
-ends at operation n, for every n. `Expected` knows what had been promised by then.
+A seeded script of appends, flushes, truncations, snapshots and installs runs on `FaultyFiles`. It then runs again and
+crashes at operation n, for every n. `Expected` records what was durable by then.
 """
 
 import contextlib
@@ -42,21 +42,21 @@ def open_log(files: FaultyFiles, config: LogConfig = CONFIG) -> SegmentedLog:
 
 @attrs.define
 class Expected:
-    """What the next process may find. `flushed` says from where on batches may be missing."""
+    """The content that recovery may find. Batches from `flushed` on may be missing."""
 
     start: int = 0
     batches: list[RecordBatch] = attrs.field(factory=list)
-    """What is in the log now, flushed or not; while a cut or an install runs, what is left if it was not done."""
+    """The log's batches, flushed or not. During a truncation or an install: those from before it."""
     flushed: int = 0
     base: OffsetAndEpoch = LOG_START
-    """Where the log would begin without a record: the installed snapshot."""
+    """The start of an empty log: the end of the installed snapshot."""
     installing: OffsetAndEpoch | None = None
     cutting: int | None = None
     dropping: int = 0
     voted: int = 0
     voting: int = 0
     snapshots: set[OffsetAndEpoch] = attrs.field(factory=set)
-    """Promised to be there."""
+    """Must survive a crash."""
     possible: set[OffsetAndEpoch] = attrs.field(factory=set)
     mark: int = 0
 
@@ -70,7 +70,7 @@ class Expected:
 
 
 class Script:
-    """A node's life, decided by a seed; each step says first what may be, then does it, then what must be."""
+    """Seeded operations on a log. Each records its possible outcomes, runs, then records its result."""
 
     def __init__(self, seed: int, files: FaultyFiles, expected: Expected) -> None:
         self.rng = random.Random(seed)
@@ -118,7 +118,7 @@ class Script:
             return
         end = self.rng.choice(ends)
         known.cutting = end
-        # From here on what lies behind the cut is not guaranteed.
+        # Batches after the truncation point are no longer guaranteed.
         known.flushed = min(known.flushed, end)
         log.truncate_to(Offset(end))
         known.batches = [one for one in known.batches if one.end_offset <= end]
@@ -167,8 +167,8 @@ class Script:
         self.expected.voted = epoch
 
 
-def check_what_is_left(files: FaultyFiles, known: Expected) -> SegmentedLog:
-    """The log opens, everything that was flushed is there, and nothing that never was."""
+def check_recovered_log(files: FaultyFiles, known: Expected) -> SegmentedLog:
+    """The log opens, has every flushed batch, and has no batch that was never written."""
     log = open_log(files)
     found, summary = list(everything(log)), log.summary()
     ids = set(summary.snapshots)
@@ -188,7 +188,7 @@ def check_what_is_left(files: FaultyFiles, known: Expected) -> SegmentedLog:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_whatever_was_promised_survives_a_crash_at_every_operation(seed: int) -> None:
+def test_flushed_data_survives_a_crash_at_every_operation(seed: int) -> None:
     whole = FaultyFiles()
     Script(seed, whole, Expected()).run()
     step = max(1, whole.operations // 150)
@@ -200,14 +200,14 @@ def test_whatever_was_promised_survives_a_crash_at_every_operation(seed: int) ->
             script.run()
         files.crash(random.Random(f"{seed} {stop}"))
         check_the_vote(files, known)
-        check_what_is_left(files, known).close()
+        check_recovered_log(files, known).close()
         files.crash(random.Random(f"{seed} {stop} again"))
-        log = check_what_is_left(files, known)
-        life_goes_on(files, known, log, seed)
+        log = check_recovered_log(files, known)
+        check_log_is_usable(files, known, log, seed)
 
 
 def check_the_vote(files: FaultyFiles, known: Expected) -> None:
-    """Never older than the last that `write` returned for, never one that nobody asked to write."""
+    """The election state is the last one written, or the one that was being written."""
     if known.voted == 0:
         return
     found = QuorumStateFile(files, HERE).read()
@@ -215,8 +215,8 @@ def check_the_vote(files: FaultyFiles, known: Expected) -> None:
     assert found.voted == ReplicaKey(NodeId(found.epoch % 5))
 
 
-def life_goes_on(files: FaultyFiles, known: Expected, log: SegmentedLog, seed: int) -> None:
-    """What was found is flushed now; it goes on growing, and bytes cut off before stay away."""
+def check_log_is_usable(files: FaultyFiles, known: Expected, log: SegmentedLog, seed: int) -> None:
+    """The recovered log accepts appends, and truncated bytes do not return."""
     found, summary = list(everything(log)), log.summary()
     later = row(3, base=summary.end.offset, epoch=summary.end.epoch + 1, fill=300)
     log.append(later[:2], summary.end.offset)
@@ -231,8 +231,8 @@ def life_goes_on(files: FaultyFiles, known: Expected, log: SegmentedLog, seed: i
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_recovery_itself_may_be_interrupted(seed: int) -> None:
-    """A crash, then a crash at every operation of the recovery, then the same truth."""
+def test_recovery_succeeds_after_a_crash_during_recovery(seed: int) -> None:
+    """The first crash is followed by one at every operation of the recovery."""
     rng = random.Random(seed)
     for stop in range(1, 200):
         files, known = FaultyFiles(), Expected()
@@ -245,13 +245,13 @@ def test_recovery_itself_may_be_interrupted(seed: int) -> None:
             open_log(files).close()
         except ProcessEnds:
             files.crash(random.Random(f"{seed} {stop}"))
-            check_what_is_left(files, known).close()
+            check_recovered_log(files, known).close()
         else:
             return
     raise AssertionError("recovery never ended")
 
 
-def test_short_writes_and_reads_are_gone_on_with() -> None:
+def test_short_writes_and_reads_are_continued() -> None:
     files = FaultyFiles()
     files.short = random.Random(3)
     log = open_log(files)
@@ -269,7 +269,7 @@ def test_short_writes_and_reads_are_gone_on_with() -> None:
 # ---- errors ----------------------------------------------------------------------------------------------
 
 
-def test_after_a_failed_fsync_nothing_is_tried_again() -> None:
+def test_a_failed_fsync_is_never_retried() -> None:
     files = FaultyFiles()
     log = open_log(files)
     log.append(row(1), Offset(0))
@@ -298,7 +298,7 @@ def test_after_a_failed_fsync_nothing_is_tried_again() -> None:
     log.close()
 
 
-def test_what_a_failed_fsync_left_clean_in_memory_is_rewritten_by_the_next_process() -> None:
+def test_recovery_rewrites_pages_that_a_failed_fsync_marked_clean() -> None:
     """Only the process ended, not the machine: the pages are readable, clean, and not on disk."""
     files = FaultyFiles()
     log = open_log(files)
@@ -319,7 +319,7 @@ def test_what_a_failed_fsync_left_clean_in_memory_is_rewritten_by_the_next_proce
 
 
 @pytest.mark.parametrize("kind", ["fsync", "rename", "names", "write"])
-def test_an_error_in_an_own_snapshot_ends_the_log_only_if_the_directory_failed(kind: str) -> None:
+def test_a_snapshot_error_fails_the_log_only_if_the_directory_flush_failed(kind: str) -> None:
     files = FaultyFiles()
     log = open_log(files)
     log.append(row(2), Offset(0))
@@ -341,7 +341,7 @@ def test_an_error_in_an_own_snapshot_ends_the_log_only_if_the_directory_failed(k
 
 
 @pytest.mark.parametrize("kind", ["fsync", "rename", "names", "open"])
-def test_an_error_while_a_snapshot_is_installed_ends_the_log(kind: str) -> None:
+def test_an_error_during_snapshot_installation_fails_the_log(kind: str) -> None:
     files = FaultyFiles()
     log = open_log(files)
     log.append(row(2), Offset(0))
@@ -356,7 +356,7 @@ def test_an_error_while_a_snapshot_is_installed_ends_the_log(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["fsync", "rename", "names", "write"])
-def test_a_vote_that_could_not_be_written_was_not_given(kind: str) -> None:
+def test_a_failed_vote_write_raises_and_leaves_a_readable_file(kind: str) -> None:
     files = FaultyFiles()
     elections = QuorumStateFile(files, HERE)
     elections.write(ElectionState(Epoch(1)))
@@ -372,30 +372,30 @@ def test_a_vote_that_could_not_be_written_was_not_given(kind: str) -> None:
 
 
 def fill_up(log: SegmentedLog) -> tuple[int, bool]:
-    """Appends until the disk is full; (where the log ends, whether the reserve was given up before)."""
-    end, leaned = 0, False
+    """Appends until the disk is full. Returns the log end, and whether the reserve was used before."""
+    end, used_reserve = 0, False
     while end < 10_000:
         try:
             log.append([batch(end, fill=300)], Offset(0))
         except StorageFailed as failed:
             if "the file system is full" not in str(failed):
                 raise
-            return end, leaned
-        leaned = leaned or log.free_bytes() == 0
+            return end, used_reserve
+        used_reserve = used_reserve or log.free_bytes() == 0
         end += 2
     raise AssertionError("the disk never was full")
 
 
 @pytest.mark.parametrize("preallocate", [512, 4096])
-def test_a_full_disk_is_met_before_the_reserve_is_gone(preallocate: int) -> None:
+def test_a_full_disk_is_reported_while_the_reserve_still_takes_writes(preallocate: int) -> None:
     """Also where a step of preallocation is larger than the reserve: then single batches still fit in."""
     files = FaultyFiles(capacity=20_000)
     config = LogConfig(segment_bytes=1 << 20, preallocate_bytes=preallocate, reserve_bytes=2048)
     log = open_log(files, config)
     assert log.free_bytes() > 0
-    end, leaned = fill_up(log)
+    end, used_reserve = fill_up(log)
 
-    assert leaned
+    assert used_reserve
     assert log.free_bytes() == 0
     with pytest.raises(StorageFailed):
         log.flush()
@@ -407,7 +407,7 @@ def test_a_full_disk_is_met_before_the_reserve_is_gone(preallocate: int) -> None
     log.close()
 
 
-def test_a_start_without_room_for_the_reserve_says_that_there_is_none() -> None:
+def test_a_start_without_space_for_the_reserve_reports_no_free_bytes() -> None:
     files = FaultyFiles(capacity=1000)
     log = open_log(files, LogConfig(preallocate_bytes=512, reserve_bytes=2048))
 

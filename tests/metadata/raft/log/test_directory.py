@@ -1,4 +1,4 @@
-"""Formatting and opening a metadata directory: what is written, what is refused, and in which words."""
+"""Formatting and opening a metadata directory: the files, the errors and their texts."""
 
 import json
 import os
@@ -57,7 +57,7 @@ from quorate.metadata.records.features import format_records
 from tests import ROOT
 from tests.metadata.raft.log.building import everything, point, row
 from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
-from tests.metadata.raft.log.golden import Case, expected, told
+from tests.metadata.raft.log.golden import Case, error_text_of, expected
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 KAFKA = ROOT / "tests" / "artefacts" / "kafka" / "log-3.9.2"
@@ -102,7 +102,7 @@ def voters_of(found: OpenDirectory) -> VoterHistory:
 # ---- formatting ------------------------------------------------------------------------------------------
 
 
-def test_a_first_voter_begins_alone(tmp_path: Path) -> None:
+def test_standalone_format_makes_the_node_the_only_voter(tmp_path: Path) -> None:
     done = formatted(tmp_path / "new" / "directory")
     found = opened(tmp_path / "new" / "directory")
 
@@ -121,7 +121,7 @@ def test_a_first_voter_begins_alone(tmp_path: Path) -> None:
     found.close()
 
 
-def test_initial_controllers_agree_on_who_they_are(tmp_path: Path) -> None:
+def test_initial_controllers_are_formatted_with_the_same_voters(tmp_path: Path) -> None:
     """Each has the directory id that the list gives it, and the same voters."""
     told_voters = []
     for voter in VOTERS:
@@ -142,7 +142,7 @@ def test_initial_controllers_agree_on_who_they_are(tmp_path: Path) -> None:
     assert {last.key(one) for one in last.ids} == {ReplicaKey(one.id, one.directory_id) for one in VOTERS}
 
 
-def test_a_controller_that_is_added_later_knows_no_voters(tmp_path: Path) -> None:
+def test_format_without_initial_controllers_writes_no_voters(tmp_path: Path) -> None:
     formatted(tmp_path, Quorum.NONE)
     found = opened(tmp_path)
 
@@ -152,7 +152,7 @@ def test_a_controller_that_is_added_later_knows_no_voters(tmp_path: Path) -> Non
     found.close()
 
 
-def test_features_are_the_first_records(tmp_path: Path) -> None:
+def test_format_stores_the_first_records_for_bootstrap(tmp_path: Path) -> None:
     others = (("group.version", 1), ("eligible.leader.replicas.version", 0))
     format_directory(
         attrs.evolve(plan(tmp_path), first_records=format_records(21, dict(others))), random.Random(1)
@@ -173,7 +173,7 @@ def test_a_broker_has_no_bootstrap_records(tmp_path: Path) -> None:
     found.close()
 
 
-def test_a_wiped_disk_is_another_disk(tmp_path: Path) -> None:
+def test_formatting_a_wiped_disk_gives_a_new_directory_id(tmp_path: Path) -> None:
     first = formatted(tmp_path / "one", seed=1).meta.directory_id
     second = formatted(tmp_path / "two", seed=2).meta.directory_id
 
@@ -190,7 +190,9 @@ def test_ignore_formatted_changes_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("other", [{"node_id": NodeId(2)}, {"cluster_id": "AAAAAAAAAAAAAAAAAAAAAQ"}])
-def test_ignore_formatted_does_not_ignore_whose_it_is(tmp_path: Path, other: dict[str, Any]) -> None:
+def test_ignore_formatted_still_fails_for_another_node_or_cluster(
+    tmp_path: Path, other: dict[str, Any]
+) -> None:
     formatted(tmp_path)
     wanted = attrs.evolve(plan(tmp_path), ignore_formatted=True, **other)
     with pytest.raises(AlreadyFormatted):
@@ -198,8 +200,8 @@ def test_ignore_formatted_does_not_ignore_whose_it_is(tmp_path: Path, other: dic
 
 
 @pytest.mark.parametrize("quorum", list(Quorum))
-def test_a_format_that_was_interrupted_is_done_again(quorum: Quorum) -> None:
-    """A crash at each operation, then again, even with other arguments: nothing of the first time is left."""
+def test_an_interrupted_format_can_be_repeated(quorum: Quorum) -> None:
+    """The format crashes at each operation and is repeated with other arguments. No old file remains."""
     directory = Path("/directory")
     stop, interrupted = 1, True
     while interrupted:
@@ -253,7 +255,7 @@ def test_every_file_of_a_format_is_durable() -> None:
         {"quorum": Quorum.INITIAL_CONTROLLERS, "is_controller": False},
     ],
 )
-def test_a_plan_that_contradicts_itself_touches_nothing(tmp_path: Path, wrong: dict[str, Any]) -> None:
+def test_a_contradictory_format_plan_creates_no_files(tmp_path: Path, wrong: dict[str, Any]) -> None:
     with pytest.raises(FormatRefused):
         format_directory(attrs.evolve(plan(tmp_path / "d"), **wrong), random.Random(1))
 
@@ -263,7 +265,7 @@ def test_a_plan_that_contradicts_itself_touches_nothing(tmp_path: Path, wrong: d
 # ---- opening -----------------------------------------------------------------------------------------------
 
 
-def test_what_a_node_leaves_it_finds_again(tmp_path: Path) -> None:
+def test_a_reopened_directory_has_the_same_vote_and_log(tmp_path: Path) -> None:
     formatted(tmp_path)
     found = opened(tmp_path)
     vote = ElectionState(Epoch(3), NodeId(2), ReplicaKey(NodeId(2), uuid.UUID(int=77)))
@@ -279,8 +281,8 @@ def test_what_a_node_leaves_it_finds_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", ["missing", "flipped", "older"])
-def test_a_broker_rewrites_its_quorum_state(tmp_path: Path, damage: str) -> None:
-    """It never votes, so it has nothing to remember."""
+def test_a_broker_recreates_an_unusable_quorum_state(tmp_path: Path, damage: str) -> None:
+    """A broker never votes, so it may start without the file."""
     formatted(tmp_path, Quorum.NONE)
     _damage_quorum_state(tmp_path, damage)
     found = opened(tmp_path, is_controller=False)
@@ -319,7 +321,7 @@ def _contents(directory: Path) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("damage", ["missing", "flipped", "older copy", "bootstrap"])
 def test_a_refused_start_changes_nothing(tmp_path: Path, damage: str) -> None:
-    """Whoever looks into it, or copies it away, finds what the crash left: the torn tail too."""
+    """An operator finds the directory as the crash left it, including the torn tail."""
     _leave_work_for_recovery(tmp_path)
     match damage:
         case "missing":
@@ -338,7 +340,7 @@ def test_a_refused_start_changes_nothing(tmp_path: Path, damage: str) -> None:
     assert _contents(tmp_path) == before
 
 
-def test_what_a_refused_start_leaves_a_good_one_recovers(tmp_path: Path) -> None:
+def test_a_start_after_a_refused_one_still_recovers_the_torn_tail(tmp_path: Path) -> None:
     _leave_work_for_recovery(tmp_path)
     found = opened(tmp_path)
 
@@ -348,8 +350,8 @@ def test_what_a_refused_start_leaves_a_good_one_recovers(tmp_path: Path) -> None
     found.close()
 
 
-def test_a_vote_older_than_a_log_that_a_snapshot_replaces_is_refused_too(tmp_path: Path) -> None:
-    """The log that is to be dropped says as well which epochs there were."""
+def test_start_is_refused_if_quorum_state_is_older_than_a_dropped_log(tmp_path: Path) -> None:
+    """The epochs of a log that recovery would drop count too."""
     formatted(tmp_path)
     found = opened(tmp_path)
     found.elections.write(ElectionState(Epoch(6)))
@@ -396,7 +398,7 @@ class _Counted:
         return getattr(self._file, name)
 
 
-def test_the_log_is_read_once(tmp_path: Path) -> None:
+def test_opening_a_directory_reads_the_log_only_once(tmp_path: Path) -> None:
     formatted(tmp_path)
     found = opened(tmp_path)
     found.elections.write(ElectionState(Epoch(1)))
@@ -410,7 +412,7 @@ def test_the_log_is_read_once(tmp_path: Path) -> None:
     assert 0 < started.log_bytes == looked.log_bytes
 
 
-def test_every_flipped_bit_of_a_vote_is_noticed(tmp_path: Path) -> None:
+def test_every_flipped_bit_in_quorum_state_is_detected(tmp_path: Path) -> None:
     elections = QuorumStateFile(RealFiles(), tmp_path)
     vote = ElectionState(Epoch(3), NodeId(2), ReplicaKey(NodeId(2), uuid.UUID(int=77)))
     elections.write(vote)
@@ -426,7 +428,7 @@ def test_every_flipped_bit_of_a_vote_is_noticed(tmp_path: Path) -> None:
             continue
 
 
-def test_a_directory_is_looked_at_without_changing_it(tmp_path: Path) -> None:
+def test_describe_directory_changes_no_file(tmp_path: Path) -> None:
     done = formatted(tmp_path)
     found = opened(tmp_path)
     found.log.append(row(2), Offset(0))
@@ -442,7 +444,7 @@ def test_a_directory_is_looked_at_without_changing_it(tmp_path: Path) -> None:
     found.close()
 
 
-def test_the_lock_is_free_once_it_was_let_go(tmp_path: Path) -> None:
+def test_the_lock_can_be_taken_again_after_its_release(tmp_path: Path) -> None:
     lock = DirectoryLock.take(RealFiles(), tmp_path)
     with pytest.raises(DirectoryLocked, match=f"held by process {os.getpid()}"):
         DirectoryLock.take(RealFiles(), tmp_path)
@@ -453,7 +455,7 @@ def test_the_lock_is_free_once_it_was_let_go(tmp_path: Path) -> None:
 # ---- refusals, with their texts ------------------------------------------------------------------------------
 
 
-def said(directory: Path) -> str:
+def opening_error(directory: Path) -> str:
     try:
         opened(directory).close()
     except StorageRefused as refused:
@@ -461,7 +463,7 @@ def said(directory: Path) -> str:
     raise AssertionError("this directory was not refused")
 
 
-def format_said(wanted: FormatPlan) -> str:
+def format_error(wanted: FormatPlan) -> str:
     try:
         format_directory(wanted, random.Random(1))
     except StorageRefused as refused:
@@ -492,7 +494,7 @@ def _quorum_state(damage: str) -> Case:
     def case(directory: Path) -> str:
         formatted(directory)
         _damage_quorum_state(directory, damage)
-        return said(directory)
+        return opening_error(directory)
 
     return case
 
@@ -506,49 +508,49 @@ def _meta(change: Callable[[str], str | None]) -> Case:
             path.unlink()
         else:
             path.write_text(after)
-        return said(directory)
+        return opening_error(directory)
 
     return case
 
 
 def _not_there(directory: Path) -> str:
-    return said(directory / "nowhere")
+    return opening_error(directory / "nowhere")
 
 
 def _identity_lost(directory: Path) -> str:
     formatted(directory)
     opened(directory).close()
     (directory / META_PROPERTIES).unlink()
-    return said(directory)
+    return opening_error(directory)
 
 
 def _kafka(directory: Path) -> str:
     shutil.copyfile(KAFKA / "meta.properties", directory / META_PROPERTIES)
-    return said(directory)
+    return opening_error(directory)
 
 
 def _format_kafka(directory: Path) -> str:
     shutil.copyfile(KAFKA / "meta.properties", directory / META_PROPERTIES)
-    return format_said(plan(directory))
+    return format_error(plan(directory))
 
 
 def _format_again(directory: Path) -> str:
     formatted(directory)
-    return format_said(plan(directory))
+    return format_error(plan(directory))
 
 
 def _format_other_list(directory: Path) -> str:
     formatted(directory)
-    return format_said(attrs.evolve(plan(directory, Quorum.INITIAL_CONTROLLERS), ignore_formatted=True))
+    return format_error(attrs.evolve(plan(directory, Quorum.INITIAL_CONTROLLERS), ignore_formatted=True))
 
 
 def _format_identity_lost(directory: Path) -> str:
     _identity_lost(directory)
-    return format_said(plan(directory))
+    return format_error(plan(directory))
 
 
 def _format_not_in_list(directory: Path) -> str:
-    return format_said(attrs.evolve(plan(directory, Quorum.INITIAL_CONTROLLERS), initial=VOTERS[:1]))
+    return format_error(attrs.evolve(plan(directory, Quorum.INITIAL_CONTROLLERS), initial=VOTERS[:1]))
 
 
 def _locked(directory: Path) -> str:
@@ -568,7 +570,7 @@ def _locked(directory: Path) -> str:
     ) as holder:
         assert holder.stdout is not None
         assert holder.stdout.readline() == "held\n"
-        text = said(directory)
+        text = opening_error(directory)
         assert f"held by process {holder.pid}" in text
         assert holder.stdin is not None
         holder.stdin.close()
@@ -580,14 +582,14 @@ def _bootstrap_damaged(directory: Path) -> str:
     formatted(directory)
     path = directory / BOOTSTRAP
     path.write_bytes(path.read_bytes()[:-1])
-    return said(directory)
+    return opening_error(directory)
 
 
 def _first_voters_damaged(directory: Path) -> str:
     formatted(directory)
     path = directory / snapshot_name(LOG_START)
     path.write_bytes(path.read_bytes()[:-1])
-    return said(directory)
+    return opening_error(directory)
 
 
 REFUSALS: dict[str, Case] = {
@@ -603,7 +605,7 @@ REFUSALS: dict[str, Case] = {
     "another-node": _meta(lambda text: text.replace("node.id=1", "node.id=2")),
     "another-cluster": _meta(lambda text: text.replace(CLUSTER, "AAAAAAAAAAAAAAAAAAAAAQ")),
     "not-there": _not_there,
-    "not-formatted": said,
+    "not-formatted": opening_error,
     "identity-lost": _identity_lost,
     "kafka": _kafka,
     "format-kafka": _format_kafka,
@@ -618,16 +620,16 @@ REFUSALS: dict[str, Case] = {
 
 
 @pytest.mark.parametrize("name", REFUSALS)
-def test_what_an_operator_reads(tmp_path: Path, name: str) -> None:
-    assert told(REFUSALS[name], tmp_path) == expected(name)
+def test_directory_errors_match_their_golden_texts(tmp_path: Path, name: str) -> None:
+    assert error_text_of(REFUSALS[name], tmp_path) == expected(name)
 
 
 @pytest.mark.parametrize("name", ["lost+found", ".snapshot", ".DS_Store", "..data"])
-def test_what_a_new_volume_has_in_it_is_nothing(tmp_path: Path, name: str) -> None:
+def test_a_new_volume_with_lost_and_found_counts_as_empty(tmp_path: Path, name: str) -> None:
     volume = tmp_path / "volume"
     (volume / name).mkdir(parents=True)
 
-    assert told(said, volume) == expected("not-formatted")
+    assert error_text_of(opening_error, volume) == expected("not-formatted")
     with creating_directory(RealFiles(), volume, formatted(tmp_path / "other").meta):
         pass
 
@@ -638,10 +640,10 @@ def test_a_list_with_another_directory_id_is_reported_with_and_without_ignore_fo
     formatted(tmp_path)
     other = plan(tmp_path, Quorum.INITIAL_CONTROLLERS)
 
-    assert format_said(other) == format_said(attrs.evolve(other, ignore_formatted=True))
+    assert format_error(other) == format_error(attrs.evolve(other, ignore_formatted=True))
 
 
-def test_what_is_no_nodes_is_something_and_no_half_formatted_directory(tmp_path: Path) -> None:
+def test_a_directory_with_foreign_files_is_neither_empty_nor_half_formatted(tmp_path: Path) -> None:
     volume = tmp_path / "volume"
     (volume / "notes").mkdir(parents=True)
 
@@ -655,7 +657,7 @@ def test_what_is_no_nodes_is_something_and_no_half_formatted_directory(tmp_path:
         pass
 
 
-def test_a_half_formatted_directory_says_so_to_nobody_who_formats_it(tmp_path: Path) -> None:
+def test_a_half_formatted_directory_does_not_open_but_can_be_formatted(tmp_path: Path) -> None:
     formatted(tmp_path)
     (tmp_path / META_PROPERTIES).unlink()
     with pytest.raises(HalfFormatted):

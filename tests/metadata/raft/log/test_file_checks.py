@@ -90,7 +90,7 @@ LOSSES = {
 
 
 @pytest.mark.parametrize("loss", LOSSES)
-def test_the_check_names_a_lost_file(directory, loss: str) -> None:
+def test_check_files_names_a_removed_or_replaced_file(directory, loss: str) -> None:
     change, how = LOSSES[loss]
     change(directory.path)
 
@@ -100,7 +100,7 @@ def test_the_check_names_a_lost_file(directory, loss: str) -> None:
     assert "what to do" in str(raised.value)
 
 
-def test_the_check_passes_after_changes_that_lose_nothing(directory) -> None:
+def test_check_files_passes_after_harmless_changes(directory) -> None:
     for name in ("flushed", "reserve", "bootstrap.checkpoint", OLD_SNAPSHOT):
         (directory.path / name).unlink()
     replace_by_equal_copy(directory.path / "meta.properties")

@@ -1,4 +1,4 @@
-"""A full disk and the reserve, seen from the vote and from retention; formats that meet; whose fault an error is."""
+"""The reserve on a full disk, concurrent formats, and the texts of I/O errors."""
 
 import errno
 import os
@@ -60,7 +60,7 @@ def test_a_vote_is_written_on_a_full_disk():
     found.close()
 
 
-def test_without_a_reserve_the_vote_is_not_given():
+def test_a_vote_fails_on_a_full_disk_without_a_reserve():
     files = FaultyFiles()
     format_directory(plan(HERE), random.Random(1), files)
     found = open_directory(HERE, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
@@ -73,7 +73,7 @@ def test_without_a_reserve_the_vote_is_not_given():
     found.close()
 
 
-def test_room_that_retention_gives_back_becomes_the_reserve_again():
+def test_space_freed_by_retention_restores_the_reserve():
     files = FaultyFiles()
     log, _ = SegmentedLog.open(files, HERE, SMALL)
     log.append(row(40), Offset(0))
@@ -91,8 +91,8 @@ def test_room_that_retention_gives_back_becomes_the_reserve_again():
     log.close()
 
 
-def test_a_disk_that_has_room_again_is_full_no_more():
-    """Somebody else's file went. The node asks each second, and nothing else would take the reserve again."""
+def test_free_bytes_restores_the_reserve_when_space_returns():
+    """Another program deleted a file. Only the periodic `free_bytes` call can restore the reserve."""
     files = FaultyFiles()
     log, _ = SegmentedLog.open(files, HERE, SMALL)
     log.append(row(40), Offset(0))
@@ -115,7 +115,7 @@ def with_list(directory: Path, directory_id_seed: int) -> FormatPlan:
     return attrs.evolve(plan(directory), quorum=Quorum.INITIAL_CONTROLLERS, initial=(voter,))
 
 
-def test_a_disk_that_the_list_does_not_know_is_not_skipped(tmp_path):
+def test_ignore_formatted_fails_for_a_directory_id_that_the_list_lacks(tmp_path):
     done = format_directory(with_list(tmp_path, 5), random.Random(1))
     again = attrs.evolve(with_list(tmp_path, 5), ignore_formatted=True)
     assert format_directory(again, random.Random(1)) == Formatted(meta=done.meta, already=True)
@@ -125,8 +125,8 @@ def test_a_disk_that_the_list_does_not_know_is_not_skipped(tmp_path):
         format_directory(other, random.Random(1))
 
 
-class Overtaken(RealFiles):
-    """Another format of the same directory comes to its end while this one waits for the lock."""
+class ConcurrentFormatFiles(RealFiles):
+    """A second format of the same directory finishes while this one waits for the lock."""
 
     def __init__(self, other: FormatPlan) -> None:
         self._other: FormatPlan | None = other
@@ -139,8 +139,8 @@ class Overtaken(RealFiles):
         return super().open(path, mode)
 
 
-def test_of_two_formats_at_once_one_counts(tmp_path):
-    files = Overtaken(plan(tmp_path))
+def test_only_one_of_two_concurrent_formats_succeeds(tmp_path):
+    files = ConcurrentFormatFiles(plan(tmp_path))
     with pytest.raises(AlreadyFormatted):
         format_directory(plan(tmp_path), random.Random(3), files)
 
@@ -150,10 +150,10 @@ def test_of_two_formats_at_once_one_counts(tmp_path):
     found.close()
 
 
-def test_a_file_where_the_directory_should_be(tmp_path):
+def test_opening_a_file_as_the_directory_raises_not_formatted(tmp_path):
     (tmp_path / "file").write_text("")
     for path in (tmp_path / "file", tmp_path / "file" / "below"):
-        with pytest.raises(NotFormatted, match="a file, or goes through one"):
+        with pytest.raises(NotFormatted, match="one of its parents is a file"):
             open_directory(path, node_id=NodeId(1), is_controller=True)
 
 
@@ -162,11 +162,11 @@ def test_a_file_where_the_directory_should_be(tmp_path):
     [
         (errno.EACCES, "start the node as the user who owns the directory"),
         (errno.EROFS, "must not be mounted read-only"),
-        (errno.ENOSPC, "make room on this file system"),
-        (errno.EIO, "look at the system's log for disk errors"),
+        (errno.ENOSPC, "free some space on this file system"),
+        (errno.EIO, "check the system log for disk errors"),
     ],
 )
-def test_an_error_says_what_to_do_about_it(code, advice):
+def test_a_storage_error_names_the_path_and_a_remedy_for_its_errno(code, advice):
     error = storage_failed("Opening the log", Path("/d/x.log"), OSError(code, os.strerror(code)))
 
     assert str(error).startswith(f"Opening the log failed: {os.strerror(code)} ({errno.errorcode[code]})\n")

@@ -1,4 +1,4 @@
-"""The list of initial controllers: what is read from it, what is refused, and what is only doubted."""
+"""The list of initial controllers: parsing, errors and warnings."""
 
 import re
 import uuid
@@ -22,7 +22,7 @@ def advertised(text: str) -> Endpoint | None:
     return Endpoint("CONTROLLER", host, int(port)) if text else None
 
 
-def test_an_entry_is_read_from_text_and_written_as_such() -> None:
+def test_an_initial_voter_round_trips_through_its_text() -> None:
     found = InitialVoter.parse(f" 7@[::1]:9093:{A} ")
 
     assert found == InitialVoter(
@@ -48,7 +48,7 @@ def test_an_entry_is_read_from_text_and_written_as_such() -> None:
         "7@:1:",
     ],
 )
-def test_what_is_no_entry_is_refused(text: str) -> None:
+def test_parsing_rejects_malformed_initial_voters(text: str) -> None:
     with pytest.raises(ValueError):
         InitialVoter.parse(text)
 
@@ -63,7 +63,7 @@ def test_what_is_no_entry_is_refused(text: str) -> None:
         (f"1@a:1:{A},2@A.:1:{B}", "", "controllers 1 and 2 have the same address"),
         (f"1@localhost:1:{A},3@127.0.0.1:1:{C}", "", "controllers 1 and 3 have the same address"),
         (f"1@[::1]:1:{A},2@[0:0::1]:1:{B}", "", "controllers 1 and 2 have the same address"),
-        (f"1@a:1:{A},2@b:1:AAAAAAAAAAAAAAAAAAAAAA", "", "controller 2 is a reserved one"),
+        (f"1@a:1:{A},2@b:1:AAAAAAAAAAAAAAAAAAAAAA", "", "controller 2 is reserved"),
         (
             TWO,
             "one.example.org:9094",
@@ -81,20 +81,22 @@ def test_a_list_that_can_never_elect_this_node_is_refused(text: str, own: str, w
 
 
 @pytest.mark.parametrize(
-    ("text", "own", "doubted"),
+    ("text", "own", "warnings"),
     [
         (TWO, "", ()),
         (TWO, "ONE.example.org:9093", ()),
         (f"1@localhost:1:{A},2@localhost:2:{B}", "127.0.0.1:1", ()),
         (TWO, "one:9093", ("one.example.org:9093, and the configuration advertises one:9093",)),
         (TWO, "10.0.0.1:9093", ("both must lead to this node",)),
-        (f"1@127.0.0.1:1:{A},2@b:1:{B}", "127.0.0.1:1", ("1 can be reached on its own machine only",)),
+        (f"1@127.0.0.1:1:{A},2@b:1:{B}", "127.0.0.1:1", ("controller 1 has a loopback address",)),
     ],
 )
-def test_what_can_be_right_is_at_most_doubted(text: str, own: str, doubted: tuple[str, ...]) -> None:
+def test_a_plausible_list_is_accepted_with_warnings_at_most(
+    text: str, own: str, warnings: tuple[str, ...]
+) -> None:
     found = own_entry(voters(text), NodeId(1), advertised(own))
-    said = initial_voter_warnings(voters(text), NodeId(1), advertised(own))
+    found_warnings = initial_voter_warnings(voters(text), NodeId(1), advertised(own))
 
     assert found == voters(text)[0]
-    assert len(said) == len(doubted)
-    assert all(part in text for part, text in zip(doubted, said, strict=True))
+    assert len(found_warnings) == len(warnings)
+    assert all(part in text for part, text in zip(warnings, found_warnings, strict=True))

@@ -50,7 +50,7 @@ def test_a_fetched_snapshot_is_checked_and_flushed_as_it_arrives(
     assert [(one.id, one.byte_count) for one in log.use().snapshots] == [(ID, len(data))]
 
 
-def test_every_damage_of_a_fetched_snapshot_is_noticed(log: SegmentedLog) -> None:
+def test_install_rejects_every_corruption_of_a_fetched_snapshot(log: SegmentedLog) -> None:
     data = snapshot_bytes(ID, data=1)
     flipped = [data[:at] + bytes([byte ^ 0x10]) + data[at + 1 :] for at, byte in enumerate(data)]
     for damaged in (*flipped, *[data[:at] for at in range(1, len(data))], data + b"\0", data + data):
@@ -59,7 +59,7 @@ def test_every_damage_of_a_fetched_snapshot_is_noticed(log: SegmentedLog) -> Non
             log.install_snapshot(ID)
 
 
-async def test_an_own_snapshot_is_flushed_in_parts_by_a_thread(
+async def test_a_local_snapshot_is_flushed_in_parts_by_a_thread(
     log: SegmentedLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="c")

@@ -1,4 +1,4 @@
-"""What simulated nodes need of MemoryLog beyond the contract: flushes that end later, crashes, copies."""
+"""MemoryLog's methods for the simulator: delayed flushes, crashes and copies."""
 
 import random
 
@@ -32,7 +32,7 @@ def half_flushed() -> MemoryLog:
     return log
 
 
-def test_a_crash_leaves_what_was_flushed_and_some_of_the_rest():
+def test_a_crash_keeps_flushed_batches_and_a_prefix_of_the_others():
     left = set()
     for seed in range(40):
         log = half_flushed()
@@ -45,7 +45,7 @@ def test_a_crash_leaves_what_was_flushed_and_some_of_the_rest():
     assert left == {2, 3, 4, 5}
 
 
-def test_a_crash_is_a_function_of_its_seed():
+def test_a_crash_is_deterministic_for_a_seed():
     ends = []
     for _ in range(2):
         rng = random.Random(7)
@@ -59,7 +59,7 @@ def test_a_crash_is_a_function_of_its_seed():
     assert ends[0] == ends[1]
 
 
-def test_a_flush_covers_what_it_began_with_and_no_more():
+def test_a_flush_covers_only_batches_appended_before_it_began():
     log = half_flushed()
     began_at = log.end_offset
     log.append([batch(10, 1)], Offset(4))
@@ -70,7 +70,7 @@ def test_a_flush_covers_what_it_began_with_and_no_more():
     assert log.flushed_end == 10
 
 
-def test_a_flush_that_ends_after_a_cut_does_not_cover_what_came_instead():
+def test_a_flush_that_ends_after_a_truncation_stops_at_the_new_end():
     log = half_flushed()
     log.truncate_to(Offset(6))
     log.flush_to(Offset(10))
@@ -78,19 +78,19 @@ def test_a_flush_that_ends_after_a_cut_does_not_cover_what_came_instead():
     assert log.flushed_end == 6
 
 
-def test_a_cut_is_durable():
+def test_a_truncation_survives_a_crash():
     log = half_flushed()
     log.flush()
     log.truncate_to(Offset(6))
     assert log.flushed_end == 6
     log.append([batch(6, 2)], Offset(6))
     for seed in range(10):
-        twin = log.copy()
-        twin.crash(random.Random(seed))
-        assert everything(twin)[:3] == row(3)
+        clone = log.copy()
+        clone.crash(random.Random(seed))
+        assert everything(clone)[:3] == row(3)
 
 
-def test_a_crash_forgets_snapshots_that_were_not_complete():
+def test_a_crash_drops_unfinished_snapshots():
     log = half_flushed()
     log.flush()
     write_snapshot(log, point(4, 1))
@@ -103,34 +103,34 @@ def test_a_crash_forgets_snapshots_that_were_not_complete():
         log.read_snapshot_chunk(point(6, 1), 0, 10)
 
 
-def test_a_log_that_a_crash_leaves_short_of_its_snapshot_restarts_there():
+def test_a_log_that_ends_before_its_snapshot_after_a_crash_restarts_there():
     """It cannot happen to a voter, whose snapshots end below what it flushed; a broker does not flush."""
     log = MemoryLog()
     log.append(row(5), Offset(0))
     write_snapshot(log, point(8, 1), 1)
     ends = set()
     for seed in range(20):
-        twin = log.copy()
-        twin.crash(random.Random(seed))
-        ends.add(twin.summary().end.offset)
-        assert twin.summary().start in (0, 8)
+        clone = log.copy()
+        clone.crash(random.Random(seed))
+        ends.add(clone.summary().end.offset)
+        assert clone.summary().start in (0, 8)
 
     assert ends == {8, 10}
 
 
-def test_copies_go_their_own_ways():
+def test_a_copy_is_independent_of_the_original_log():
     log = half_flushed()
     fetch_snapshot(log, point(100, 3), snapshot_bytes(point(100, 3))[:50], chunk=50)
     before = log.summary()
-    twin = log.copy()
-    assert (twin.summary(), everything(twin), twin.flushed_end) == (before, everything(log), 4)
+    clone = log.copy()
+    assert (clone.summary(), everything(clone), clone.flushed_end) == (before, everything(log), 4)
 
-    twin.write_snapshot_chunk(point(100, 3), 50, snapshot_bytes(point(100, 3))[50:])
-    twin.install_snapshot(point(100, 3))
+    clone.write_snapshot_chunk(point(100, 3), 50, snapshot_bytes(point(100, 3))[50:])
+    clone.install_snapshot(point(100, 3))
     log.append([batch(10, 2)], Offset(4))
     log.write_snapshot_chunk(point(100, 3), 50, b"")
 
-    assert twin.summary().end == point(100, 3)
+    assert clone.summary().end == point(100, 3)
     assert log.summary().end == point(12, 2)
     assert log.summary().snapshots == ()
 

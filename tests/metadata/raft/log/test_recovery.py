@@ -1,7 +1,7 @@
-"""What opening a log does with damaged files: surgery on real ones, one test for each rule.
+"""Recovery of damaged files, one test for each rule.
 
-The rules turn on one question, whether the node had said that it has the bytes. `log_of` writes batches of two
-records; where a later batch, or the flushed mark, says "flushed up to here", what is missing below is a refusal.
+The rules depend on whether the node had acknowledged the data. `log_of` writes batches of two records. Data that is
+missing below the bound of a later batch or of the flushed mark stops the start.
 """
 
 import shutil
@@ -43,12 +43,12 @@ from tests.metadata.raft.log.building import (
     voters,
     write_snapshot,
 )
-from tests.metadata.raft.log.golden import Case, expected, told
+from tests.metadata.raft.log.golden import Case, error_text_of, expected
 
 CONFIG = LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
 ONE_EACH = LogConfig(segment_bytes=1, preallocate_bytes=4096, reserve_bytes=4096)
 BATCH = PREFIX_BYTES + len(batch(0).data)
-"""Room that one batch takes in a segment."""
+"""The size of one batch in a segment."""
 
 
 def open_log(directory: Path, config: LogConfig = CONFIG) -> tuple[SegmentedLog, RecoveryReport]:
@@ -92,7 +92,7 @@ def placed(one: RecordBatch, *, base: int, position: int, flushed: int = 0) -> b
 
 
 def reopened(directory: Path) -> tuple[list[RecordBatch], RecoveryReport]:
-    """Opens twice: what is found the first time is the whole truth, the second time nothing is left to do."""
+    """Opens the log twice. The second recovery must find the same batches and change nothing."""
     log, report = open_log(directory)
     found, summary = list(everything(log)), log.summary()
     log.close()
@@ -113,7 +113,9 @@ def tree(directory: Path) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("at", [0, 5, PREFIX_BYTES - 1, PREFIX_BYTES, PREFIX_BYTES + 9, BATCH - 1])
 @pytest.mark.parametrize("flushed", [0, 4])
-def test_a_torn_tail_at_or_above_the_bound_is_cut_and_reported(tmp_path: Path, at: int, flushed: int) -> None:
+def test_a_torn_tail_at_or_above_the_flushed_bound_is_truncated_and_reported(
+    tmp_path: Path, at: int, flushed: int
+) -> None:
     log_of(tmp_path, row(5), flushed=flushed)
     flip(segment(tmp_path), 2 * BATCH + at)
     found, report = reopened(tmp_path)
@@ -124,12 +126,12 @@ def test_a_torn_tail_at_or_above_the_bound_is_cut_and_reported(tmp_path: Path, a
     assert report.torn.flushed_to == flushed
     assert report.torn.name == "00000000000000000000.log"
     text = "\n".join(report.lines())
-    assert f"torn tail cut at offset 4 (byte {2 * BATCH} of 00000000000000000000.log: " in text
+    assert f"torn tail truncated at offset 4 (byte {2 * BATCH} of 00000000000000000000.log: " in text
     assert f"known to be flushed: offset {flushed}" in text
 
 
-def test_what_was_cut_does_not_come_back_when_the_log_grows_over_it(tmp_path: Path) -> None:
-    """The batches behind the torn one were intact: cut they are gone, even where nothing overwrites them."""
+def test_truncated_batches_do_not_return_after_later_appends(tmp_path: Path) -> None:
+    """Intact batches after the torn one stay removed, even where nothing overwrites them."""
     log_of(tmp_path, row(5))
     flip(segment(tmp_path), 2 * BATCH + 3)
     log, _ = open_log(tmp_path)
@@ -142,7 +144,7 @@ def test_what_was_cut_does_not_come_back_when_the_log_grows_over_it(tmp_path: Pa
 
 
 @pytest.mark.parametrize("size", [2 * BATCH + 1, 2 * BATCH + PREFIX_BYTES, 3 * BATCH - 1])
-def test_a_file_that_ends_inside_a_batch(tmp_path: Path, size: int) -> None:
+def test_a_file_that_ends_inside_a_batch_is_truncated(tmp_path: Path, size: int) -> None:
     log_of(tmp_path, row(3), flushed=4)
     with segment(tmp_path).open("r+b") as file:
         file.truncate(size)
@@ -154,7 +156,7 @@ def test_a_file_that_ends_inside_a_batch(tmp_path: Path, size: int) -> None:
 
 
 @pytest.mark.parametrize("zeros", [0, 1, 4096, 3 * 1024 * 1024])
-def test_a_zero_filled_remainder_is_the_end(tmp_path: Path, zeros: int) -> None:
+def test_trailing_zeros_are_a_clean_end_of_the_log(tmp_path: Path, zeros: int) -> None:
     log_of(tmp_path, row(3), flushed=6)
     data = segment(tmp_path).read_bytes()[: 3 * BATCH]
     segment(tmp_path).write_bytes(data + bytes(zeros))
@@ -164,7 +166,7 @@ def test_a_zero_filled_remainder_is_the_end(tmp_path: Path, zeros: int) -> None:
     assert report.torn is None
 
 
-def test_a_hole_of_zeros_in_front_of_other_bytes_is_no_end(tmp_path: Path) -> None:
+def test_zeros_followed_by_data_are_a_torn_tail(tmp_path: Path) -> None:
     log_of(tmp_path, row(4), flushed=2)
     overwrite(segment(tmp_path), BATCH, bytes(BATCH))
     found, report = reopened(tmp_path)
@@ -174,7 +176,7 @@ def test_a_hole_of_zeros_in_front_of_other_bytes_is_no_end(tmp_path: Path) -> No
     assert report.torn.offset == 2
 
 
-def test_zeros_below_the_bound_are_lost_data(tmp_path: Path) -> None:
+def test_zeros_below_the_flushed_bound_raise_corrupt_log(tmp_path: Path) -> None:
     log_of(tmp_path, row(3), flushed=6)
     overwrite(segment(tmp_path), 2 * BATCH, bytes(BATCH))
     with pytest.raises(CorruptLog) as refused:
@@ -183,7 +185,7 @@ def test_zeros_below_the_bound_are_lost_data(tmp_path: Path) -> None:
     assert refused.value.offset == 4
 
 
-def test_segments_behind_a_torn_tail_go_with_it(tmp_path: Path) -> None:
+def test_segments_after_a_torn_tail_are_removed(tmp_path: Path) -> None:
     log_of(tmp_path, row(4), config=ONE_EACH)
     flip(segment(tmp_path, 2), 30)
     found, report = reopened(tmp_path)
@@ -196,7 +198,7 @@ def test_segments_behind_a_torn_tail_go_with_it(tmp_path: Path) -> None:
 
 
 def test_a_segment_that_never_reached_the_disk_is_a_torn_tail(tmp_path: Path) -> None:
-    """The next segment's name may get there before the last one's bytes."""
+    """The next segment's name may reach the disk before the previous segment's bytes."""
     log_of(tmp_path, row(4), config=ONE_EACH, flushed=2)
     segment(tmp_path, 2).unlink()
     found, report = reopened(tmp_path)
@@ -209,7 +211,7 @@ def test_a_segment_that_never_reached_the_disk_is_a_torn_tail(tmp_path: Path) ->
 # ---- below the bound -----------------------------------------------------------------------------------
 
 
-def test_a_later_batch_remembers_what_was_flushed(tmp_path: Path) -> None:
+def test_corruption_below_the_flushed_bound_of_a_later_batch_raises(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     log.append(row(3), Offset(0))
     log.flush()
@@ -233,7 +235,7 @@ def test_a_later_batch_remembers_what_was_flushed(tmp_path: Path) -> None:
             assert found == row(bad)
 
 
-def test_a_bound_in_a_later_segment_counts(tmp_path: Path) -> None:
+def test_corruption_below_the_flushed_bound_in_a_later_segment_raises(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path, ONE_EACH)
     log.append(row(2), Offset(0))
     log.flush()
@@ -248,7 +250,7 @@ def test_a_bound_in_a_later_segment_counts(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("bad", range(5))
-def test_the_flushed_mark_is_a_bound(tmp_path: Path, bad: int) -> None:
+def test_corruption_raises_only_below_the_flushed_mark(tmp_path: Path, bad: int) -> None:
     log_of(tmp_path, row(5), flushed=6)
     flip(segment(tmp_path), bad * BATCH + 40)
     if bad < 3:
@@ -259,7 +261,7 @@ def test_the_flushed_mark_is_a_bound(tmp_path: Path, bad: int) -> None:
         assert found == row(bad)
 
 
-def test_every_flush_leaves_its_mark(tmp_path: Path) -> None:
+def test_every_flush_updates_the_flushed_mark(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     for index, one in enumerate(row(4)):
         log.append([one], Offset(0))
@@ -271,7 +273,7 @@ def test_every_flush_leaves_its_mark(tmp_path: Path) -> None:
     log.close()
 
 
-def test_that_all_is_durable_is_said_before_the_mark_is_written(tmp_path: Path) -> None:
+def test_flush_reports_durability_before_it_writes_the_mark(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     marks = []
     log.append(row(1), Offset(0))
@@ -281,8 +283,8 @@ def test_that_all_is_durable_is_said_before_the_mark_is_written(tmp_path: Path) 
     log.close()
 
 
-def test_a_cut_claims_nothing_that_was_not_flushed(tmp_path: Path) -> None:
-    """0 to 2 is flushed, 2 to 6 is not: after a cut to 6 a crash may still take 2 to 4, in a segment before."""
+def test_truncation_does_not_raise_the_mark_above_the_flushed_end(tmp_path: Path) -> None:
+    """Offsets 2 to 6 are not flushed. After a truncation to 6, a crash may still lose them."""
     log, _ = open_log(tmp_path, ONE_EACH)
     log.append(row(1), Offset(0))
     log.flush()
@@ -293,7 +295,7 @@ def test_a_cut_claims_nothing_that_was_not_flushed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"\1", bytes(12), b"\xff" * 12, pack_mark(Offset(6))[:-1]])
-def test_a_mark_that_says_nothing_proves_nothing(tmp_path: Path, content: bytes) -> None:
+def test_recovery_ignores_an_invalid_flushed_mark(tmp_path: Path, content: bytes) -> None:
     log_of(tmp_path, row(3))
     (tmp_path / FLUSHED).write_bytes(content)
     flip(segment(tmp_path), 40)
@@ -302,7 +304,7 @@ def test_a_mark_that_says_nothing_proves_nothing(tmp_path: Path, content: bytes)
     assert found == []
 
 
-def test_a_refusal_changes_nothing(tmp_path: Path) -> None:
+def test_a_failed_recovery_changes_no_file(tmp_path: Path) -> None:
     log_of(tmp_path, row(5), flushed=6)
     (tmp_path / "x.part").write_bytes(b"x")
     flip(segment(tmp_path), BATCH + 40)
@@ -313,7 +315,7 @@ def test_a_refusal_changes_nothing(tmp_path: Path) -> None:
     assert tree(tmp_path) == before
 
 
-def test_a_survey_changes_nothing(tmp_path: Path) -> None:
+def test_a_survey_changes_no_file(tmp_path: Path) -> None:
     log_of(tmp_path, row(5))
     (tmp_path / "x.part").write_bytes(b"x")
     flip(segment(tmp_path), BATCH + 40)
@@ -331,7 +333,7 @@ def test_a_survey_changes_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("target", [1, 3])
-def test_a_batch_that_stands_at_another_place_is_bad(tmp_path: Path, target: int) -> None:
+def test_a_batch_copied_to_another_position_is_a_torn_tail(tmp_path: Path, target: int) -> None:
     log_of(tmp_path, row(4), flushed=2)
     data = segment(tmp_path).read_bytes()
     overwrite(segment(tmp_path), target * BATCH, data[2 * BATCH : 3 * BATCH])
@@ -341,7 +343,7 @@ def test_a_batch_that_stands_at_another_place_is_bad(tmp_path: Path, target: int
     assert report.torn is not None
 
 
-def test_a_batch_copied_into_another_segment_is_bad(tmp_path: Path) -> None:
+def test_a_batch_copied_into_another_segment_is_a_torn_tail(tmp_path: Path) -> None:
     log_of(tmp_path, row(3), config=ONE_EACH, flushed=2)
     shutil.copyfile(segment(tmp_path, 4), segment(tmp_path, 2))
     found, _ = reopened(tmp_path)
@@ -349,8 +351,8 @@ def test_a_batch_copied_into_another_segment_is_bad(tmp_path: Path) -> None:
     assert found == row(1)
 
 
-def test_a_copied_prefix_with_a_bound_proves_nothing(tmp_path: Path) -> None:
-    """Stored inside another record's value, or by a disk at the wrong place, it is not ours."""
+def test_recovery_ignores_the_flushed_bound_of_a_copied_prefix(tmp_path: Path) -> None:
+    """A prefix inside a record's value, or at a wrong position, is invalid."""
     log_of(tmp_path, row(3))
     flip(segment(tmp_path), BATCH + 40)
     stray = placed(batch(6), base=0, position=3 * BATCH, flushed=6)
@@ -387,7 +389,7 @@ def test_a_log_that_disagrees_with_the_snapshots_epoch_is_dropped(
     assert report.end == (point(4, 2) if dropped else point(10, 1))
 
 
-def test_a_log_that_begins_at_or_before_the_snapshot_is_whole(tmp_path: Path) -> None:
+def test_a_log_that_starts_at_or_before_its_snapshot_is_kept(tmp_path: Path) -> None:
     log_of(tmp_path, row(4), config=ONE_EACH, flushed=8)
     (tmp_path / snapshot_name(point(4, 1))).write_bytes(snapshot_bytes(point(4, 1)))
     segment(tmp_path, 0).unlink()
@@ -398,7 +400,7 @@ def test_a_log_that_begins_at_or_before_the_snapshot_is_whole(tmp_path: Path) ->
     assert (report.start, report.end) == (4, point(8, 1))
 
 
-def test_unfinished_files_are_removed(tmp_path: Path) -> None:
+def test_recovery_removes_unfinished_files(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     log.append(row(3), Offset(0))
     log.flush()
@@ -417,7 +419,7 @@ def test_unfinished_files_are_removed(tmp_path: Path) -> None:
     assert report.snapshots == ()
 
 
-def test_epochs_rise_over_segments_and_voters_are_found_again(tmp_path: Path) -> None:
+def test_recovery_rebuilds_epochs_and_voters_across_segments(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path, ONE_EACH)
     log.append([batch(0, 1), control(2, 2, voters(1)), batch(3, 7)], Offset(0))
     log.flush()
@@ -433,7 +435,7 @@ def test_epochs_rise_over_segments_and_voters_are_found_again(tmp_path: Path) ->
 # ---- refusals, with their texts --------------------------------------------------------------------------
 
 
-def said(directory: Path) -> str:
+def opening_error(directory: Path) -> str:
     try:
         log, _ = open_log(directory)
     except StorageRefused as refused:
@@ -445,61 +447,61 @@ def said(directory: Path) -> str:
 def _bad_below_mark(directory: Path) -> str:
     log_of(directory, row(4), flushed=6)
     flip(segment(directory), BATCH + 40)
-    return said(directory)
+    return opening_error(directory)
 
 
 def _bad_below_prefix(directory: Path) -> str:
     log_of(directory, row(3))
     flip(segment(directory), BATCH + 3)
     overwrite(segment(directory), 3 * BATCH, placed(batch(6), base=0, position=3 * BATCH, flushed=6))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _short(directory: Path) -> str:
     log_of(directory, row(4), flushed=8)
     with segment(directory).open("r+b") as file:
         file.truncate(3 * BATCH)
-    return said(directory)
+    return opening_error(directory)
 
 
 def _segment_missing(directory: Path) -> str:
     log_of(directory, row(4), config=ONE_EACH, flushed=8)
     segment(directory, 4).unlink()
-    return said(directory)
+    return opening_error(directory)
 
 
 def _all_missing(directory: Path) -> str:
     log_of(directory, row(4), flushed=8)
     segment(directory).unlink()
-    return said(directory)
+    return opening_error(directory)
 
 
 def _overlap(directory: Path) -> str:
     log_of(directory, row(4), flushed=8)
     segment(directory, 4).write_bytes(placed(batch(4), base=4, position=0))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _hole_inside(directory: Path) -> str:
     log_of(directory, row(2))
     overwrite(segment(directory), 2 * BATCH, placed(batch(6), base=0, position=2 * BATCH))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _epochs_backwards(directory: Path) -> str:
     log_of(directory, row(2, epoch=5))
     overwrite(segment(directory), 2 * BATCH, placed(batch(4, 3), base=0, position=2 * BATCH))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _epochs_backwards_between_segments(directory: Path) -> str:
     log_of(directory, row(2, epoch=5))
     segment(directory, 4).write_bytes(placed(batch(4, 3), base=4, position=0))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _payload(directory: Path, old: bytes, new: bytes) -> str:
-    """A batch that is intact, but for what a later release might have put in it."""
+    """An intact batch with a record that only a later release could write."""
     good = batch(4)
     payload = bytes(good.payload)
     assert payload.count(old) == 1
@@ -508,7 +510,7 @@ def _payload(directory: Path, old: bytes, new: bytes) -> str:
     )
     log_of(directory, row(2), flushed=4)
     overwrite(segment(directory), 2 * BATCH, placed(other, base=0, position=2 * BATCH))
-    return said(directory)
+    return opening_error(directory)
 
 
 def _unknown_type(directory: Path) -> str:
@@ -522,7 +524,7 @@ def _unknown_version(directory: Path) -> str:
 def _snapshot(directory: Path, content: bytes) -> str:
     log_of(directory, row(4), flushed=8)
     (directory / snapshot_name(point(4, 1))).write_bytes(content)
-    return said(directory)
+    return opening_error(directory)
 
 
 def _snapshot_no_footer(directory: Path) -> str:
@@ -530,7 +532,7 @@ def _snapshot_no_footer(directory: Path) -> str:
 
 
 def _snapshot_digest(directory: Path) -> str:
-    """Each batch is whole, but one is another's: only the footer knows."""
+    """Every batch is intact, but one is from another snapshot. Only the footer's digest shows it."""
     batches = snapshot_batches(point(4, 1))
     other = snapshot_batches(point(4, 1), fill=21)
     batches[2] = other[2]
@@ -570,13 +572,13 @@ def _starts_too_late(directory: Path) -> str:
     (directory / snapshot_name(point(4, 1))).write_bytes(snapshot_bytes(point(4, 1)))
     for base in (0, 2, 4):
         segment(directory, base).unlink()
-    return said(directory)
+    return opening_error(directory)
 
 
 def _starts_too_late_without_snapshot(directory: Path) -> str:
     log_of(directory, row(4), config=ONE_EACH, flushed=8)
     segment(directory, 0).unlink()
-    return said(directory)
+    return opening_error(directory)
 
 
 REFUSALS: dict[str, Case] = {
@@ -603,8 +605,8 @@ REFUSALS: dict[str, Case] = {
 
 
 @pytest.mark.parametrize("name", REFUSALS)
-def test_what_an_operator_reads(tmp_path: Path, name: str) -> None:
-    assert told(REFUSALS[name], tmp_path) == expected(name)
+def test_recovery_errors_match_their_golden_texts(tmp_path: Path, name: str) -> None:
+    assert error_text_of(REFUSALS[name], tmp_path) == expected(name)
 
 
 @pytest.mark.parametrize(
@@ -616,7 +618,7 @@ def test_what_an_operator_reads(tmp_path: Path, name: str) -> None:
         (_hole_inside, CorruptLog),
     ],
 )
-def test_each_refusal_has_its_kind(
+def test_each_kind_of_damage_raises_its_own_error_class(
     tmp_path: Path, case: Callable[[Path], str], kind: type[StorageRefused]
 ) -> None:
     case(tmp_path)
@@ -624,7 +626,7 @@ def test_each_refusal_has_its_kind(
         open_log(tmp_path)
 
 
-def test_a_start_decodes_the_first_records_and_a_check_all(
+def test_a_start_decodes_only_the_first_records_and_verification_all(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _unknown_type(tmp_path)
@@ -634,7 +636,7 @@ def test_a_start_decodes_the_first_records_and_a_check_all(
         survey(RealFiles(), tmp_path, "read")
 
 
-def test_an_older_snapshot_that_is_damaged_is_not_made_up_for_by_a_newer_one(tmp_path: Path) -> None:
+def test_a_damaged_older_snapshot_stops_the_start_despite_a_newer_one(tmp_path: Path) -> None:
     log, _ = open_log(tmp_path)
     log.append(row(5), Offset(0))
     log.flush()
@@ -646,8 +648,8 @@ def test_an_older_snapshot_that_is_damaged_is_not_made_up_for_by_a_newer_one(tmp
         open_log(tmp_path)
 
 
-def test_a_crc_that_was_made_to_fit_is_still_no_batch(tmp_path: Path) -> None:
-    """Impossible header fields are refused even under a good crc."""
+def test_recovery_rejects_an_invalid_header_with_a_matching_crc(tmp_path: Path) -> None:
+    """Invalid header fields are rejected even if the CRC matches."""
     log_of(tmp_path, row(1), flushed=4)
     data = bytearray(batch(2).data)
     data[8] = 9  # the format

@@ -1,4 +1,4 @@
-"""Room that retention gives back on files: a log whose one large segment never fills must shrink all the same."""
+"""Retention frees disk space even if the active segment never fills."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ def files_of(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.glob("*.log"))
 
 
-def test_a_segment_that_was_partly_let_go_is_followed_by_a_new_one(tmp_path: Path) -> None:
+def test_retention_inside_the_active_segment_starts_a_new_segment(tmp_path: Path) -> None:
     config = LogConfig(segment_outlived_bytes=200, preallocate_bytes=4096, reserve_bytes=4096)
     log, _ = SegmentedLog.open(RealFiles(), tmp_path, config)
     log.append(row(5), Offset(0))
@@ -36,7 +36,7 @@ def test_a_segment_that_was_partly_let_go_is_followed_by_a_new_one(tmp_path: Pat
     again.close()
 
 
-def test_a_small_segment_is_not_worth_a_new_file(tmp_path: Path) -> None:
+def test_retention_inside_a_small_segment_starts_no_new_segment(tmp_path: Path) -> None:
     config = LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
     log, _ = SegmentedLog.open(RealFiles(), tmp_path, config)
     log.append(row(5), Offset(0))
@@ -66,7 +66,7 @@ def test_append_after_an_installed_snapshot_uses_the_empty_segment(tmp_path: Pat
     log.close()
 
 
-def test_a_short_segment_age_opens_a_bounded_number_of_files(tmp_path: Path) -> None:
+def test_a_short_segment_age_creates_a_bounded_number_of_files(tmp_path: Path) -> None:
     log, _ = SegmentedLog.open(RealFiles(), tmp_path, LogConfig(segment_ms=1, preallocate_bytes=4096))
     batches = row(100)
     log.append(batches, Offset(0))

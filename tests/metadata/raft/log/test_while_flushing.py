@@ -1,5 +1,5 @@
-"""What the owner does while a worker flushes. The flush is interrupted at a chosen call of the system, in one thread:
-the log holds no lock there, so this is exactly what two threads would do, in an order that never varies."""
+"""Operations on the log while a worker flushes it. The flush is interrupted at a chosen system call, where it holds no
+lock. One thread thus reproduces an interleaving of two."""
 
 import random
 from collections.abc import Callable
@@ -29,7 +29,7 @@ TWO_A_SEGMENT = LogConfig(segment_bytes=300, preallocate_bytes=100, reserve_byte
 
 class _File(FaultyFile):
     def fdatasync(self) -> None:
-        """What is written from now on came too late for this flush."""
+        """This flush does not cover later writes."""
         super().fdatasync()
         disk = self._disk
         assert isinstance(disk, InterruptedFiles)
@@ -43,7 +43,7 @@ class _File(FaultyFile):
 
 
 class InterruptedFiles(FaultyFiles):
-    """After the next fdatasync the owner comes and does something, then the flush goes on."""
+    """Calls `meanwhile` after the next fdatasync, before the flush continues."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -65,7 +65,9 @@ def opened(files: FaultyFiles) -> SegmentedLog:
 
 @pytest.mark.parametrize("seed", range(30))
 @pytest.mark.parametrize("flushed_again", [False, True])
-def test_what_is_appended_during_a_flush_belongs_to_the_next(seed: int, flushed_again: bool) -> None:
+def test_batches_appended_during_a_flush_are_covered_by_the_next_flush(
+    seed: int, flushed_again: bool
+) -> None:
     """Into the segment that is being flushed, and, after a roll, into others."""
     files = InterruptedFiles()
     log = opened(files)
@@ -86,7 +88,7 @@ def test_what_is_appended_during_a_flush_belongs_to_the_next(seed: int, flushed_
     assert len(left) >= (7 if flushed_again else 1)
 
 
-def test_some_of_what_came_too_late_is_lost_in_some_crash() -> None:
+def test_some_crashes_lose_batches_appended_during_a_flush() -> None:
     """Otherwise the test above would prove nothing."""
     lengths = set()
     for seed in range(30):
@@ -111,7 +113,7 @@ def misuses(log: SegmentedLog) -> dict[str, Callable[[], None]]:
 
 
 @pytest.mark.parametrize("misuse", ["cut", "install", "flush"])
-def test_what_must_not_meet_a_flush_is_noticed_and_does_nothing(misuse: str) -> None:
+def test_truncate_install_and_flush_raise_during_a_flush_and_change_nothing(misuse: str) -> None:
     files = InterruptedFiles()
     log = opened(files)
     log.append(row(3), Offset(0))
@@ -136,8 +138,8 @@ def test_what_must_not_meet_a_flush_is_noticed_and_does_nothing(misuse: str) -> 
     log.close()
 
 
-def test_a_segment_that_retention_drops_lives_until_the_flush_has_ended() -> None:
-    """A broker does not wait for its disk: its snapshot may end behind what it has flushed."""
+def test_a_deleted_segment_stays_open_until_the_running_flush_ends() -> None:
+    """A broker does not wait for its disk, so its snapshot may end after its flushed end."""
     files = InterruptedFiles()
     log = opened(files)
     log.append(row(6), Offset(0))
@@ -163,7 +165,7 @@ def test_a_segment_that_retention_drops_lives_until_the_flush_has_ended() -> Non
     log.close()
 
 
-def test_a_snapshot_that_is_finished_beside_the_owner_is_in_the_next_summary() -> None:
+def test_a_snapshot_finished_by_a_worker_is_in_the_next_summary() -> None:
     """The worker renames it while the owner keeps asking and appending."""
     files = InterruptedFiles()
     log = opened(files)
