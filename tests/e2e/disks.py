@@ -76,7 +76,7 @@ def fill(directory: pathlib.Path, left_bytes: int) -> pathlib.Path:
     wanted = found.f_bavail * found.f_frsize - left_bytes
     path = directory / _FILLER
     if wanted > 0:
-        with path.open("wb") as file, contextlib.suppress(OSError):  # the node may take the last of it
+        with path.open("wb") as file, contextlib.suppress(OSError):  # the node may use the last free bytes
             os.posix_fallocate(file.fileno(), 0, wanted)
     return path
 

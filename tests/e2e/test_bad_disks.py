@@ -163,7 +163,7 @@ async def test_a_failed_flush_stops_only_its_own_node(
                 assert await broken.wait() == 1
             await _progress(writer)
             _check_last_words(broken)
-            await broken.start()  # a new process: its disk is well again
+            await broken.start()  # a new process has no disk fault
             await cluster.ready(within_s=WITHIN_S)
             await _progress(writer)
         await replicated_to(

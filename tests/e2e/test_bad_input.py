@@ -276,7 +276,7 @@ def test_a_node_refuses_to_start_on_another_nodes_directory(
     refused("directory-of-another-node")
 
 
-async def test_a_second_process_on_a_directory_is_refused_and_the_first_goes_on(
+async def test_a_second_process_on_a_directory_refuses_to_start_and_the_first_keeps_running(
     left: KilledNodeDirectory, tmp_path: pathlib.Path
 ) -> None:
     first = NodeProcess(left.node)

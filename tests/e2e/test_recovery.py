@@ -180,7 +180,7 @@ async def test_a_restored_backup_serves_the_saved_metadata(
         assert done["backup"]["sha256"] == saved["sha256"]
         assert (done["cluster_id"] == cluster.files.cluster_id) is not new_id
         await controller.start()
-        if new_id:  # brokers of the old id have no business there
+        if new_id:  # brokers of the old cluster id cannot join
             await kill(*cluster.brokers)
             for node in cluster.brokers:
                 shutil.rmtree(node.files.data)

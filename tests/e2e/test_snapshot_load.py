@@ -55,7 +55,7 @@ async def test_a_late_broker_loads_a_snapshot_and_serves_every_partition(
     loaded = _snapshot_that_was_fetched(late.files)
     assert loaded >= known
     bases = [segment_base(path.name) for path in LogFiles.at(late.files.data).segments]
-    assert min(base for base in bases if base is not None) >= loaded  # of the history before it has nothing
+    assert min(base for base in bases if base is not None) >= loaded  # it has no log before the snapshot
     said = late.files.log.read_text()
     assert "fetches snapshot" in said
     assert "Traceback" not in said

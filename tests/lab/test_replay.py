@@ -37,7 +37,7 @@ def test_any_offered_click_can_be_applied(lesson):
     for number, step in enumerate(lesson.steps * size(1, full=20)):
         rng, run = random.Random(number), Run(step.model(step.seed, step.defaults))
         names = [node.name for node in run.model.scene().nodes]
-        # Some steps of other lessons break a law on purpose.
+        # Some steps of other lessons violate an invariant on purpose.
         is_safe = lesson.name in ("raft", "kraft-way", "cluster")
         with contextlib.nullcontext() if is_safe else contextlib.suppress(InvariantViolated):
             for _ in range(40 if names and run.model.actions else 0):

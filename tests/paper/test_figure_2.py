@@ -289,7 +289,7 @@ def test_a_higher_term_in_a_begin_quorum_epoch_response_is_adopted() -> None:
 # ---- Rules for Servers: followers
 
 
-def test_a_follower_that_hears_nothing_asks_for_votes() -> None:
+def test_a_follower_starts_an_election_after_its_fetch_timeout() -> None:
     """Figure 2, followers: "If election timeout elapses without receiving AppendEntries": asks, KIP-996."""
     rig = following()
     rig.step(TimePassed(), rig.core.config.fetch_timeout_ms - 1)
@@ -405,7 +405,7 @@ def test_a_fetch_that_got_lost_is_sent_again() -> None:
         assert [again for _, again in rig.sent(FetchRequest)] == [request]
 
 
-def test_at_most_one_fetch_is_under_way() -> None:
+def test_a_follower_has_at_most_one_outstanding_fetch() -> None:
     """5.3: two responses to the same Fetch could append an entry twice."""
     rig = following()
     rig.step(TimePassed(), 100)
@@ -465,9 +465,9 @@ def test_a_replica_fetches_again_after_a_truncation() -> None:
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        ((8, 2), (6, 2)),  # the leader's epoch 2 is longer: ours is right as far as it goes
-        ((4, 2), (4, 2)),  # the leader's epoch 2 is shorter: what we have more of it goes
-        ((9, 1), (2, 1)),  # it has no epoch 2 at all: everything behind our epoch 1 goes
+        ((8, 2), (6, 2)),  # the leader's epoch 2 is longer: the follower keeps its log
+        ((4, 2), (4, 2)),  # the leader's epoch 2 is shorter: the follower truncates the rest
+        ((9, 1), (2, 1)),  # it has no epoch 2 at all: the follower truncates to the end of epoch 1
         ((0, 0), (0, 0)),  # nothing in common
     ],
 )
@@ -532,7 +532,7 @@ def test_the_commit_index_is_what_a_majority_holds(
 # ---- Figure 3
 
 
-def test_a_leader_deletes_nothing_whatever_followers_have() -> None:
+def test_a_leader_never_truncates_for_a_diverging_follower() -> None:
     """Figure 3, Leader Append-Only: "a leader never overwrites or deletes entries in its log"."""
     rig = CoreRig()
     rig.become_leader()

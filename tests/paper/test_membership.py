@@ -344,7 +344,7 @@ def test_a_leader_that_removed_itself_still_reports_its_address() -> None:
     assert rig.core.leader_and_epoch == LeaderAndEpoch(rig.epoch, NodeId(1), endpoint(1))
 
 
-def test_a_replica_whose_removal_may_be_undone_stands_without_counting_itself() -> None:
+def test_a_replica_with_an_uncommitted_removal_seeks_votes_without_counting_itself() -> None:
     """Ongaro's thesis, 4.2.2: the voters that lack the record of its removal may need it, for its log is longer."""
     rig = following(leader=2, epoch=4)
     _append_voters(rig, (2, 3))
@@ -356,7 +356,7 @@ def test_a_replica_whose_removal_may_be_undone_stands_without_counting_itself() 
     assert role.granted == set()
 
 
-def test_a_removed_replica_never_stands_again() -> None:
+def test_a_removed_replica_starts_no_election() -> None:
     rig = following(leader=2, epoch=4)
     _append_voters(rig, (2, 3))
     rig.flushed()

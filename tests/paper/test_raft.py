@@ -172,7 +172,7 @@ def test_a_second_leader_in_a_term_violates_an_invariant() -> None:
 # ---- 5.3
 
 
-def test_a_leader_never_overwrites_its_log() -> None:
+def test_a_leader_cannot_append_before_its_log_end() -> None:
     """5.3, Leader Append-Only: it only appends at the end."""
     rig = CoreRig()
     rig.become_leader()
@@ -238,7 +238,7 @@ def test_a_follower_deletes_conflicting_entries() -> None:
     assert rig.core.log.end == OffsetAndEpoch(Offset(6), Epoch(3))
 
 
-def test_nothing_committed_is_ever_deleted() -> None:
+def test_a_truncation_below_the_high_watermark_violates_an_invariant() -> None:
     """5.4, State Machine Safety: a leader that asks for it ends the process."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(8))

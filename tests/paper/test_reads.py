@@ -178,7 +178,7 @@ def test_the_next_deadline_is_the_retry_of_a_confirmation() -> None:
     for sent in read(rig):
         rig.step(RequestFailed(sent.correlation, PeerFailure.RESET))
     again_ms = rig.now_ms + rig.core.config.retry_backoff_ms
-    rig.step(TimePassed(), later_ms=15)  # by then a Fetch that was parked has had its news
+    rig.step(TimePassed(), later_ms=15)  # by then a parked Fetch has got its response
     assert rig.core.next_deadline() == again_ms
 
 

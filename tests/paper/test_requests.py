@@ -515,7 +515,7 @@ def test_the_leader_change_record_lists_leader_voters_and_granting_voters() -> N
     assert [one.voter_id for one in record.granting_voters] == [1, 3]
 
 
-def test_the_first_leader_brings_the_formatted_voters_into_the_log() -> None:
+def test_the_first_leader_writes_the_formatted_voters_to_the_log() -> None:
     """KIP-853: the 0-0 snapshot is never shipped, so its voters are written, in the batch of the LeaderChange."""
     rig = CoreRig(log=LOG_START, election=ElectionState.primordial(), formatted=True)
     rig.become_leader()

@@ -155,7 +155,7 @@ def test_a_known_snapshot_or_one_before_the_log_start_is_not_added() -> None:
         (0, 0, True),  # from nothing: cheaper than a replay
         (3, 3, True),  # the leader has discarded what follows
         (6, 2, True),  # at the start, with another history below it
-        (9, 2, True),  # its last epoch is older than what lies before the start: they part below it
+        (9, 2, True),  # its last epoch is older than what lies before the start: they diverge below it
         (6, 3, False),
         (8, 3, False),
     ],
@@ -371,7 +371,7 @@ def test_a_snapshot_that_turned_out_damaged_is_fetched_again() -> None:
     assert rig.sent(FetchRequest)[0][1].offset == 10
 
 
-def test_a_snapshot_below_what_is_committed_here_ends_the_process() -> None:
+def test_a_fetched_snapshot_below_the_high_watermark_violates_an_invariant() -> None:
     """Figure 3, State Machine Safety: it would undo what was applied."""
     rig = following()
     answer_fetch(rig, high_watermark=Offset(9))

@@ -33,7 +33,7 @@ BOUNDS = (
     Bound(quantity=MEMORY, unit="MiB", per_hour=16, noise=8),
     Bound(quantity=FILES, unit="files", per_hour=6, noise=6),
     Bound(quantity=THREADS, unit="threads", per_hour=2, noise=3),
-    # Beside what retention counts: 8 MiB of reserve, 16 MiB taken ahead, a snapshot interval, what is being written.
+    # Beside what retention counts: 8 MiB of reserve, 16 MiB preallocated, a snapshot interval, what is being written.
     Bound(quantity=DIRECTORY, unit="MiB", per_hour=float("inf"), noise=0, at_most=RETENTION_BYTES / MIB + 40),
 )
 _SAMPLE_S = 2.0

@@ -32,7 +32,7 @@ def _bytes_in(directory: pathlib.Path) -> int:
         try:
             found += path.stat().st_blocks * 512
         except FileNotFoundError:
-            continue  # it was let go meanwhile
+            continue  # it was deleted meanwhile
     return found
 
 

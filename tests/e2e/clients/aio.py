@@ -21,7 +21,7 @@ async def walk(bootstrap: str, topic: str) -> dict[str, object]:
     assert created.topic_errors[0][1] == 0, created
     found["listed"] = await eventually(lambda: listed(admin, topic), True)
     while not (described := (await admin.describe_topics([topic]))[0])["partitions"]:
-        pass  # another node answered
+        pass  # another node responded
     found["leaders"] = [partition["leader"] for partition in described["partitions"]]
     wanted = {"retention.ms": "1000", "cleanup.policy": "compact"}
     await admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, wanted)])

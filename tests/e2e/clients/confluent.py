@@ -23,7 +23,9 @@ from tests.e2e.clients import eventually, given, librdkafka
 
 def create(admin: AdminClient, new: NewTopic) -> None:
     """The first request. Retried if librdkafka drops the controller that it began with (docs/apis.md)."""
-    error = admin.create_topics([new], operation_timeout=0)[new.topic].exception()  # it is made all the same
+    error = admin.create_topics([new], operation_timeout=0)[
+        new.topic
+    ].exception()  # the topic is created anyway
     if error is not None and error.args[0].name() == "_DESTROY_BROKER":
         error = admin.create_topics([new], operation_timeout=0)[new.topic].exception()
         if error is not None and error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS:

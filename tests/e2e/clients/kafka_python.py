@@ -16,7 +16,7 @@ def walk(bootstrap: str, topic: str) -> dict[str, object]:
     admin.create_topics([new])
     found["listed"] = eventually(lambda: topic in admin.list_topics(), True)
     while not (described := admin.describe_topics([topic])[0])["partitions"]:
-        pass  # another node answered
+        pass  # another node responded
     found["leaders"] = [partition["leader_id"] for partition in described["partitions"]]
     resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"cleanup.policy": "compact"})
     admin.alter_configs([resource])

@@ -156,7 +156,7 @@ async def _replace_disk(nemesis: Nemesis, node: PipedNode, hold_s: float) -> Non
 
 async def _votes_again(nemesis: Nemesis, node: PipedNode) -> bool:
     """Runs the command once. Without a response it may still have succeeded, which `add-controller` then reports."""
-    # Which disk must be said: the leader may still count one that was lost before among those that follow it.
+    # The directory id is explicit: the leader may still list an earlier lost disk as an observer.
     which = (str(node.files.id), "--directory-id", directory_id(node))
     code, _ = await quorum(nemesis.cluster, "replace-controller", *which, timeout_s=10)
     if code:

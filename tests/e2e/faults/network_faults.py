@@ -85,7 +85,7 @@ async def _half_closes(nemesis: Nemesis, hold_s: float) -> None:
         while trio.current_time() < until:
             nemesis.network.half_close(nemesis.parties(victims))
             await trio.sleep(nemesis.rng.uniform(0.3, 3.0))
-        nemesis.network.reset(nemesis.parties(victims))  # whoever still waits on one
+        nemesis.network.reset(nemesis.parties(victims))  # ends requests that still wait on a connection
 
 
 async def _flapping(nemesis: Nemesis, hold_s: float) -> None:

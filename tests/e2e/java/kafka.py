@@ -31,9 +31,7 @@ def start(jvm: Jvm, version: str, directory: pathlib.Path) -> Place:
         RuntimeError: they do not come up.
     """
     rng = random.Random()
-    with (
-        HeldPorts() as held
-    ):  # given back before the servers bind them: they do not share a port that is held
+    with HeldPorts() as held:  # released first: the servers cannot bind a port that is held
         ports = {id: held.reserve(rng) for id in (*CONTROLLERS, *BROKERS)}
     voters = ",".join(f"{id}@{LOOPBACK}:{ports[id]}:{uuid_to_text(random_uuid(rng))}" for id in CONTROLLERS)
     cluster_id = uuid_to_text(random_uuid(rng))
@@ -92,7 +90,7 @@ def _properties(id: int, port: int, controllers: str, directory: pathlib.Path) -
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:admin",
         f"delegation.token.secret.key={_PASSWORD}",
-        "controller.quorum.election.timeout.ms=5000",  # six servers start in one JVM: none may be given up
+        "controller.quorum.election.timeout.ms=5000",  # six servers start in one JVM: none may time out
         "controller.quorum.fetch.timeout.ms=15000",
         "controller.quorum.request.timeout.ms=15000",
         "broker.session.timeout.ms=60000",

@@ -126,7 +126,7 @@ def _entry(step: Step, ran: Ran, place: Place, files: Mapping[str, str]) -> str:
 
 def _shown(text: str, place: Place, files: Mapping[str, str]) -> str:
     shown = {
-        f" --command-config {place.command_config}": "",  # some are let in without
+        f" --command-config {place.command_config}": "",  # some clusters need no login
         **files,
         place.brokers: "<brokers>",
         place.controllers: "<controllers>",

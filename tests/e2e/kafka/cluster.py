@@ -233,7 +233,7 @@ async def kafka_cluster(
         files = lay_out(directory / "quorum", held, rng, _wanted(cell, controller_settings or {}))
         ports = [held.reserve(rng) for _ in range(cell.brokers)]
         guarded = [held.reserve(rng) for _ in range(cell.brokers if cell.guarded else 0)]
-        # Given back before brokers bind them: Java does not share a port that is held.
+        # Released first: Java cannot bind a port that is held.
         held.close()
         for node in files.nodes:
             held.hold(node.port, node.name)

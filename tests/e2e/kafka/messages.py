@@ -123,7 +123,7 @@ _IDEMPOTENT: Final[Mapping[str, Any]] = {
     "acks": "all",
     "enable.idempotence": True,
     "linger.ms": 5,
-    # Whatever befalls the cluster, nothing is given up.
+    # No message may time out during a fault.
     "message.timeout.ms": 300_000,
     "topic.metadata.refresh.interval.ms": 2_000,
 }

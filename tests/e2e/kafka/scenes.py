@@ -255,7 +255,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     assert set(found) == {"by alice"}
 
 
-# --- what befalls them --------------------------------------------------------------------------------
+# --- faults -------------------------------------------------------------------------------------------
 
 
 async def a_broker_is_killed(cluster: KafkaCluster) -> None:

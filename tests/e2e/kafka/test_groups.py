@@ -42,7 +42,7 @@ if full():  # it takes a minute
         cell = Cell(version="4.4.0", level=33, lightweight=1)
         async with kafka_cluster(tmp_path, cell, broker_settings=settings) as cluster:
             asks = Producer({"bootstrap.servers": cluster.quorum.brokers[0].files.address})
-            await scenes.in_thread(asks.list_topics, OFFSETS, 10)  # as one that may have it made
+            await scenes.in_thread(asks.list_topics, OFFSETS, 10)  # may create the topic
             assert await cluster.partitions(OFFSETS) == []
 
             await scenes.create(cluster, "read-by-many")

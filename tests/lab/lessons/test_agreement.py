@@ -1,4 +1,4 @@
-"""The claims of the lesson on agreement without and with consensus."""
+"""The statements of the lesson on agreement without and with consensus."""
 
 from unittest.mock import patch
 

@@ -1,4 +1,4 @@
-"""The claims of the lesson on ZooKeeper mode and KRaft."""
+"""The statements of the lesson on ZooKeeper mode and KRaft."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The claims of the lesson on Paxos."""
+"""The statements of the lesson on Paxos."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The claims of the lesson that compares Multi-Paxos and Raft."""
+"""The statements of the lesson that compares Multi-Paxos and Raft."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The claims of the lesson on quorums."""
+"""The statements of the lesson on quorums."""
 
 import itertools
 import random

@@ -1,4 +1,4 @@
-"""The claims of the lesson on ZooKeeper's election."""
+"""The statements of the lesson on ZooKeeper's election."""
 
 import pytest
 

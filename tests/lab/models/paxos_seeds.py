@@ -1,6 +1,6 @@
 """Paxos (even seeds) and Multi-Paxos (odd seeds) under the faults that the simulator draws for Raft.
 
-The laws hold after every event. After healing, all learners must learn a value.
+The invariants hold after every event. After healing, all learners must learn a value.
 `python -m tests.lab.models.paxos_seeds SEED` narrates one run.
 """
 

@@ -1,4 +1,4 @@
-"""Paxos keeps its laws under the simulator's faults, and each planted bug breaks one."""
+"""Paxos keeps its invariants under the simulator's faults, and each planted bug breaks one."""
 
 from typing import Final
 

@@ -5,11 +5,11 @@ from quorate.metadata.protocol.table import APIS, Access
 from tests.metadata.protocol.apis_page import OWN, PAGE, PER_RESOURCE, is_offered, page, why_missing
 
 
-def test_the_page_is_what_the_code_says() -> None:
+def test_the_api_page_matches_the_request_table() -> None:
     assert PAGE.read_text() == page(), "python -m tests.metadata.protocol.apis_page --rewrite"
 
 
-def test_a_reason_stands_beside_each_api_that_is_missing_and_beside_no_other() -> None:
+def test_every_unsupported_api_has_a_reason() -> None:
     offered = {api.name for api in APIS.values() if is_offered(api)}
 
     explained = {name for key, name in API_NAMES.items() if why_missing(key, name) is not None}
@@ -17,13 +17,13 @@ def test_a_reason_stands_beside_each_api_that_is_missing_and_beside_no_other() -
     assert set(OWN_NAMES.values()) == OWN.keys()
 
 
-def test_rights_that_are_asked_for_thing_by_thing_are_reported() -> None:
+def test_every_api_with_per_resource_acls_has_a_description() -> None:
     per_resource = {api.name for api in APIS.values() if api.access is Access.PER_RESOURCE}
 
     assert per_resource == PER_RESOURCE.keys()
 
 
-def test_what_differs_between_brokers_and_controllers_is_reported() -> None:
+def test_the_api_page_names_acls_that_differ_at_controllers() -> None:
     differing = [api.name for api in APIS.values() if api.access_at_controllers is not api.access]
 
     assert all("at controllers" in PER_RESOURCE[name] for name in differing)
