@@ -43,7 +43,12 @@ class Acl:
 OPEN: Final = (Acl(Permission.ALL, "world", "anyone"),)
 READ_ONLY: Final = (Acl(Permission.READ, "world", "anyone"),)
 
-_STORED_AS_THEY_ARE: Final = frozenset({"sasl", "x509", "super"})
+MAX_ACL_ENTRIES: Final = 128
+MAX_ACL_BYTES: Final = 16 * 1024
+"""Of a new ACL, after `auth` is expanded. Every access to the znode goes through its entries."""
+
+_UNCHECKED_SCHEMES: Final = frozenset({"sasl", "x509", "super"})
+_ENTRY_OVERHEAD: Final = 12
 
 
 def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -> bool:
@@ -56,26 +61,33 @@ def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -
         if entry.scheme == "world":
             return True
         for identity in identities:
-            if identity.scheme == entry.scheme and _is(identity, entry):
+            if identity.scheme == entry.scheme and _matches(identity, entry):
                 return True
     return False
 
 
 def expanded(acl: Iterable[Acl], identities: Iterable[Identity]) -> tuple[Acl, ...] | None:
-    """The stored form: no duplicates, `auth` replaced by the client's identities; None: empty or invalid."""
+    """The stored form: no duplicates, `auth` replaced by the identities; None: empty, invalid, too large."""
     found: dict[Acl, None] = {}
     for entry in acl:
         if entry.scheme == "auth":
-            meant = [identity for identity in identities if identity.scheme != "ip"]
-            if not meant:
+            authenticated = [identity for identity in identities if identity.scheme != "ip"]
+            if not authenticated:
                 return None
-            found.update((Acl(entry.permissions, who.scheme, who.id), None) for who in meant)
+            found.update((Acl(entry.permissions, one.scheme, one.id), None) for one in authenticated)
         elif _is_valid(entry):
             found[entry] = None
         else:
             return None
     result = tuple(found)
-    return (OPEN if result == OPEN else result) or None
+    if result == OPEN:
+        return OPEN
+    return result if 0 < len(result) <= MAX_ACL_ENTRIES and acl_bytes(result) <= MAX_ACL_BYTES else None
+
+
+def acl_bytes(acl: tuple[Acl, ...]) -> int:
+    """Its size in a message or a file."""
+    return sum(_ENTRY_OVERHEAD + len(entry.scheme) + len(entry.id.encode()) for entry in acl)
 
 
 def without_passwords(acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
@@ -99,7 +111,7 @@ def digest_identity(credential: bytes) -> Identity | None:
     return Identity("digest", f"{name}:{base64.b64encode(hashlib.sha1(credential).digest()).decode()}")
 
 
-def _is(identity: Identity, entry: Acl) -> bool:
+def _matches(identity: Identity, entry: Acl) -> bool:
     if entry.scheme != "ip" or "/" not in entry.id:
         return identity.id == entry.id
     network, _, bits = entry.id.partition("/")
@@ -119,9 +131,11 @@ def _is_valid(entry: Acl) -> bool:
         case "ip":
             address, slash, bits = entry.id.partition("/")
             found = _address(address)
-            return found is not None and (not slash or (bits.isdecimal() and int(bits) <= 8 * len(found)))
+            if found is None or not slash:
+                return found is not None
+            return bits.isdecimal() and len(bits) <= 10 and int(bits) <= 8 * len(found)
         case other:
-            return other in _STORED_AS_THEY_ARE
+            return other in _UNCHECKED_SCHEMES
 
 
 def _address(text: str) -> bytes | None:

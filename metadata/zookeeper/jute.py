@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.znodes import Stat
+from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, ZooKeeperError
 
 _INT: Final = struct.Struct("!i")
 _LONG: Final = struct.Struct("!q")
@@ -38,6 +38,10 @@ class Reader:
             )
         self._position = at + size
         return at
+
+    @property
+    def position(self) -> int:
+        return self._position
 
     def at_end(self) -> bool:
         return self._position == len(self._data)
@@ -69,13 +73,16 @@ class Reader:
         try:
             return "" if data is None else data.decode()
         except UnicodeDecodeError as e:
-            raise RemoteProtocolError(f"no UTF-8 in a text: {e}") from None
+            raise RemoteProtocolError(f"a string is not valid UTF-8: {e}") from None
 
     def texts(self) -> list[str]:
-        return [self.text() for _ in range(self._count())]
+        return [self.text() for _ in range(self.count())]
 
-    def acl(self) -> tuple[Acl, ...]:
-        count = self._count()
+    def acl(self, max_entries: int | None = None) -> tuple[Acl, ...]:
+        """Raises INVALID_ACL if it has more entries."""
+        count = self.count()
+        if max_entries is not None and count > max_entries:
+            raise ZooKeeperError(ErrorCode.INVALID_ACL)
         if count == 1 and self._data.startswith(_OPEN_ACL, self._position - 4):
             self._position += len(_OPEN_ACL) - 4
             return OPEN
@@ -84,10 +91,11 @@ class Reader:
     def stat(self) -> Stat:
         return Stat(*_STAT.unpack_from(self._data, self._take(_STAT.size)))
 
-    def _count(self) -> int:
+    def count(self) -> int:
+        """The length of the list that follows."""
         count = self.i32()
         if count > len(self._data):
-            raise RemoteProtocolError(f"a list of {count} in a message of {len(self._data)} bytes")
+            raise RemoteProtocolError(f"a message of {len(self._data)} bytes cannot hold {count} elements")
         return max(count, 0)
 
 
@@ -98,6 +106,9 @@ class Writer:
 
     def __init__(self) -> None:
         self._parts = bytearray()
+
+    def __len__(self) -> int:
+        return len(self._parts)
 
     def done(self) -> bytes:
         return bytes(self._parts)
@@ -131,12 +142,6 @@ class Writer:
 
     def text(self, value: str) -> "Writer":
         return self.buffer(value.encode())
-
-    def texts(self, values: list[str]) -> "Writer":
-        self.i32(len(values))
-        for value in values:
-            self.buffer(value.encode())
-        return self
 
     def acl(self, acl: tuple[Acl, ...]) -> "Writer":
         if acl is OPEN:

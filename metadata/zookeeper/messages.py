@@ -11,10 +11,11 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.zookeeper.acls import Acl
+from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.pending_write import SetAcl, Write
-from quorate.metadata.zookeeper.tree import Applied
+from quorate.metadata.zookeeper.steps import Steps, is_step_end
+from quorate.metadata.zookeeper.tree import Applied, Node
 from quorate.metadata.zookeeper.znodes import (
     Check,
     Create,
@@ -61,6 +62,9 @@ class Kind(enum.IntEnum):
 
 _ERROR: Final = -1
 """The type of results in a failed multi, and of the end marker."""
+_PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
+_STEP_BYTES: Final = 8 * 1024
+"""Of a multi that is decoded, and of a response that is encoded."""
 
 
 @attrs.frozen
@@ -125,7 +129,7 @@ class Request:
 def read_connect(data: bytes) -> Connect:
     """
     Raises:
-        RemoteProtocolError: it is no connect request.
+        RemoteProtocolError: it is not a connect request.
     """
     reader = Reader(data)
     reader.i32()  # the protocol version, always 0
@@ -140,7 +144,7 @@ def write_connected(timeout_ms: int, session: int, password: bytes, *, has_read_
     return framed(writer.flag(False) if has_read_only else writer)
 
 
-class Unreadable(Exception):
+class InvalidRequest(Exception):
     """A request with a valid header and an invalid body."""
 
     def __init__(self, xid: int, code: ErrorCode, why: str) -> None:
@@ -149,7 +153,11 @@ class Unreadable(Exception):
         self.code: Final = code
 
 
-def read_request(data: bytes) -> Request:
+def is_ping(data: bytes) -> bool:
+    return data == _PING
+
+
+def read_request(data: bytes) -> Steps[Request]:
     """
     Raises:
         RemoteProtocolError: it has no header.
@@ -160,18 +168,18 @@ def read_request(data: bytes) -> Request:
     try:
         kind = Kind(number)
     except ValueError:
-        raise Unreadable(
+        raise InvalidRequest(
             xid, ErrorCode.UNIMPLEMENTED, f"requests of type {number} are not supported"
         ) from None
     try:
-        return Request(xid, kind, _body(kind, reader))
+        return Request(xid, kind, (yield from _body(kind, reader)))
     except RemoteProtocolError as e:
-        raise Unreadable(xid, ErrorCode.MARSHALLING_ERROR, f"{kind.name}: {e}") from None
+        raise InvalidRequest(xid, ErrorCode.MARSHALLING_ERROR, f"{kind.name}: {e}") from None
     except ZooKeeperError as e:
-        raise Unreadable(xid, e.code, f"{kind.name}: {e}") from None
+        raise InvalidRequest(xid, e.code, f"{kind.name}: {e}") from None
 
 
-def _body(kind: Kind, reader: Reader) -> Body:
+def _body(kind: Kind, reader: Reader) -> Steps[Body]:
     match kind:
         case Kind.EXISTS | Kind.GET_DATA | Kind.GET_CHILDREN | Kind.GET_CHILDREN_2:
             return Read(reader.text(), reader.flag())
@@ -180,14 +188,15 @@ def _body(kind: Kind, reader: Reader) -> Body:
         case Kind.PING | Kind.CLOSE:
             return None
         case Kind.MULTI:
-            return _multi(reader)
+            return (yield from _multi(reader))
         case Kind.MULTI_READ:
-            return _multi_read(reader)
+            return (yield from _multi_read(reader))
         case Kind.AUTH:
             reader.i32()  # an unused type
             return Auth(reader.text(), reader.buffer() or b"")
         case Kind.SET_WATCHES:
-            return SetWatches(reader.i64(), reader.texts(), reader.texts(), reader.texts())
+            zxid, data = reader.i64(), (yield from _paths(reader))
+            return SetWatches(zxid, data, (yield from _paths(reader)), (yield from _paths(reader)))
         case _:
             return _write(kind, reader)
 
@@ -195,7 +204,7 @@ def _body(kind: Kind, reader: Reader) -> Body:
 def _write(kind: Kind, reader: Reader) -> Write:
     match kind:
         case Kind.CREATE | Kind.CREATE_2:
-            path, data, acl, flags = reader.text(), reader.buffer(), reader.acl(), reader.i32()
+            path, data, acl, flags = reader.text(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
             if flags not in range(4):
                 code = ErrorCode.UNIMPLEMENTED if flags in (4, 5, 6) else ErrorCode.BAD_ARGUMENTS
                 raise ZooKeeperError(code, path)
@@ -207,15 +216,28 @@ def _write(kind: Kind, reader: Reader) -> Write:
         case Kind.CHECK:
             return Check(reader.text(), reader.i32())
         case Kind.SET_ACL:
-            return SetAcl(reader.text(), reader.acl(), reader.i32())
+            return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
         case _:
-            raise RemoteProtocolError(f"{kind.name} is no write")
+            raise RemoteProtocolError(f"{kind.name} is not a write")
 
 
-def _multi(reader: Reader) -> Multi:
+def _paths(reader: Reader) -> Steps[list[str]]:
+    paths: list[str] = []
+    for _ in range(reader.count()):
+        paths.append(reader.text())
+        if is_step_end(len(paths)):
+            yield
+    return paths
+
+
+def _multi(reader: Reader) -> Steps[Multi]:
     ops: list[Write] = []
     kinds: list[Kind] = []
+    step_start = 0
     while True:
+        if reader.position - step_start > _STEP_BYTES:  # not by count: an op may have a long ACL
+            step_start = reader.position
+            yield
         number, done, _ = reader.i32(), reader.flag(), reader.i32()
         if done:
             return Multi(ops, kinds)
@@ -225,7 +247,7 @@ def _multi(reader: Reader) -> Multi:
         ops.append(_write(kinds[-1], reader))
 
 
-def _multi_read(reader: Reader) -> MultiRead:
+def _multi_read(reader: Reader) -> Steps[MultiRead]:
     reads: list[tuple[Kind, str]] = []
     while True:
         number, done, _ = reader.i32(), reader.flag(), reader.i32()
@@ -235,6 +257,8 @@ def _multi_read(reader: Reader) -> MultiRead:
             raise ZooKeeperError(ErrorCode.UNIMPLEMENTED)
         reads.append((Kind(number), reader.text()))
         reader.flag()  # a watch, which ZooKeeper does not set here either
+        if is_step_end(len(reads)):
+            yield
 
 
 # -- responses
@@ -245,37 +269,79 @@ def framed(body: Writer) -> bytes:
     return len(data).to_bytes(4, "big") + data
 
 
-def _reply(xid: int, zxid: int, code: int = 0) -> Writer:
+def _header(xid: int, zxid: int, code: int = 0) -> Writer:
     return Writer().i32(xid).i64(zxid).i32(code)
 
 
 def write_ok(xid: int, zxid: int) -> bytes:
-    return framed(_reply(xid, zxid))
+    return framed(_header(xid, zxid))
 
 
 def write_error(xid: int, zxid: int, code: ErrorCode) -> bytes:
-    return framed(_reply(xid, zxid, code))
+    return framed(_header(xid, zxid, code))
 
 
 def write_written(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
-    return framed(_result(_reply(xid, zxid), kind, result))
+    return framed(_result(_header(xid, zxid), kind, result))
 
 
-def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Applied]) -> bytes:
-    writer = _reply(xid, zxid)
+class ResponseTooLarge(Exception):
+    """The request is rejected instead."""
+
+
+class _LongResponse:
+    """Collects a response in pieces, so that no step copies all of it."""
+
+    def __init__(self, xid: int, zxid: int, max_bytes: int | None = None) -> None:
+        self.writer = _header(xid, zxid)
+        self._max_bytes = max_bytes
+        self._pieces: list[bytes] = []
+        self._size = 0
+
+    def cut_if_full(self) -> bool:
+        """True: a piece is complete, which ends a step. Raises ResponseTooLarge."""
+        if len(self.writer) < _STEP_BYTES:
+            return False
+        self._cut()
+        return True
+
+    def pieces(self) -> list[bytes]:
+        """The frame. Raises ResponseTooLarge."""
+        self._cut()
+        self._pieces[0] = self._size.to_bytes(4, "big") + self._pieces[0]
+        return self._pieces
+
+    def multi_pieces(self) -> list[bytes]:
+        self.writer.i32(_ERROR).flag(True).i32(_ERROR)
+        return self.pieces()
+
+    def _cut(self) -> None:
+        self._size += len(self.writer)
+        if self._max_bytes is not None and self._size > self._max_bytes:
+            raise ResponseTooLarge
+        self._pieces.append(self.writer.done())
+        self.writer = Writer()
+
+
+def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Applied]) -> Steps[list[bytes]]:
+    response = _LongResponse(xid, zxid)
     for kind, result in zip(kinds, results, strict=True):
-        _result(writer.i32(kind).flag(False).i32(0), kind, result)
-    return framed(writer.i32(_ERROR).flag(True).i32(_ERROR))
+        _result(response.writer.i32(kind).flag(False).i32(0), kind, result)
+        if response.cut_if_full():
+            yield
+    return response.multi_pieces()
 
 
-def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> bytes:
+def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> Steps[list[bytes]]:
     """Ops before the failed one have code 0 (rolled back), later ones RUNTIME_INCONSISTENCY (not tried)."""
-    writer = _reply(xid, zxid)
+    response = _LongResponse(xid, zxid)
     for index in range(count):
         code = ErrorCode.OK if index < failed.index else ErrorCode.RUNTIME_INCONSISTENCY
         code = failed.code if index == failed.index else code
-        writer.i32(_ERROR).flag(False).i32(code).i32(code)
-    return framed(writer.i32(_ERROR).flag(True).i32(_ERROR))
+        response.writer.i32(_ERROR).flag(False).i32(code).i32(code)
+        if response.cut_if_full():
+            yield
+    return response.multi_pieces()
 
 
 def _result(writer: Writer, kind: Kind, result: Applied) -> Writer:
@@ -290,38 +356,56 @@ def _result(writer: Writer, kind: Kind, result: Applied) -> Writer:
 
 
 def write_data(xid: int, zxid: int, znode: Znode) -> bytes:
-    return framed(_reply(xid, zxid).buffer(znode.data).stat(znode.stat))
+    return framed(_header(xid, zxid).buffer(znode.data).stat(znode.stat))
 
 
-def write_multi_read(xid: int, zxid: int, results: Iterable[Znode | list[str] | ErrorCode]) -> bytes:
-    writer = _reply(xid, zxid)
-    for result in results:
-        match result:
-            case Znode():
-                writer.i32(Kind.GET_DATA).flag(False).i32(0).buffer(result.data).stat(result.stat)
-            case ErrorCode():
-                writer.i32(_ERROR).flag(False).i32(result).i32(result)
-            case list():
-                writer.i32(Kind.GET_CHILDREN).flag(False).i32(0).texts(result)
-    return framed(writer.i32(_ERROR).flag(True).i32(_ERROR))
+def write_multi_read(
+    xid: int, zxid: int, results: Iterable[tuple[Kind, Node | ErrorCode]], max_bytes: int
+) -> Steps[list[bytes]]:
+    """Raises ResponseTooLarge."""
+    response = _LongResponse(xid, zxid, max_bytes)
+    for done, (kind, result) in enumerate(results, 1):
+        if isinstance(result, ErrorCode):
+            response.writer.i32(_ERROR).flag(False).i32(result).i32(result)
+        elif kind is Kind.GET_DATA:
+            response.writer.i32(kind).flag(False).i32(0).buffer(result.data).stat(result.stat())
+        else:
+            response.writer.i32(kind).flag(False).i32(0)
+            yield from _write_names(response, result)
+        if response.cut_if_full() or is_step_end(done):
+            yield
+    return response.multi_pieces()
 
 
 def write_stat(xid: int, zxid: int, stat: Stat) -> bytes:
-    return framed(_reply(xid, zxid).stat(stat))
+    return framed(_header(xid, zxid).stat(stat))
 
 
-def write_children(xid: int, zxid: int, names: list[str], stat: Stat | None) -> bytes:
-    writer = _reply(xid, zxid).texts(names)
-    return framed(writer if stat is None else writer.stat(stat))
+def write_children(xid: int, zxid: int, kind: Kind, parent: Node, max_bytes: int) -> Steps[list[bytes]]:
+    """Raises ResponseTooLarge."""
+    response = _LongResponse(xid, zxid, max_bytes)
+    yield from _write_names(response, parent)
+    if kind is Kind.GET_CHILDREN_2:
+        response.writer.stat(parent.stat())
+    return response.pieces()
+
+
+def _write_names(response: _LongResponse, parent: Node) -> Steps[None]:
+    names = parent.children or {}
+    response.writer.i32(len(names))
+    for name in names:
+        response.writer.text(name)
+        if response.cut_if_full():
+            yield
 
 
 def write_acl(xid: int, zxid: int, acl: tuple[Acl, ...], stat: Stat) -> bytes:
-    return framed(_reply(xid, zxid).acl(acl).stat(stat))
+    return framed(_header(xid, zxid).acl(acl).stat(stat))
 
 
 def write_path(xid: int, zxid: int, path: str) -> bytes:
-    return framed(_reply(xid, zxid).text(path))
+    return framed(_header(xid, zxid).text(path))
 
 
 def write_event(event: WatchEvent) -> bytes:
-    return framed(_reply(WATCH_XID, -1).i32(event.type).i32(_SYNC_CONNECTED).text(event.path))
+    return framed(_header(WATCH_XID, -1).i32(event.type).i32(_SYNC_CONNECTED).text(event.path))

@@ -1,6 +1,6 @@
 """Validates a write, and computes its changes (pure).
 
-The ops of a multi see the effects of earlier ones, but no client sees any until all are applied. A failed draft is
+The ops of a multi see the effects of earlier ones, but no client sees any until all are applied. A failed write is
 discarded, with its sequence numbers. If several errors apply, ZooKeeper's order decides (PrepRequestProcessor), since
 it is visible to clients.
 """
@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.zookeeper.acls import Acl, Identity, Permission, expanded, permits
+from quorate.metadata.zookeeper.acls import OPEN, Acl, Identity, Permission, acl_bytes, expanded, permits
 from quorate.metadata.zookeeper.paths import UNDELETABLE, parent_of, why_invalid
 from quorate.metadata.zookeeper.transactions import AclSet, Change, Checked, Created, DataSet, Deleted
 from quorate.metadata.zookeeper.tree import ZnodeTree, signed_32
@@ -23,6 +23,9 @@ from quorate.metadata.zookeeper.znodes import (
     SetData,
     ZooKeeperError,
 )
+
+MAX_WRITE_ACL_BYTES: Final = 4 * 1024 * 1024
+"""All ACLs of one write. With `auth` expanded, they may be far larger than the request."""
 
 
 @attrs.frozen
@@ -38,7 +41,7 @@ Write = Op | SetAcl
 
 
 @attrs.define
-class _Sketch:
+class _PendingNode:
     """The state of a znode that validation needs."""
 
     version: int
@@ -49,19 +52,22 @@ class _Sketch:
     acl: tuple[Acl, ...]
 
 
-class Draft:
+class PendingWrite:
     """One session's write; takes its ops in order."""
 
     def __init__(self, tree: ZnodeTree, session: int, identities: tuple[Identity, ...]) -> None:
         self._nodes: Final = tree.nodes
         self._session: Final = session
         self._identities: Final = identities
-        self._drawn: Final[dict[str, _Sketch | None]] = {}
+        self._pending: Final[dict[str, _PendingNode | None]] = {}
+        self._acl_bytes = 0
+        self.acl_entries = 0
+        """Entries checked or stored since the caller reset this count: they may cost more time than the ops."""
 
     def add(self, op: Write) -> Change:
         """
         Raises:
-            ZooKeeperError: the op is invalid. The draft cannot be used any more.
+            ZooKeeperError: the op is invalid. This object cannot be used any more.
         """
         match op:
             case Create():
@@ -70,19 +76,19 @@ class Draft:
                 return self._delete(path, version)
             case SetData(path, data, version):
                 node = self._valid_node(path)
-                self._demand(node, Permission.WRITE, path)
+                self._check_permission(node, Permission.WRITE, path)
                 node.version = _next_version(node.version, version, path)
                 return DataSet(path, data, node.version)
             case Check(path, version):
                 node = self._valid_node(path)
-                self._demand(node, Permission.READ, path)
+                self._check_permission(node, Permission.READ, path)
                 _next_version(node.version, version, path)
                 return Checked(path)
             case SetAcl(path, acl, version):
-                _demand_valid(path)
+                _check_path(path)
                 stored = self._expanded(acl, path)
                 node = self._node(path)
-                self._demand(node, Permission.ADMIN, path)
+                self._check_permission(node, Permission.ADMIN, path)
                 node.aversion, node.acl = _next_version(node.aversion, version, path), stored
                 return AclSet(path, stored, node.aversion)
 
@@ -92,10 +98,10 @@ class Draft:
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
         acl = self._expanded(op.acl, path)
         parent = self._node(parent_of(path))
-        self._demand(parent, Permission.CREATE, path)
+        self._check_permission(parent, Permission.CREATE, path)
         if op.sequential:
             path += f"{parent.creates:010d}"
-        _demand_valid(path)
+        _check_path(path)
         if self._find(path) is not None:
             raise ZooKeeperError(ErrorCode.NODE_EXISTS, path)
         if parent.owner:
@@ -103,55 +109,59 @@ class Draft:
         owner = self._session if op.ephemeral else 0
         parent.children += 1
         parent.creates = signed_32(parent.creates + 1)
-        self._drawn[path] = _Sketch(0, 0, 0, 0, owner, acl)
+        self._pending[path] = _PendingNode(0, 0, 0, 0, owner, acl)
         return Created(path, op.data, acl, owner)
 
     def _delete(self, path: str, version: int) -> Deleted:
         if "/" not in path or "\0" in path or path in UNDELETABLE:
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
         parent = self._node(parent_of(path))
-        self._demand(parent, Permission.DELETE, path)
+        self._check_permission(parent, Permission.DELETE, path)
         node = self._node(path)
         _next_version(node.version, version, path)
         if node.children:
             raise ZooKeeperError(ErrorCode.NOT_EMPTY, path)
         parent.children -= 1
-        self._drawn[path] = None
+        self._pending[path] = None
         return Deleted(path)
 
-    def _find(self, path: str) -> _Sketch | None:
-        if path in self._drawn:
-            return self._drawn[path]
+    def _find(self, path: str) -> _PendingNode | None:
+        if path in self._pending:
+            return self._pending[path]
         node = self._nodes.get(path)
         if node is None:
             return None
         count = 0 if node.children is None else len(node.children)
-        sketch = _Sketch(node.version, node.aversion, count, node.creates, node.owner, node.stored_acl)
-        self._drawn[path] = sketch
-        return sketch
+        pending = _PendingNode(node.version, node.aversion, count, node.creates, node.owner, node.stored_acl)
+        self._pending[path] = pending
+        return pending
 
-    def _node(self, path: str) -> _Sketch:
+    def _node(self, path: str) -> _PendingNode:
         found = self._find(path)
         if found is None:
             raise ZooKeeperError(ErrorCode.NO_NODE, path)
         return found
 
-    def _valid_node(self, path: str) -> _Sketch:
-        _demand_valid(path)
+    def _valid_node(self, path: str) -> _PendingNode:
+        _check_path(path)
         return self._node(path)
 
-    def _demand(self, node: _Sketch, permission: Permission, path: str) -> None:
+    def _check_permission(self, node: _PendingNode, permission: Permission, path: str) -> None:
+        self.acl_entries += len(node.acl)
         if not permits(node.acl, permission, self._identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
 
     def _expanded(self, acl: tuple[Acl, ...], path: str) -> tuple[Acl, ...]:
         found = expanded(acl, self._identities)
-        if found is None:
+        if found is not None and found is not OPEN:
+            self._acl_bytes += acl_bytes(found)
+            self.acl_entries += len(acl) + len(found)
+        if found is None or self._acl_bytes > MAX_WRITE_ACL_BYTES:
             raise ZooKeeperError(ErrorCode.INVALID_ACL, path)
         return found
 
 
-def _demand_valid(path: str) -> None:
+def _check_path(path: str) -> None:
     if why_invalid(path) is not None:
         raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
 

@@ -1,20 +1,22 @@
 """A standalone ZooKeeper server: sockets, the flush thread, the clock (shell).
 
-    socket → Frames → service.handle → transactions → journal → flush thread
+    socket → FrameBuffer → service → transactions → journal → flush thread
                               └─ outgoing ──── waits until its zxid is on disk ──▶ socket
 
+Connections take turns, in the order in which they ask. A turn is a few short requests or one long one, whose steps
+alternate with the rest of the event loop: pings, four letter words and sending go on meanwhile.
+
 One flush runs at a time; later transactions go into the next one. While a client does not read its responses, the
-server does not read its requests.
+server does not read its requests. `limits.py` has the bounds.
 """
 
 import contextlib
 import secrets
 import ssl
 import time
-from collections import deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 import structlog
@@ -27,7 +29,6 @@ from quorate.metadata.network.accepting import RateLimitedWarnings, accept, clos
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection_limits import MADE_ROOM, TOO_MANY
-from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.core.log_interface import StorageFailed
@@ -35,65 +36,38 @@ from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.log.files import File, Files, failing_storage, write_fully
 from quorate.metadata.zookeeper import four_letter_words
 from quorate.metadata.zookeeper.acls import Identity
-from quorate.metadata.zookeeper.frames import Frames
-from quorate.metadata.zookeeper.journal import Journal, Recovered, open_journal
-from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, read_connect
-from quorate.metadata.zookeeper.service import Client, ZooKeeperService
-from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
+from quorate.metadata.zookeeper.connection import BufferBudget, Connection
+from quorate.metadata.zookeeper.limits import ServerLimits
+from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, Connect, is_ping, read_connect
+from quorate.metadata.zookeeper.service import MESSAGE_OVERHEAD, Client, ZooKeeperService
 from quorate.metadata.zookeeper.state import TICK_MS, ServerState
+from quorate.metadata.zookeeper.steps import Steps, is_step_end
+from quorate.metadata.zookeeper.storage.journal import Journal, Recovered, open_journal
+from quorate.metadata.zookeeper.storage.snapshot import SnapshotEncoder
 
+T = TypeVar("T")
+
+TURN_BYTES: Final = 32 * 1024
+"""A turn ends once its requests and messages have this size: about a hundred small requests."""
+_RELEASE_BYTES: Final = 256 * 1024
+"""The same for the messages that are written to sockets at once."""
 _CONNECT_S: Final = 10.0
 """Timeout for the first message of a connection."""
-_LINGER_S: Final = 5.0
-"""Timeout for sending the last responses to a client."""
-_UNREAD_BYTES: Final = 4 * 1024 * 1024
-"""Limit of unsent responses to a client; above it, its requests are not read."""
-_WAITING: Final = 10_000
-"""Limit of a client's responses that wait for a flush; above it, its requests are not read."""
-_FILE_CHECK_S: Final = 1.0
+_CONNECT_BYTES: Final = 1024
+"""Limit of that message, which has 45 bytes."""
+_FLUSH_OVERDUE_S: Final = 2.0
+_CHECK_S: Final = 1.0
+"""Interval of the checks of files and flushes."""
 _SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
 """Size of the journal at which a snapshot is written."""
 _SNAPSHOT_RETRY_S: Final = 30.0
 _NODES_AT_ONCE: Final = 1000
 """Znodes of a snapshot that are encoded at once: takes some milliseconds of the event loop."""
+_BUFFERS_FULL: Final = (
+    "the connection with the fullest buffers was closed, because all buffers exceed the limit"
+)
 
 _log = structlog.get_logger("zookeeper")
-
-
-@attrs.define(eq=False)
-class _Connection:
-    """A socket and its unsent responses."""
-
-    client: Client
-    host: str
-    stream: trio.abc.Stream
-    socket: DirectSocket
-    unsent: deque[bytes] = attrs.field(factory=deque)
-    unsent_bytes: int = 0
-    closing: bool = False
-    scope: trio.CancelScope = attrs.field(factory=trio.CancelScope)
-    wake_writer: trio.Event = attrs.field(factory=trio.Event)
-    wake_reader: trio.Event = attrs.field(factory=trio.Event)
-
-    def say(self, data: bytes) -> None:
-        self.client.sent += 1
-        if not self.unsent:
-            written = self.socket.write(data)
-            if written == len(data):
-                return
-            data = data[written:]
-        self.unsent.append(data)
-        self.unsent_bytes += len(data)
-        self.wake_writer.set()
-
-    def close_after_this(self) -> None:
-        self.closing = True
-        self.scope.deadline = trio.current_time() + _LINGER_S
-        self.wake_writer.set()
-
-    @property
-    def is_behind(self) -> bool:
-        return self.unsent_bytes > _UNREAD_BYTES or self.client.waiting > _WAITING
 
 
 class ZooKeeperServer:
@@ -107,23 +81,31 @@ class ZooKeeperServer:
         wall_ms: Callable[[], int] = clock.wall_ms,
         tls: ssl.SSLContext | None = None,
         snapshot_bytes: int = _SNAPSHOT_BYTES,
+        limits: ServerLimits | None = None,
     ) -> None:
         self.journal: Final = journal
-        self.service: Final = ZooKeeperService(state)
+        self.service: Final = ZooKeeperService(state, limits)
+        self.buffers: Final = BufferBudget(self.service.limits, self._closed_for_buffers)
         self.snapshots = 0
         """Written since the start."""
         self._wall_ms = wall_ms
         self._tls = tls
         self._snapshot_bytes = snapshot_bytes
-        self._connections: dict[Client, _Connection] = {}
-        self._without_session: dict[_Connection, None] = {}
+        self._connections: dict[Client, Connection] = {}
+        self._without_session: dict[Connection, None] = {}
         """The oldest first."""
+        self._delayed: set[Client] = set()
+        """Clients whose requests wait for the server. Their pings are not read, so their sessions are extended."""
+        self._turn = trio.StrictFIFOLock()
+        """Its holder has the service to itself."""
         self._max_connections = connection_budget().connections
         self._warnings = RateLimitedWarnings("ZOOKEEPER")
         self._flush = FlushThread(journal.flush, self._flushed)
-        self._began = 0.0
-        self._spent = _Spent()
+        self._flush_began_s = 0.0
+        self._latency = _FlushLatency()
         self._flush_ended = trio.Event()
+        self._release_wanted = trio.Event()
+        self._released = trio.lowlevel.ParkingLot()
         self._snapshot_wanted = trio.Event()
 
     @property
@@ -143,7 +125,8 @@ class ZooKeeperServer:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._flush.run)
             nursery.start_soon(keep_running, "expiring sessions", self._expire)
-            nursery.start_soon(self._watch_files)
+            nursery.start_soon(self._release_when_wanted)
+            nursery.start_soon(self._watch_disk)
             nursery.start_soon(self._snapshot_when_wanted)
             for source in sources:
                 nursery.start_soon(self._accept, source, nursery)
@@ -161,7 +144,7 @@ class ZooKeeperServer:
                 else:
                     nursery.start_soon(self._serve_connection, connection)
 
-    def _admit(self, stream: trio.SocketStream) -> _Connection | None:
+    def _admit(self, stream: trio.SocketStream) -> Connection | None:
         """A full server closes the oldest connection without a session, or else refuses this one."""
         try:
             peer, port = stream.socket.getpeername()[:2]
@@ -173,129 +156,177 @@ class ZooKeeperServer:
             if oldest is None:
                 return None
             del self._without_session[oldest]
-            oldest.scope.cancel()
+            oldest.abort()
         secured: trio.abc.Stream = stream
         if self._tls is not None:
             secured = trio.SSLStream(stream, self._tls, server_side=True)
         client = Client(f"{peer}:{port}", (Identity("ip", peer),))
-        connection = self._connections[client] = _Connection(client, peer, secured, DirectSocket(secured))
+        connection = self._connections[client] = Connection(client, secured, self.buffers)
         self._without_session[connection] = None
         return connection
 
-    async def _serve_connection(self, connection: _Connection) -> None:
+    async def _serve_connection(self, connection: Connection) -> None:
         client = connection.client
         try:
             with connection.scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._write, connection)
-                    await self._read(connection)
-                    connection.close_after_this()
+                    nursery.start_soon(connection.run_writer)
+                    if await self._open_session(connection):
+                        await self._serve_requests(connection)
+                    connection.close_when_sent()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except* RemoteProtocolError as e:
-            _log.warning("connection closed", client=connection.host, why=str(e.exceptions[0]))
+            why = str(e.exceptions[0])
+            self._warnings.warn("a connection was closed after invalid input", client=client.address, why=why)
         except* Exception as errors:  # noqa: BLE001  `survive` decides
-            survive(f"serving {connection.host}", errors)
+            survive(f"serving {client.address}", errors)
         finally:
             del self._connections[client]
             self._without_session.pop(connection, None)
-            self.service.disconnected(client)
-            with trio.move_on_after(0) as hurry:
-                hurry.shield = True
-                await trio.aclose_forcefully(connection.stream)
+            self._delayed.discard(client)
+            with trio.CancelScope(shield=True):
+                await connection.aclose()
+                if client.session:
+                    await self._take_turn(self.service.disconnected_in_steps(client), frees_memory=True)
 
-    async def _read(self, connection: _Connection) -> None:
-        frames = Frames()
-        messages: list[bytes] = []
+    async def _open_session(self, connection: Connection) -> bool:
+        """False: the connection is to be closed."""
+        message = None
         with trio.move_on_after(_CONNECT_S):
-            messages = await self._first_messages(connection, frames)
-        if not messages or not self._connect(connection.client, messages[0]):
-            return
+            message = await self._first_message(connection)
+        if message is None:
+            return False
+        request = read_connect(message)
+        accepted = await self._take_turn(self._connect(connection.client, request))
         self._without_session.pop(connection, None)
-        self._handle(connection, messages[1:])
-        while data := await connection.socket.read():
-            self._handle(connection, frames.add(data))
-            while connection.is_behind:
-                connection.wake_reader = trio.Event()
-                await connection.wake_reader.wait()
-
-    async def _first_messages(self, connection: _Connection, frames: Frames) -> list[bytes]:
-        """Empty after a four letter word, which is answered here, or a disconnect."""
-        data = bytes(await connection.socket.read())
-        while len(data) < 4 and (more := await connection.socket.read()):
-            data += more
-        if data[:4] in four_letter_words.WORDS:
-            connection.say(self._word(data[:4]))
-            return []
-        messages = list(frames.add(data))
-        while not messages and (more := await connection.socket.read()):
-            messages = list(frames.add(more))
-        return messages
-
-    async def _write(self, connection: _Connection) -> None:
-        """Sends what the socket did not accept at once; then closes the connection if requested."""
-        while not connection.closing or connection.unsent:
-            if not connection.unsent:
-                connection.wake_writer = trio.Event()
-                await connection.wake_writer.wait()
-                continue
-            data = b"".join(connection.unsent)
-            await connection.stream.send_all(data)
-            # responses added meanwhile stay queued
-            sent = 0
-            while sent < len(data):
-                sent += len(connection.unsent.popleft())
-            connection.unsent_bytes -= sent
-            connection.wake_reader.set()
-        connection.scope.cancel()
-
-    def _connect(self, client: Client, message: bytes) -> bool:
-        wish = read_connect(message)
-        taken = self.service.state.sessions.sessions
-        session = secrets.randbits(55) + 1
-        while session in taken:
-            session += 1
-        accepted = self.service.connect(
-            client,
-            wish,
-            session=session,
-            password=secrets.token_bytes(PASSWORD_BYTES),
-            now_ms=clock.now_ms(),
-            time_ms=self._wall_ms(),
-        )
-        self._move()
         return accepted
 
-    def _handle(self, connection: _Connection, messages: Any) -> None:
-        now_ms, time_ms = clock.now_ms(), self._wall_ms()
-        try:
-            for message in messages:
-                self.service.handle(connection.client, message, now_ms=now_ms, time_ms=time_ms)
-        finally:
-            self._move()
+    async def _first_message(self, connection: Connection) -> bytes | None:
+        """None after a disconnect, or after the response to a four letter word."""
+        frames = connection.frames
+        while len(frames) < 4:
+            if not await connection.receive():
+                return None
+        data = frames.rest()
+        if data[:4] in four_letter_words.WORDS:
+            connection.send(self._four_letter_word(data[:4]))
+            return None
+        if int.from_bytes(data[:4], "big") > _CONNECT_BYTES:
+            raise RemoteProtocolError(f"{data[:4]!r} begins neither a connect request nor a four letter word")
+        frames.feed(data)
+        while (message := frames.next_frame()) is None:
+            if not await connection.receive():
+                return None
+        return message
 
-    def _word(self, word: bytes) -> bytes:
-        figures = four_letter_words.Figures(
-            len(self._connections), len(self.service.outgoing), self._spent.summary_ms()
+    def _connect(self, client: Client, request: Connect) -> Steps[bool]:
+        session = secrets.randbits(55) + 1
+        while session in self.service.state.sessions.sessions:
+            session += 1
+        return (
+            yield from self.service.connect_in_steps(
+                client,
+                request,
+                session=session,
+                password=secrets.token_bytes(PASSWORD_BYTES),
+                now_ms=clock.now_ms(),
+                time_ms=self._wall_ms(),
+            )
         )
-        return four_letter_words.answer(word, self.service, self._connections, figures).encode()
 
-    # -- disk
+    def _four_letter_word(self, word: bytes) -> bytes:
+        flushes = four_letter_words.FlushStatus(self._latency.summary_ms(), self._flush_overdue_ms())
+        return four_letter_words.response_to(word, self.service, self._connections, flushes).encode()
 
-    def _move(self) -> None:
-        """Call it after each request: appends transactions to the journal, and sends durable responses."""
+    def _closed_for_buffers(self, connection: Connection) -> None:
+        limit = self.service.limits.buffer_bytes
+        self._warnings.warn(_BUFFERS_FULL, client=connection.client.address, limit=limit)
+
+    # -- requests
+
+    async def _serve_requests(self, connection: Connection) -> None:
+        client = connection.client
+        while True:
+            message = connection.frames.next_frame()
+            if message is None:
+                if not await connection.receive():
+                    return
+                continue
+            await connection.wait_while_behind()
+            self._delayed.add(client)
+            if is_ping(message) and self._turn.locked():
+                await self._wait_for_flushes()
+                self.service.handle(client, message, now_ms=clock.now_ms(), time_ms=0)
+                self._release()
+            else:
+                await self._take_turn(self._handle(connection, message))
+            self._delayed.discard(client)
+            if len(connection.frames):
+                await trio.lowlevel.checkpoint()
+
+    def _handle(self, connection: Connection, first: bytes) -> Steps[None]:
+        """The requests of one turn: `first`, and some that have arrived behind it."""
+        service, now_ms, time_ms = self.service, clock.now_ms(), self._wall_ms()
+        message: bytes | None = first
+        size = 0
+        while message is not None and not connection.closing:
+            queued, is_long = service.waiting_bytes, False
+            for _ in service.handle_in_steps(connection.client, message, now_ms=now_ms, time_ms=time_ms):
+                is_long = True
+                yield
+            size += len(message) + service.waiting_bytes - queued
+            if is_long or size >= TURN_BYTES or connection.is_behind:
+                return
+            message = connection.frames.next_frame()
+
+    async def _take_turn(self, steps: Steps[T], *, frees_memory: bool = False) -> T:
+        """Takes the steps, journals their transactions, and sends what is durable. The event loop runs only if
+        the turn must wait, and between steps. Once begun, a turn is not cancelled: a write is atomic."""
+        try:
+            self._turn.acquire_nowait()
+        except trio.WouldBlock:
+            await self._turn.acquire()
+        journaled = self._journaled(steps)
+        try:
+            if not frees_memory:
+                await self._wait_for_flushes()
+            while True:
+                try:
+                    next(journaled)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                await trio.lowlevel.cancel_shielded_checkpoint()
+        finally:
+            self._turn.release()
+            while self.service.warnings:
+                warning = self.service.warnings.popleft()
+                self._warnings.warn(warning.message, client=warning.client.address, limit=warning.limit)
+            self._start_flush()
+            self._release()
+
+    def _journaled(self, steps: Steps[T]) -> Steps[T]:
+        try:
+            return (yield from steps)
+        finally:  # also the writes before an invalid request
+            while self.service.transactions:
+                yield from self.journal.append_in_steps(self.service.transactions.popleft())
+
+    # -- flushes
+
+    async def _wait_for_flushes(self) -> None:
+        """Returns at once unless too much waits for the disk."""
         service = self.service
-        while service.transactions:
-            self.journal.append(service.transactions.popleft())
-        self._start_flush()
-        self._release()
+        while self.journal.unflushed_bytes + service.waiting_bytes > service.limits.unflushed_bytes:
+            await self._released.park()
 
     def _start_flush(self) -> None:
         while not self._flush.running and self.journal.appended_zxid > self.journal.flushed_zxid:
-            self._began = time.perf_counter()
+            self._flush_began_s = time.perf_counter()
             # with several waiting responses more requests are likely: read them instead of waiting for the disk
-            patient = len(self.service.outgoing) <= 2
-            if not self._flush.start(Flush(Offset(self.journal.seal()), 0), wait_inline=patient):
+            wait_inline = len(self.service.outgoing) <= 2
+            if not self._flush.start(Flush(Offset(self.journal.seal()), 0), wait_inline=wait_inline):
                 return
             self._after_flush()
 
@@ -305,47 +336,74 @@ class ZooKeeperServer:
         self._release()
 
     def _after_flush(self) -> None:
-        self._spent.add(time.perf_counter() - self._began)
+        self._latency.add(time.perf_counter() - self._flush_began_s)
         self._flush_ended.set()
         self._flush_ended = trio.Event()
         if self.journal.bytes_since_snapshot > self._snapshot_bytes:
             self._snapshot_wanted.set()
 
+    def _flush_overdue_ms(self) -> int | None:
+        running_s = time.perf_counter() - self._flush_began_s
+        return round(1000 * running_s) if self._flush.running and running_s >= _FLUSH_OVERDUE_S else None
+
     def _release(self) -> None:
-        outgoing, durable = self.service.outgoing, self.journal.flushed_zxid
-        while outgoing and outgoing[0].zxid <= durable:
-            one = outgoing.popleft()
-            one.client.waiting -= 1
+        """Sends durable messages; leaves to `_release_when_wanted` what is too much for now."""
+        size = 0
+        while (one := self.service.take_outgoing(self.journal.flushed_zxid)) is not None:
             connection = self._connections.get(one.client)
-            if connection is None:
-                continue
-            if one.data:
-                connection.say(one.data)
-            if one.closes:
-                connection.close_after_this()
-            if not one.client.waiting:
-                connection.wake_reader.set()
+            if connection is not None and not connection.closing:
+                connection.send(one.data)
+                if one.closes:
+                    connection.close_when_sent()
+            size += len(one.data) + MESSAGE_OVERHEAD
+            if size >= _RELEASE_BYTES:
+                self._release_wanted.set()
+                break
+        if self._released:
+            self._released.unpark_all()
+
+    async def _release_when_wanted(self) -> None:
+        while True:
+            await self._release_wanted.wait()
+            self._release_wanted = trio.Event()
+            self._release()
 
     # -- time
 
     async def _expire(self) -> None:
-        tick_s = self.service.state.sessions.tick_ms / 1000
+        sessions = self.service.state.sessions
+        tick_s = sessions.tick_ms / 1000
         while True:
-            begun = trio.current_time()
+            began_s = trio.current_time()
             await trio.sleep(tick_s / 4)
             now_ms = clock.now_ms()
-            if trio.current_time() - begun > tick_s:
-                # this process was paused, and read no heartbeats: extend all sessions
-                for session in self.service.state.sessions.sessions:
-                    self.service.state.sessions.touch(session, now_ms)
-            for session in self.service.expire(now_ms=now_ms, time_ms=self._wall_ms()):
-                _log.info("session expired", session=f"{session:#x}")
-            self._move()
+            if trio.current_time() - began_s > tick_s:  # this process was paused, and read no pings
+                extended = list(sessions.sessions)
+            else:
+                extended = [client.session for client in self._delayed]
+            for done, session in enumerate(extended, 1):
+                sessions.touch(session, now_ms)
+                if is_step_end(done):
+                    await trio.lowlevel.checkpoint()
+            while sessions.next_ended(now_ms) is not None:
+                await self._take_turn(self._expire_next(now_ms))
+                await trio.lowlevel.checkpoint()
 
-    async def _watch_files(self) -> None:
+    def _expire_next(self, now_ms: int) -> Steps[None]:
+        session = self.service.state.sessions.next_ended(now_ms)
+        if session is not None:
+            yield from self.service.expire_in_steps(session, time_ms=self._wall_ms())
+            _log.info("session expired", session=f"{session:#x}")
+
+    async def _watch_disk(self) -> None:
         while True:
-            await trio.sleep(_FILE_CHECK_S)
+            await trio.sleep(_CHECK_S)
+            status = self._flush.speed.status_change(clock.now_ms(), self._flush_overdue_ms())
+            if status is not None:
+                _log.warning(status, directory=str(self.journal.directory))
             self.journal.check_files()
+
+    # -- snapshots
 
     async def _snapshot_when_wanted(self) -> None:
         while True:
@@ -360,38 +418,38 @@ class ZooKeeperServer:
         Raises:
             StorageFailed: the journal failed.
         """
-        while self._flush.running:
-            await self._flush_ended.wait()
-        self.journal.roll()
+        async with self._turn:  # without it, the flushes of a busy server would never pause
+            while self._flush.running:
+                await self._flush_ended.wait()
+            self.journal.roll()
+            encoder = SnapshotEncoder(self.service.state)
         try:
-            await self._write_snapshot_file()
+            await self._write_snapshot_file(encoder)
         except (StorageFailed, RuntimeError) as error:  # the latter: no thread can be started
             self.journal.discard_snapshot()
             cause = error.__cause__ or error
             _log.error("a snapshot could not be written; retrying", why=str(cause), in_s=_SNAPSHOT_RETRY_S)
             return False
+        finally:
+            encoder.close()
         return True
 
-    async def _write_snapshot_file(self) -> None:
+    async def _write_snapshot_file(self, encoder: SnapshotEncoder) -> None:
         file = self.journal.open_snapshot()
-        drawing = SnapshotEncoder(self.service.state)
         began = trio.current_time()
         try:
             position = 0
-            while (part := drawing.next_frame(_NODES_AT_ONCE)) is not None:
+            while (part := encoder.next_frame(_NODES_AT_ONCE)) is not None:
                 position = await trio.to_thread.run_sync(
                     _append, file, part, position, self.journal.directory
                 )
-            while self.journal.flushed_zxid < drawing.zxid:
-                await self._flush_ended.wait()
-            await trio.to_thread.run_sync(self.journal.finish_snapshot, file, drawing.zxid)
+            await trio.to_thread.run_sync(self.journal.finish_snapshot, file, encoder.zxid)
         finally:
-            drawing.give_up()
             file.close()
         self.snapshots += 1
         _log.info(
             "snapshot written",
-            zxid=f"{drawing.zxid:#x}",
+            zxid=f"{encoder.zxid:#x}",
             bytes=position,
             seconds=round(trio.current_time() - began, 3),
         )
@@ -403,7 +461,7 @@ def _append(file: File, part: bytes, position: int, directory: Path) -> int:
 
 
 @attrs.define
-class _Spent:
+class _FlushLatency:
     """Durations of flushes, as measured by the event loop."""
 
     lowest_s: float = float("inf")
@@ -440,6 +498,7 @@ async def running_server(
     tick_ms: int = TICK_MS,
     tls: ssl.SSLContext | None = None,
     files: Files | None = None,
+    limits: ServerLimits | None = None,
 ) -> AsyncIterator[Running]:
     """Serves this directory for the duration of the block. Port 0: any free one.
 
@@ -453,7 +512,7 @@ async def running_server(
             directory, tick_ms=tick_ms, now_ms=clock.now_ms(), files=files
         )
         try:
-            server = ZooKeeperServer(journal, state, tls=tls)
+            server = ZooKeeperServer(journal, state, tls=tls, limits=limits)
             address = Address(host, sources[0].socket.getsockname()[1])
             async with background_tasks() as nursery:
                 await nursery.start(server.serve, sources)

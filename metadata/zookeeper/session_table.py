@@ -63,6 +63,11 @@ class SessionTable:
             for session in self._buckets[ends_ms]
         ]
 
+    def next_ended(self, now_ms: int) -> int | None:
+        """The first of `ended`."""
+        ends_ms = self.next_end_ms()
+        return None if ends_ms is None or ends_ms > now_ms else next(iter(self._buckets[ends_ms]))
+
     def next_end_ms(self) -> int | None:
         return min(self._buckets, default=None)
 

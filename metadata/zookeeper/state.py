@@ -1,7 +1,7 @@
 """The state of a ZooKeeper server: tree, sessions, watches, last zxid; with its reads and writes (pure).
 
 Shared by `server` and `embedded`. A write is applied at once, and returned as a transaction. The caller must make it
-durable before any client sees it.
+durable before any client sees it. Between the steps of a write, the caller must not read or change tree and watches.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -11,8 +11,9 @@ import attrs
 
 from quorate.metadata.errors import check
 from quorate.metadata.zookeeper.acls import Acl, Identity, Permission, permits, without_passwords
-from quorate.metadata.zookeeper.pending_write import Draft, Write
+from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.session_table import SessionTable
+from quorate.metadata.zookeeper.steps import STEP_ITEMS, Steps, finish, is_step_end
 from quorate.metadata.zookeeper.transactions import Change, Deleted, SessionClosed, SessionOpened, Transaction
 from quorate.metadata.zookeeper.tree import Applied, Node, ZnodeTree
 from quorate.metadata.zookeeper.watches import WatchTable
@@ -60,18 +61,26 @@ class ServerState(Generic[W]):
         """`timeout_ms`: the granted timeout."""
         check(session not in self.sessions.sessions, f"session {session:#x} exists")
         opened = SessionOpened(session, timeout_ms, password)
-        return self._commit(session, (opened,), time_ms, now_ms)
+        return self.replay(Transaction(self.last_zxid + 1, time_ms, session, (opened,)), now_ms=now_ms)
 
     def close_session(self, session: int, *, time_ms: int) -> Committed[W]:
         """Closes or expires a session: deletes its ephemerals in one transaction. For an unknown session too."""
-        gone = [Deleted(path) for path in self.tree.owned.get(session, ())]
-        return self._commit(session, (*gone, SessionClosed(session)), time_ms, 0)
+        return finish(self.close_session_in_steps(session, time_ms=time_ms))
+
+    def close_session_in_steps(self, session: int, *, time_ms: int) -> Steps[Committed[W]]:
+        changes: list[Change] = []
+        for path in self.tree.owned.get(session, ()):
+            changes.append(Deleted(path))
+            if is_step_end(len(changes)):
+                yield
+        changes.append(SessionClosed(session))
+        return (yield from self._commit(session, changes, time_ms))
 
     def expire(self, *, now_ms: int, time_ms: int) -> list[Committed[W]]:
         """Closes expired sessions."""
         return [self.close_session(session, time_ms=time_ms) for session in self.sessions.ended(now_ms)]
 
-    def demand_session(self, session: int) -> None:
+    def check_session(self, session: int) -> None:
         """
         Raises:
             ZooKeeperError: SESSION_EXPIRED.
@@ -88,9 +97,13 @@ class ServerState(Generic[W]):
         Raises:
             ZooKeeperError: nothing was applied.
         """
-        self.demand_session(session)
-        change = Draft(self.tree, session, identities).add(op)
-        return self._commit(session, (change,), time_ms, 0)
+        return finish(self.write_in_steps(session, op, time_ms=time_ms, identities=identities))
+
+    def write_in_steps(
+        self, session: int, op: Write, *, time_ms: int, identities: tuple[Identity, ...]
+    ) -> Steps[Committed[W]]:
+        self.check_session(session)
+        return self._commit(session, (PendingWrite(self.tree, session, identities).add(op),), time_ms)
 
     def multi(
         self, session: int, ops: Sequence[Write], *, time_ms: int, identities: tuple[Identity, ...] = ()
@@ -100,49 +113,62 @@ class ServerState(Generic[W]):
             MultiFailed: an op is invalid; nothing was applied.
             ZooKeeperError: SESSION_EXPIRED.
         """
-        self.demand_session(session)
-        pending_write = Draft(self.tree, session, identities)
+        return finish(self.multi_in_steps(session, ops, time_ms=time_ms, identities=identities))
+
+    def multi_in_steps(
+        self, session: int, ops: Sequence[Write], *, time_ms: int, identities: tuple[Identity, ...]
+    ) -> Steps[Committed[W]]:
+        self.check_session(session)
+        pending_write = PendingWrite(self.tree, session, identities)
         changes: list[Change] = []
         for op in ops:
             try:
                 changes.append(pending_write.add(op))
             except ZooKeeperError as e:
                 raise MultiFailed(e.code, e.path, len(changes)) from None
-        return self._commit(session, tuple(changes), time_ms, 0)
+            if pending_write.acl_entries >= STEP_ITEMS or is_step_end(len(changes)):
+                pending_write.acl_entries = 0
+                yield
+        return (yield from self._commit(session, changes, time_ms))
 
     def replay(self, transaction: Transaction, *, now_ms: int = 0) -> Committed[W]:
         """Applies a committed transaction."""
+        return finish(self._apply(transaction, now_ms))
+
+    def _commit(self, session: int, changes: Sequence[Change], time_ms: int) -> Steps[Committed[W]]:
+        return self._apply(Transaction(self.last_zxid + 1, time_ms, session, tuple(changes)), 0)
+
+    def _apply(self, transaction: Transaction, now_ms: int) -> Steps[Committed[W]]:
         check(
             transaction.zxid > self.last_zxid,
             f"transaction {transaction.zxid:#x} does not follow {self.last_zxid:#x}",
         )
-        results = self.tree.apply(transaction)
-        self.last_zxid = transaction.zxid
+        done: Committed[W] = Committed(transaction, [], [])
         for change in transaction.changes:
-            match change:
-                case SessionOpened(session, timeout_ms, password):
-                    self.sessions.add(session, timeout_ms, password, now_ms)
-                case SessionClosed(session):
-                    self.sessions.remove(session)
-                case _:
-                    pass
-        return Committed(transaction, results, self.watches.fire(transaction.changes))
-
-    def _commit(self, session: int, changes: tuple[Change, ...], time_ms: int, now_ms: int) -> Committed[W]:
-        return self.replay(Transaction(self.last_zxid + 1, time_ms, session, changes), now_ms=now_ms)
+            done.results.append(self.tree.apply(change, transaction))
+            if isinstance(change, SessionOpened):
+                self.sessions.add(change.session, change.timeout_ms, change.password, now_ms)
+            elif isinstance(change, SessionClosed):
+                self.sessions.remove(change.session)
+            elif self.watches.total_bytes:
+                yield from self.watches.fire(change, done.events)
+            if is_step_end(len(done.results)):
+                yield
+        self.last_zxid = transaction.zxid
+        return done
 
     # -- reads
 
     def get(self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()) -> Znode:
         """Raises NO_NODE, and then sets no watch; NO_AUTH."""
-        node = self._readable(path, identities)
+        node = self.readable(path, identities)
         if watcher is not None:
             self.watches.watch_data(path, watcher)
         return Znode(path, node.data, node.stat())
 
     def exists(self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()) -> Stat | None:
         """The watch is set even if the znode is missing. Raises NO_AUTH."""
-        node = self._readable(path, identities) if path in self.tree.nodes or "\0" in path else None
+        node = self.readable(path, identities) if path in self.tree.nodes or "\0" in path else None
         if watcher is not None:
             self.watches.watch_data(path, watcher)
         return None if node is None else node.stat()
@@ -151,7 +177,7 @@ class ServerState(Generic[W]):
         self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()
     ) -> tuple[list[str], Node]:
         """Names, oldest first, and their parent. Raises NO_NODE, and then sets no watch; NO_AUTH."""
-        node = self._readable(path, identities)
+        node = self.readable(path, identities)
         if watcher is not None:
             self.watches.watch_children(path, watcher)
         return list(node.children or ()), node
@@ -198,7 +224,8 @@ class ServerState(Generic[W]):
                 self.watches.watch_children(path, watcher)
         return missed
 
-    def _readable(self, path: str, identities: Iterable[Identity]) -> Node:
+    def readable(self, path: str, identities: Iterable[Identity]) -> Node:
+        """Raises NO_NODE, NO_AUTH."""
         node = self.tree.nodes.get(path)
         if node is None:
             code = ErrorCode.BAD_ARGUMENTS if "\0" in path else ErrorCode.NO_NODE

@@ -11,6 +11,7 @@ from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.metadata.zookeeper.paths import CONFIG, QUOTA, RESERVED, ROOT, is_reserved, name_of, parent_of
 from quorate.metadata.zookeeper.transactions import (
     AclSet,
+    Change,
     Checked,
     Created,
     DataSet,
@@ -120,11 +121,7 @@ class ZnodeTree:
         """Names, oldest first. Raises NO_NODE."""
         return list(self.node(path).children or ())
 
-    def apply(self, transaction: Transaction) -> list[Applied]:
-        """One result per change."""
-        return [self._apply(change, transaction) for change in transaction.changes]
-
-    def _apply(self, change: object, by: Transaction) -> Applied:
+    def apply(self, change: Change, by: Transaction) -> Applied:
         match change:
             case Created():
                 return self._create(change, by)
@@ -142,8 +139,6 @@ class ZnodeTree:
                 return node.stat()
             case Checked() | SessionOpened() | SessionClosed():
                 return None
-            case _:
-                raise TypeError(change)
 
     def _changing(self, path: str) -> Node:
         if self.before_change is not None:

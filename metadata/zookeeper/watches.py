@@ -4,70 +4,93 @@ A watch is set by a read, and belongs to a connection. `exists` and `get` set da
 znodes; `children` sets child watches. A watcher with both on a deleted znode gets one event.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
 from quorate.metadata.zookeeper.paths import parent_of
+from quorate.metadata.zookeeper.steps import Steps, finish, is_step_end
 from quorate.metadata.zookeeper.transactions import Change, Created, DataSet, Deleted
-from quorate.metadata.zookeeper.znodes import EventType, WatchEvent
+from quorate.metadata.zookeeper.znodes import EventType, WatchEvent, path_bytes
 
 W = TypeVar("W")
 """A watcher; hashable."""
 
 _Table = dict[str, dict[W, None]]
+_WATCH_OVERHEAD: Final = 400
+
+
+def watch_bytes(path: str) -> int:
+    """The memory that a watch keeps alive."""
+    return _WATCH_OVERHEAD + path_bytes(path)
 
 
 class WatchTable(Generic[W]):
     """Events are in the order of changes; those of one change in the order in which the watches were set."""
 
     def __init__(self) -> None:
+        self.total_bytes = 0
+        self.bytes_by_watcher: Final[dict[W, int]] = {}
+        self._count = 0
         self._data: Final[_Table[W]] = {}
         self._child: Final[_Table[W]] = {}
         self._paths: Final[dict[W, set[str]]] = {}
-        """Watcher -> paths where it may have a watch."""
+        """Watcher -> paths where it has a watch."""
 
     def watch_data(self, path: str, watcher: W) -> None:
-        self._data.setdefault(path, {})[watcher] = None
-        self._paths.setdefault(watcher, set()).add(path)
+        self._add(self._data, path, watcher)
 
     def watch_children(self, path: str, watcher: W) -> None:
-        self._child.setdefault(path, {})[watcher] = None
-        self._paths.setdefault(watcher, set()).add(path)
+        self._add(self._child, path, watcher)
 
     def forget(self, watcher: W) -> None:
-        for path in self._paths.pop(watcher, ()):
-            for table in (self._data, self._child):
-                if (there := table.get(path)) is not None:
-                    there.pop(watcher, None)
-                    if not there:
-                        del table[path]
+        finish(self.forget_in_steps(watcher))
 
-    def forget_if(self, meant: Callable[[W], bool]) -> None:
-        for watcher in [watcher for watcher in self._paths if meant(watcher)]:
+    def forget_in_steps(self, watcher: W) -> Steps[None]:
+        paths, done = self._paths.pop(watcher, set()), 0
+        self.total_bytes -= self.bytes_by_watcher.pop(watcher, 0)
+        while paths:
+            path = paths.pop()
+            for table in (self._data, self._child):
+                if watcher in (watchers := table.get(path, {})):
+                    del watchers[watcher]
+                    self._count -= 1
+                    if not watchers:
+                        del table[path]
+            if is_step_end(done := done + 1):
+                yield
+
+    def forget_if(self, matches: Callable[[W], bool]) -> None:
+        for watcher in [watcher for watcher in self._paths if matches(watcher)]:
             self.forget(watcher)
 
     def count(self) -> int:
-        return sum(map(len, self._data.values())) + sum(map(len, self._child.values()))
+        return self._count
 
-    def fire(self, changes: Iterable[Change]) -> list[tuple[W, WatchEvent]]:
-        """Returns (watcher, event)."""
-        if not self._paths:
-            return []
-        events: list[tuple[W, WatchEvent]] = []
-        for change in changes:
-            match change:
-                case Created(path):
-                    self._fire(events, self._data, path, EventType.CREATED)
-                    self._fire(events, self._child, parent_of(path), EventType.CHILDREN_CHANGED)
-                case DataSet(path):
-                    self._fire(events, self._data, path, EventType.DATA_CHANGED)
-                case Deleted(path):
-                    notified = self._fire(events, self._data, path, EventType.DELETED)
-                    self._fire(events, self._child, path, EventType.DELETED, notified)
-                    self._fire(events, self._child, parent_of(path), EventType.CHILDREN_CHANGED)
-                case _:
-                    pass
-        return events
+    def fire(self, change: Change, events: list[tuple[W, WatchEvent]]) -> Steps[None]:
+        """Appends (watcher, event) to `events`."""
+        match change:
+            case Created(path):
+                yield from self._fire(events, self._data, path, EventType.CREATED)
+                yield from self._fire(events, self._child, parent_of(path), EventType.CHILDREN_CHANGED)
+            case DataSet(path):
+                yield from self._fire(events, self._data, path, EventType.DATA_CHANGED)
+            case Deleted(path):
+                notified = self._data.get(path)
+                yield from self._fire(events, self._data, path, EventType.DELETED)
+                yield from self._fire(events, self._child, path, EventType.DELETED, notified)
+                yield from self._fire(events, self._child, parent_of(path), EventType.CHILDREN_CHANGED)
+            case _:
+                pass
+
+    def _add(self, table: _Table[W], path: str, watcher: W) -> None:
+        watchers = table.setdefault(path, {})
+        if watcher not in watchers:
+            watchers[watcher] = None
+            self._paths.setdefault(watcher, set()).add(path)
+            size = watch_bytes(path)
+            self.bytes_by_watcher[watcher] = self.bytes_by_watcher.get(watcher, 0) + size
+            self.total_bytes += size
+            self._count += 1
 
     def _fire(
         self,
@@ -76,21 +99,21 @@ class WatchTable(Generic[W]):
         path: str,
         what: EventType,
         notified: dict[W, None] | None = None,
-    ) -> dict[W, None]:
-        waiting = table.pop(path, None)
-        if waiting is None:
-            return {}
+    ) -> Steps[None]:
+        watchers = table.pop(path, None)
+        if watchers is None:
+            return
         other = self._child if table is self._data else self._data
-        event = WatchEvent(what, path)
-        for watcher in waiting:
-            if watcher not in other.get(path, ()):
-                self._forget_path(watcher, path)
+        event, size = WatchEvent(what, path), watch_bytes(path)
+        for watcher in watchers:
+            self._count -= 1
+            self.total_bytes -= size
+            self.bytes_by_watcher[watcher] -= size
+            if not self.bytes_by_watcher[watcher]:
+                del self.bytes_by_watcher[watcher], self._paths[watcher]
+            elif watcher not in other.get(path, ()):
+                self._paths[watcher].discard(path)
             if notified is None or watcher not in notified:
                 events.append((watcher, event))
-        return waiting
-
-    def _forget_path(self, watcher: W, path: str) -> None:
-        if (paths := self._paths.get(watcher)) is not None:
-            paths.discard(path)
-            if not paths:
-                del self._paths[watcher]
+                if is_step_end(len(events)):
+                    yield

@@ -9,13 +9,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
-from quorate.metadata.zookeeper.journal_format import END, ROWS, SESSIONS, group, scan, snapshot_frames
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.paths import child_of, parent_of
 from quorate.metadata.zookeeper.pending_write import SetAcl, Write
-from quorate.metadata.zookeeper.records import read_nodes, read_sessions, write_transaction
-from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import Committed, ServerState
+from quorate.metadata.zookeeper.storage.journal_format import (
+    END,
+    ROWS,
+    SESSIONS,
+    group,
+    scan,
+    snapshot_frames,
+)
+from quorate.metadata.zookeeper.storage.records import read_nodes, read_sessions, write_transaction
+from quorate.metadata.zookeeper.storage.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, MultiFailed, SetData, ZooKeeperError
 from tests.metadata.zookeeper.faulty import copy_of
@@ -183,10 +190,10 @@ def test_a_snapshot_shows_the_tree_at_the_time_it_began(
     state = begun()
     play(state, before)
     expected = picture(state)
-    drawing = SnapshotEncoder(state)
+    encoder = SnapshotEncoder(state)
     file = b""
     left = list(during)
-    while (part := drawing.next_frame(at_once)) is not None:
+    while (part := encoder.next_frame(at_once)) is not None:
         file += part
         play(state, left[:8])
         del left[:8]
@@ -202,7 +209,7 @@ def test_a_snapshot_shows_the_tree_at_the_time_it_began(
             )
         else:
             assert kind == END
-    drawn: State = ServerState(type(state.tree)(nodes), last_zxid=drawing.zxid)
+    drawn: State = ServerState(type(state.tree)(nodes), last_zxid=encoder.zxid)
     for one, (timeout, password) in sessions.items():
         drawn.sessions.add(one, timeout, password, 0)
     assert picture(drawn) == expected

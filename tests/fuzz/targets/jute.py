@@ -5,18 +5,20 @@ from pathlib import Path
 from typing import Final
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.zookeeper import journal_format, messages
+from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.frames import Frames
-from quorate.metadata.zookeeper.journal import open_journal
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.records import read_transaction, write_transaction
 from quorate.metadata.zookeeper.service import Client, ZooKeeperService
-from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import ServerState
+from quorate.metadata.zookeeper.storage import journal_format
+from quorate.metadata.zookeeper.storage.journal import open_journal
+from quorate.metadata.zookeeper.storage.records import read_transaction, write_transaction
+from quorate.metadata.zookeeper.storage.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.transactions import Transaction
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.samples import released_files
 
@@ -35,8 +37,11 @@ def session(data: bytes, _: Path) -> None:
 
 def stream(data: bytes, _: Path) -> None:
     """Messages arrive in pieces of the size in the first byte."""
-    frames, step = Frames(), 1 + int.from_bytes(data[:1])
-    found = [one for at in range(1, len(data), step) for one in frames.add(data[at : at + step])]
+    frames, step = FrameBuffer(JUTE_MAXBUFFER), 1 + int.from_bytes(data[:1])
+    found: list[bytes] = []
+    for at in range(1, len(data), step):
+        frames.feed(data[at : at + step])
+        found += iter(frames.next_frame, None)
     assert data[1:].startswith(b"".join(Writer().buffer(one).done() for one in found))
 
 
@@ -80,8 +85,8 @@ def _encoded(transaction: Transaction) -> bytes:
 
 
 def _snapshot_frames(state: ServerState) -> list[bytes]:
-    drawing = SnapshotEncoder(state)
-    return [*iter(lambda: drawing.next_frame(100), None)]
+    encoder = SnapshotEncoder(state)
+    return [*iter(lambda: encoder.next_frame(100), None)]
 
 
 def _request(kind: Kind) -> Writer:
@@ -100,7 +105,7 @@ def _requests() -> Iterator[Writer]:
     for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2):
         yield _request(kind).text("/a").flag(True)
     yield from (_request(kind).text("/a") for kind in (Kind.SYNC, Kind.GET_ACL))
-    yield _request(Kind.SET_WATCHES).i64(0).texts(["/a"]).texts(["/b"]).texts(["/"])
+    yield _request(Kind.SET_WATCHES).i64(0).i32(1).text("/a").i32(1).text("/b").i32(1).text("/")
     yield _request(Kind.SET_DATA).text("/a").buffer(b"two").i32(-1)
     yield _request(Kind.SET_ACL).text("/a").acl(OPEN).i32(0)
     multi = _in_multi(_request(Kind.MULTI), Kind.CHECK).text("/a").i32(-1)

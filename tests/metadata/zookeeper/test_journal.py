@@ -8,10 +8,10 @@ import pytest
 
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLocked
-from quorate.metadata.zookeeper.journal import Journal, JournalRefused, open_journal
-from quorate.metadata.zookeeper.journal_format import frame, frame_at, scan
-from quorate.metadata.zookeeper.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.state import ServerState
+from quorate.metadata.zookeeper.storage.journal import Journal, JournalRefused, open_journal
+from quorate.metadata.zookeeper.storage.journal_format import frame, frame_at, scan
+from quorate.metadata.zookeeper.storage.snapshot import SnapshotEncoder
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData
 
 SESSION: Final = 5
@@ -50,10 +50,10 @@ class Bench:
 
     def snapshot(self) -> None:
         self.journal.roll()
-        drawing = SnapshotEncoder(self.state)
+        encoder = SnapshotEncoder(self.state)
         file = self.journal.open_snapshot()
-        write_parts(drawing, file)
-        self.journal.finish_snapshot(file, drawing.zxid)
+        write_parts(encoder, file)
+        self.journal.finish_snapshot(file, encoder.zxid)
 
     def picture(self) -> object:
         return picture(self.state)
@@ -63,9 +63,9 @@ class Bench:
         return max(self.directory.glob("journal.*"))
 
 
-def write_parts(drawing: SnapshotEncoder, file: Any) -> None:
+def write_parts(encoder: SnapshotEncoder, file: Any) -> None:
     position = 0
-    while (part := drawing.next_frame(3)) is not None:
+    while (part := encoder.next_frame(3)) is not None:
         file.pwritev([part], position)
         position += len(part)
 
@@ -190,10 +190,10 @@ class TestSnapshots:
         bench.do(Create("/0/child"), Create("/late"), Create("/late/child", b"old"))
         expected = bench.picture()
         bench.journal.roll()
-        drawing = SnapshotEncoder(bench.state)
+        encoder = SnapshotEncoder(bench.state)
         file = bench.journal.open_snapshot()
         position, index = 0, 0
-        while (part := drawing.next_frame(4)) is not None:
+        while (part := encoder.next_frame(4)) is not None:
             file.pwritev([part], position)
             position += len(part)
             for _ in range(3):
@@ -205,7 +205,7 @@ class TestSnapshots:
                 bench.do(op)
             if index == 6:
                 bench.do(Delete("/0/child"), Delete("/late/child"), Delete("/late"))
-        bench.journal.finish_snapshot(file, drawing.zxid)
+        bench.journal.finish_snapshot(file, encoder.zxid)
         newest = bench.newest
         after = bench.picture()
         bench.reopen()
@@ -220,9 +220,9 @@ class TestSnapshots:
         bench.do(Create("/a"))
         before = bench.picture()
         bench.journal.roll()
-        drawing = SnapshotEncoder(bench.state)
+        encoder = SnapshotEncoder(bench.state)
         file = bench.journal.open_snapshot()
-        first = drawing.next_frame(2)
+        first = encoder.next_frame(2)
         assert first is not None
         file.pwritev([first], 0)
         file.close()

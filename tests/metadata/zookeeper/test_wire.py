@@ -5,24 +5,29 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.client import MultiRead as Theirs
-from quorate.metadata.zookeeper.frames import Frames
 from quorate.metadata.zookeeper.messages import (
     Connect,
+    InvalidRequest,
     Kind,
     Multi,
     MultiRead,
     Read,
-    Unreadable,
     read_connect,
     read_request,
 )
 from quorate.metadata.zookeeper.pending_write import SetAcl
+from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Check, Create, Delete, ErrorCode, SetData
 
 DIGEST = make_digest_acl("me", "secret", read=True)
 OURS = (Acl(1, "digest", DIGEST.id.id),)
+
+
+def decoded(data: bytes):
+    return finish(read_request(data))
 
 
 def sent(request: object, xid: int = 7) -> bytes:
@@ -51,19 +56,19 @@ def sent(request: object, xid: int = 7) -> bytes:
     ids=lambda one: type(one).__name__,
 )
 def test_what_kazoo_says(theirs: object, ours: object) -> None:
-    request = read_request(sent(theirs))
+    request = decoded(sent(theirs))
 
     assert (request.xid, request.body) == (7, ours)
     data = sent(theirs)
     for end in range(8, len(data)):
-        with pytest.raises(Unreadable) as unreadable:
-            read_request(data[:end])
-        assert (unreadable.value.xid, unreadable.value.code) == (7, ErrorCode.MARSHALLING_ERROR)
+        with pytest.raises(InvalidRequest) as invalid:
+            decoded(data[:end])
+        assert (invalid.value.xid, invalid.value.code) == (7, ErrorCode.MARSHALLING_ERROR)
 
 
 def test_open_acls_are_one_object() -> None:
     """Of which a large tree has hundreds of thousands."""
-    body = read_request(sent(kazoo.Create("/a", b"x", OPEN_ACL_UNSAFE, 0))).body
+    body = decoded(sent(kazoo.Create("/a", b"x", OPEN_ACL_UNSAFE, 0))).body
 
     assert isinstance(body, Create)
     assert body.acl is OPEN
@@ -71,7 +76,7 @@ def test_open_acls_are_one_object() -> None:
 
 def test_many_reads_in_one_request() -> None:
 
-    assert read_request(sent(Theirs(8, ["/a", "/b"]))).body == MultiRead(
+    assert decoded(sent(Theirs(8, ["/a", "/b"]))).body == MultiRead(
         [(Kind.GET_CHILDREN, "/a"), (Kind.GET_CHILDREN, "/b")]
     )
 
@@ -87,14 +92,14 @@ def test_many_reads_in_one_request() -> None:
     ],
 )
 def test_what_cannot_be_said(data: bytes, code: ErrorCode) -> None:
-    with pytest.raises(Unreadable) as unreadable:
-        read_request(data)
-    assert unreadable.value.code is code
+    with pytest.raises(InvalidRequest) as invalid:
+        decoded(data)
+    assert invalid.value.code is code
 
 
 def test_no_header_is_no_request() -> None:
     with pytest.raises(RemoteProtocolError):
-        read_request(b"\0\0\0\1\0")
+        decoded(b"\0\0\0\1\0")
 
 
 def test_connect_of_new_and_old_clients() -> None:
@@ -110,14 +115,17 @@ def test_frames_come_whole_however_they_arrive() -> None:
     stream = b"".join(len(one).to_bytes(4, "big") + one for one in (b"", b"a", b"bc" * 300))
 
     for step in (1, 3, 1000):
-        frames = Frames()
+        frames = FrameBuffer(JUTE_MAXBUFFER)
         found: list[bytes] = []
         for at in range(0, len(stream), step):
-            found += frames.add(stream[at : at + step])
+            frames.feed(stream[at : at + step])
+            found += iter(frames.next_frame, None)
         assert found == [b"", b"a", b"bc" * 300]
 
 
 @pytest.mark.parametrize("size", [-1, JUTE_MAXBUFFER + 1])
 def test_too_long_a_frame(size: int) -> None:
+    frames = FrameBuffer(JUTE_MAXBUFFER)
+    frames.feed(size.to_bytes(4, "big", signed=True))
     with pytest.raises(RemoteProtocolError, match=str(size)):
-        list(Frames().add(size.to_bytes(4, "big", signed=True)))
+        frames.next_frame()

@@ -12,7 +12,7 @@ from crc32c import crc32c
 
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.records import read_transaction
+from quorate.metadata.zookeeper.storage.records import read_transaction
 from quorate.metadata.zookeeper.transactions import Transaction
 
 MAGIC: Final = b"QZK1"

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.session_table import Session
+from quorate.metadata.zookeeper.steps import Steps, finish, is_step_end
 from quorate.metadata.zookeeper.transactions import (
     AclSet,
     Change,
@@ -33,9 +34,15 @@ class _Mark(enum.IntEnum):
 
 
 def write_transaction(writer: Writer, transaction: Transaction) -> None:
+    finish(write_transaction_in_steps(writer, transaction))
+
+
+def write_transaction_in_steps(writer: Writer, transaction: Transaction) -> Steps[None]:
     writer.i64(transaction.zxid).i64(transaction.time_ms).i64(transaction.session)
     writer.i32(len(transaction.changes))
-    for change in transaction.changes:
+    for done, change in enumerate(transaction.changes, 1):
+        if is_step_end(done):
+            yield
         match change:
             case Created(path, data, acl, owner):
                 writer.byte(_Mark.CREATED).text(path).buffer(data).acl(acl).i64(owner)

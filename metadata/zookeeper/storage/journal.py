@@ -21,7 +21,10 @@ from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
 from quorate.metadata.raft.log.files import File, Files, RealFiles, failing_storage, read_whole, write_fully
 from quorate.metadata.raft.log.identity import DirectoryLock
-from quorate.metadata.zookeeper.journal_format import (
+from quorate.metadata.zookeeper.jute import Reader, Writer
+from quorate.metadata.zookeeper.state import TICK_MS, ServerState
+from quorate.metadata.zookeeper.steps import Steps, finish
+from quorate.metadata.zookeeper.storage.journal_format import (
     END,
     ROWS,
     SESSIONS,
@@ -31,9 +34,7 @@ from quorate.metadata.zookeeper.journal_format import (
     scan,
     snapshot_frames,
 )
-from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.records import read_nodes, read_sessions, write_transaction
-from quorate.metadata.zookeeper.state import TICK_MS, ServerState
+from quorate.metadata.zookeeper.storage.records import read_nodes, read_sessions, write_transaction_in_steps
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.tree import Node, ZnodeTree
 
@@ -90,9 +91,19 @@ class Journal:
     def appended_zxid(self) -> int:
         return self._appended_zxid
 
+    @property
+    def unflushed_bytes(self) -> int:
+        return len(self._gathered) + len(self._sealed[0])
+
     def append(self, transaction: Transaction) -> None:
+        finish(self.append_in_steps(transaction))
+
+    def append_in_steps(self, transaction: Transaction) -> Steps[None]:
+        """`seal` may be called between the steps."""
         check(transaction.zxid == self._appended_zxid + 1, "transactions are appended one after the other")
-        write_transaction(self._gathered, transaction)
+        encoded = Writer()
+        yield from write_transaction_in_steps(encoded, transaction)
+        self._gathered.raw(encoded.done())
         self._appended_zxid = transaction.zxid
 
     def seal(self) -> int:

@@ -1,0 +1,29 @@
+"""Work that grows with a request or with the tree, as a generator that yields after each bounded step (pure).
+
+The server gives the event loop a turn between two steps. Other callers use `finish`.
+"""
+
+from collections.abc import Generator
+from typing import Final, TypeVar
+
+T = TypeVar("T")
+
+STEP_ITEMS: Final = 256
+"""Ops, changes, watches or events in one step: about a millisecond."""
+
+Steps = Generator[None, None, T]
+
+
+def finish(steps: Steps[T]) -> T:
+    """Takes all steps at once, and returns their result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+def is_step_end(done: int) -> bool:
+    """`done`: the number of items so far."""
+    return done % STEP_ITEMS == 0

@@ -1,0 +1,293 @@
+"""The bounds of the server, by counts and bytes: a client that asks too much pays for it, and no other."""
+
+import contextlib
+from collections import Counter
+from contextlib import AsyncExitStack
+
+import pytest
+import structlog.testing
+import trio
+from kazoo.protocol import serialization as kazoo
+
+from quorate.metadata.zookeeper import four_letter_words, server
+from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.jute import Reader
+from quorate.metadata.zookeeper.limits import ServerLimits
+from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
+from quorate.metadata.zookeeper.server import running_server
+from quorate.metadata.zookeeper.znodes import Create
+from tests.metadata.zookeeper.raw_client import PATIENCE_S, ServerRig, StallingDisk, create, encoded
+
+KIB = 1024
+LARGE = 200 * KIB
+PING = kazoo.int_int_struct.pack(PING_XID, 11)
+
+
+@contextlib.asynccontextmanager
+async def serving(directory, disk=None, tick_ms=5000, **limits):
+    files = None if disk is None else disk.files()
+    async with (
+        running_server(directory, tick_ms=tick_ms, files=files, limits=ServerLimits(**limits)) as running,
+        AsyncExitStack() as stack,
+    ):
+        try:
+            yield ServerRig(running, stack)
+        finally:
+            if disk is not None:
+                disk.running.set()
+
+
+async def until(condition) -> None:
+    with trio.fail_after(PATIENCE_S):
+        while not condition():
+            await trio.lowlevel.checkpoint()
+
+
+async def turns(count: int = 300) -> None:
+    """Lets the server do what it would."""
+    for _ in range(count):
+        await trio.lowlevel.checkpoint()
+
+
+async def pipeline(client, messages) -> None:
+    await client.stream.send_all(b"".join(len(one).to_bytes(4, "big") + one for one in messages))
+
+
+async def with_large_znode(rig):
+    client = await rig.connected(timeout_ms=100_000)
+    await client.request(1, create("/large"))
+    assert await client.request(2, kazoo.SetData("/large", bytes(LARGE), -1)) == 0
+    return client
+
+
+def large_reads(count: int):
+    return [encoded(xid, kazoo.GetData("/large", None)) for xid in range(count)]
+
+
+def multi(count: int):
+    return kazoo.Transaction([create(f"/n{index}") for index in range(count)])
+
+
+async def per_loop_turn(measure, condition) -> list[int]:
+    """By how much `measure()` grows between two turns of this task, which are two turns of any other at most."""
+    growth, last = [], measure()
+    with trio.fail_after(PATIENCE_S):
+        while not condition():
+            await trio.lowlevel.checkpoint()
+            growth.append(measure() - last)
+            last += growth[-1]
+    return growth
+
+
+async def test_requests_of_a_client_that_does_not_read_wait_until_it_reads(tmp_path) -> None:
+    async with serving(tmp_path, client_queue_bytes=512 * KIB) as rig:
+        client, other = await with_large_znode(rig), await rig.connected()
+        await pipeline(client, large_reads(300))
+        await until(lambda: rig.server.buffers.total_bytes > 512 * KIB)
+        await turns()
+
+        assert rig.server.buffers.total_bytes < 512 * KIB + 2 * LARGE
+        assert await other.request(1, create("/a")) == 0
+        assert [(await client.response())[0] for _ in range(300)] == list(range(300))
+        await until(lambda: rig.server.buffers.total_bytes == 0)
+
+
+async def test_pipelined_requests_are_handled_a_few_at_a_time(tmp_path) -> None:
+    async with serving(tmp_path) as rig:
+        client, service = await rig.connected(), rig.server.service
+        await pipeline(client, [encoded(1, kazoo.Exists("/", None))] * 3000)
+
+        assert max(await per_loop_turn(lambda: service.received, lambda: service.received == 3000)) <= 300
+
+
+async def test_large_multi_is_applied_in_steps_and_read_atomically(tmp_path) -> None:
+    async with serving(tmp_path) as rig:
+        writer, reader, tree = await rig.connected(), await rig.connected(), rig.server.service.state.tree
+        await writer.send(1, multi(10_000))
+        growth = await per_loop_turn(tree.__len__, lambda: len(tree) > 1000)
+        await reader.send(1, kazoo.GetChildren("/", None))
+        growth += await per_loop_turn(tree.__len__, lambda: len(tree) == 10_004)
+
+        assert max(growth) <= 512
+        assert Reader(await reader.receive(), 16).i32() == 10_001
+        assert (await writer.response())[2] == 0
+
+
+async def test_ping_gets_a_response_during_a_long_turn(tmp_path) -> None:
+    async with serving(tmp_path) as rig:
+        writer, idle, tree = await rig.connected(), await rig.connected(), rig.server.service.state.tree
+        await writer.send(1, multi(10_000))
+        await until(rig.server._turn.locked)
+        await idle.frame(PING)
+
+        assert (await idle.response())[0] == PING_XID
+        assert len(tree) < 10_004
+
+
+async def test_multi_is_applied_whole_although_its_connection_ends(tmp_path) -> None:
+    async with serving(tmp_path) as rig:
+        writer, other = await rig.connected(), await rig.connected()
+        await writer.send(1, multi(5000))
+        await until(lambda: rig.has("/n0"))
+        next(iter(rig.server._connections.values())).abort()
+
+        assert await other.request(1, kazoo.Exists("/n4999", None)) == 0
+    async with serving(tmp_path) as rig:
+        assert rig.has("/n4999")
+
+
+async def test_events_are_sent_a_few_at_a_time(tmp_path) -> None:
+    disk = StallingDisk()
+    async with serving(tmp_path, disk) as rig:
+        watcher, writer, service = await rig.connected(), await rig.connected(), rig.server.service
+        await pipeline(watcher, [encoded(1, kazoo.Exists(f"/n{index}", True)) for index in range(6000)])
+        for _ in range(6000):
+            await watcher.receive()
+        disk.running.clear()
+        await writer.send(1, multi(6000))
+        await until(lambda: len(service.outgoing) > 6000 and not rig.server._turn.locked())
+        disk.running.set()
+
+        assert max(await per_loop_turn(lambda: -len(service.outgoing), lambda: not service.outgoing)) <= 3500
+        assert Counter([(await watcher.response())[0] for _ in range(6000)]) == {WATCH_XID: 6000}
+
+
+async def test_full_buffers_close_the_client_that_does_not_read_its_events(tmp_path) -> None:
+    async with serving(tmp_path, buffer_bytes=2048 * KIB) as rig:
+        watcher, writer = await rig.connected(), await rig.connected()
+        paths = [f"/{index}{'x' * LARGE}" for index in range(100)]
+        for path in paths:
+            await watcher.request(1, kazoo.Exists(path, True))
+        with structlog.testing.capture_logs() as logs:
+            for path in paths:
+                assert await writer.request(1, create(path)) == 0
+                assert rig.server.buffers.total_bytes <= 2048 * KIB
+
+        assert rig.server.connections == 1
+        assert any("fullest buffers" in line["event"] for line in logs)
+
+
+async def test_full_buffers_close_clients_with_incomplete_requests(tmp_path) -> None:
+    async with serving(tmp_path, buffer_bytes=1024 * KIB) as rig:
+        other = await rig.connected()
+        for _ in range(4):
+            client = await rig.connected()
+            with contextlib.suppress(trio.BrokenResourceError):
+                await client.stream.send_all((900 * KIB).to_bytes(4, "big") + bytes(600 * KIB))
+        await until(lambda: rig.server.connections <= 2)
+
+        assert await other.request(1, create("/a")) == 0
+
+
+async def test_clients_that_read_survive_nearly_full_buffers(tmp_path) -> None:
+    async with serving(tmp_path, buffer_bytes=4096 * KIB) as rig:
+        clients = [await with_large_znode(rig) for _ in range(4)]
+        for client in clients:
+            await pipeline(client, large_reads(100))
+        await turns()
+
+        for client in clients:
+            assert [(await client.response())[0] for _ in range(100)] == list(range(100))
+
+
+async def test_long_first_message_closes_the_connection(tmp_path) -> None:
+    async with serving(tmp_path) as rig:
+        client = await rig.open()
+        await client.stream.send_all((100_000).to_bytes(4, "big"))
+        with structlog.testing.capture_logs() as logs:
+            assert await client.receive() is None
+            await until(lambda: rig.server.connections == 0)
+
+        assert "neither a connect request" in logs[0]["why"]
+
+
+async def test_stalled_flush_stops_all_requests_at_the_limit(tmp_path) -> None:
+    disk = StallingDisk()
+    async with serving(tmp_path, disk, unflushed_bytes=512 * KIB) as rig:
+        clients, service = [await with_large_znode(rig) for _ in range(8)], rig.server.service
+        disk.running.clear()
+        await clients[0].send(7, create("/a"))
+        await until(lambda: rig.has("/a"))
+        for client in clients[1:]:
+            await pipeline(client, large_reads(3))
+        await until(lambda: service.waiting_bytes > 512 * KIB)
+        await turns()
+
+        assert service.waiting_bytes < 512 * KIB + LARGE + KIB
+        disk.running.set()
+        for client in clients[1:]:
+            assert [(await client.response())[0] for _ in range(3)] == [0, 1, 2]
+
+
+async def test_session_does_not_expire_while_its_request_waits_for_a_turn(tmp_path, monkeypatch) -> None:
+    now_ms = [0]
+    monkeypatch.setattr(server.clock, "now_ms", lambda: now_ms[0])
+    async with serving(tmp_path, tick_ms=1000) as rig:
+        waiting, silent = await rig.connected(), await rig.connected()
+        sessions = rig.server.service.state.sessions.sessions
+        async with rig.server._turn:
+            await waiting.send(1, create("/a"))
+            await until(lambda: rig.server._delayed)
+            now_ms[0] = 60_000
+            await until(lambda: sessions[waiting.session].ends_ms > 60_000)
+
+        assert (await waiting.response())[2] == 0
+        assert await silent.receive() is None
+        assert list(sessions) == [waiting.session]
+
+
+async def test_overdue_flush_is_logged_and_shown_while_it_hangs(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(server, "_CHECK_S", 0.01)
+    disk = StallingDisk()
+    async with serving(tmp_path, disk) as rig:
+        client = await rig.connected()
+        monkeypatch.setattr(server, "_FLUSH_OVERDUE_S", 0.002)
+        with structlog.testing.capture_logs() as logs:
+            disk.running.clear()
+            await client.send(1, create("/a"))
+            await until(lambda: any("the disk has stalled" in line["event"] for line in logs))
+
+            assert await rig.four_letter_word(b"isro") == "ro"
+            assert "\nFlush overdue: " in await rig.four_letter_word(b"srvr")
+            assert int((await rig.four_letter_word(b"mntr")).split("zk_flush_overdue_ms\t")[1]) > 0
+            disk.running.set()
+            await until(lambda: any("overdue flush has ended" in line["event"] for line in logs))
+
+        assert await rig.four_letter_word(b"isro") == "rw"
+        assert "overdue" not in await rig.four_letter_word(b"stat")
+        assert "zk_flush_overdue_ms\t0\n" in await rig.four_letter_word(b"mntr")
+
+
+async def test_stat_lists_a_limited_number_of_clients(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(four_letter_words, "MAX_LISTED_CLIENTS", 2)
+    async with serving(tmp_path) as rig:
+        for _ in range(4):
+            await rig.connected()
+        stat = await rig.four_letter_word(b"stat")
+
+        assert (stat.count("queued="), " and 3 more\n" in stat) == (2, True)
+
+
+async def test_get_many_falls_back_to_single_reads_above_the_response_limit(tmp_path) -> None:
+    async with (
+        serving(tmp_path, response_bytes=3 * LARGE) as rig,
+        connected(ConnectSettings(hosts=str(rig.running.address))) as zookeeper,
+    ):
+        await zookeeper.multi([Create("/large", bytes(LARGE))])
+
+        assert [len(znode.data) for znode in await zookeeper.get_many(["/large"] * 10)] == [LARGE] * 10
+
+
+@pytest.mark.parametrize("count", [0, 1, 3000])
+async def test_kazoo_reads_responses_that_were_sent_in_pieces(tmp_path, count: int) -> None:
+    async with (
+        serving(tmp_path) as rig,
+        connected(ConnectSettings(hosts=str(rig.running.address))) as zookeeper,
+    ):
+        paths = ["/d", *(f"/d/child-{index}" for index in range(count))]
+        names = [path[3:] for path in paths[1:]]
+
+        assert await zookeeper.multi([Create(path) for path in paths]) == paths
+        assert await zookeeper.children("/d") == names
+        assert await zookeeper.children_many(["/d", "/no", "/d"]) == [names, None, names]
