@@ -68,6 +68,8 @@ def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -
 
 def expanded(acl: Iterable[Acl], identities: Iterable[Identity]) -> tuple[Acl, ...] | None:
     """The stored form: no duplicates, `auth` replaced by the identities; None: empty, invalid, too large."""
+    if acl is OPEN:
+        return OPEN
     found: dict[Acl, None] = {}
     for entry in acl:
         if entry.scheme == "auth":

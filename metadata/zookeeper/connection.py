@@ -14,6 +14,8 @@ from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 _LINGER_S: Final = 5.0
 """Timeout for sending the last responses to a client."""
+_UNCOUNTED_BYTES: Final = 1024
+"""So little input is not worth the time to count it."""
 _SEND_BYTES: Final = 256 * 1024
 """Queued messages are joined up to this size."""
 
@@ -65,10 +67,12 @@ class Connection:
 
     async def receive(self) -> bool:
         """Reads into `frames`, which has no complete frame; False: the client has closed the connection."""
-        self._count_received()
+        if self._received_bytes:
+            self._count_received()
         data = await self.socket.read()
         self.frames.feed(data)
-        self._count_received()
+        if len(self.frames) > _UNCOUNTED_BYTES:
+            self._count_received()
         return bool(data)
 
     def send(self, data: bytes) -> None:
@@ -85,7 +89,8 @@ class Connection:
     @property
     def is_behind(self) -> bool:
         """Whether so much is queued for the client that its requests must wait."""
-        return self.unsent_bytes + self.client.waiting_bytes > self._budget.queue_bytes
+        queued = self.unsent_bytes + self.client.waiting_bytes
+        return queued > 0 and queued > self._budget.queue_bytes
 
     async def wait_while_behind(self) -> None:
         while self.is_behind:

@@ -5,6 +5,7 @@ with the client's request number (xid) and the request type.
 """
 
 import enum
+import struct
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -60,8 +61,10 @@ class Kind(enum.IntEnum):
     CLOSE = -11
 
 
+_KINDS: Final = {kind.value: kind for kind in Kind}
 _ERROR: Final = -1
 """The type of results in a failed multi, and of the end marker."""
+_HEADER: Final = struct.Struct("!iqi")
 _PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
 _STEP_BYTES: Final = 8 * 1024
 """Of a multi that is decoded, and of a response that is encoded."""
@@ -165,12 +168,9 @@ def read_request(data: bytes) -> Steps[Request]:
     """
     reader = Reader(data)
     xid, number = reader.i32(), reader.i32()
-    try:
-        kind = Kind(number)
-    except ValueError:
-        raise InvalidRequest(
-            xid, ErrorCode.UNIMPLEMENTED, f"requests of type {number} are not supported"
-        ) from None
+    kind = _KINDS.get(number)
+    if kind is None:
+        raise InvalidRequest(xid, ErrorCode.UNIMPLEMENTED, f"requests of type {number} are not supported")
     try:
         return Request(xid, kind, (yield from _body(kind, reader)))
     except RemoteProtocolError as e:
@@ -270,7 +270,7 @@ def framed(body: Writer) -> bytes:
 
 
 def _header(xid: int, zxid: int, code: int = 0) -> Writer:
-    return Writer().i32(xid).i64(zxid).i32(code)
+    return Writer().raw(_HEADER.pack(xid, zxid, code))
 
 
 def write_ok(xid: int, zxid: int) -> bytes:

@@ -246,14 +246,15 @@ class ZooKeeperServer:
     # -- requests
 
     async def _serve_requests(self, connection: Connection) -> None:
-        client = connection.client
+        client, frames = connection.client, connection.frames
         while True:
-            message = connection.frames.next_frame()
+            message = frames.next_frame() if len(frames) else None
             if message is None:
                 if not await connection.receive():
                     return
                 continue
-            await connection.wait_while_behind()
+            if connection.is_behind:
+                await connection.wait_while_behind()
             self._delayed.add(client)
             if is_ping(message) and self._turn.locked():
                 await self._wait_for_flushes()
@@ -262,7 +263,7 @@ class ZooKeeperServer:
             else:
                 await self._take_turn(self._handle(connection, message))
             self._delayed.discard(client)
-            if len(connection.frames):
+            if len(frames):
                 await trio.lowlevel.checkpoint()
 
     def _handle(self, connection: Connection, first: bytes) -> Steps[None]:
@@ -276,7 +277,7 @@ class ZooKeeperServer:
                 is_long = True
                 yield
             size += len(message) + service.waiting_bytes - queued
-            if is_long or size >= TURN_BYTES or connection.is_behind:
+            if is_long or size >= TURN_BYTES or not len(connection.frames) or connection.is_behind:
                 return
             message = connection.frames.next_frame()
 

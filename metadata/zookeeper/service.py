@@ -10,7 +10,7 @@ between.
 
 import hmac
 from collections import deque
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -73,8 +73,7 @@ class Client:
     waiting_bytes: int = 0
 
 
-@attrs.frozen
-class Outgoing:
+class Outgoing(NamedTuple):
     """A message, or a piece of a long one. It is sent when all transactions up to `zxid` are on disk."""
 
     client: Client
@@ -211,7 +210,7 @@ class ZooKeeperService:
             # After UNIMPLEMENTED, clients read one znode at a time, as with servers before 3.6.
             code = ErrorCode.UNIMPLEMENTED if request.kind is Kind.MULTI_READ else ErrorCode.MARSHALLING_ERROR
             self._send(client, messages.write_error(request.xid, state.last_zxid, code))
-        if request.kind is not Kind.PING:
+        if state.watches.total_bytes > self.limits.watch_bytes and request.kind is not Kind.PING:
             yield from self._limit_all_watches()
 
     def _respond(self, client: Client, request: Request, time_ms: int) -> Steps[None]:
