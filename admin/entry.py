@@ -23,9 +23,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command line and returns its exit code; `errors` lists the codes."""
     words = list(sys.argv[1:] if arguments is None else arguments)
     if words in ([VERSION], ["version"]):
-        return _say_version()
+        return _print_version()
     debug = _take_debug(words)
-    _leave_hypothesis_out()
+    _block_hypothesis_import()
     if arguments is None:  # the process is ours
         _collect_garbage_less_often()
     try:
@@ -41,7 +41,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return INTERRUPTED
 
 
-def _say_version() -> int:
+def _print_version() -> int:
     from importlib.metadata import version
 
     sys.stdout.write(f"quorate {version('quorate')}\n")
@@ -57,7 +57,7 @@ def _take_debug(words: list[str]) -> bool:
     return True
 
 
-def _leave_hypothesis_out() -> None:
+def _block_hypothesis_import() -> None:
     """kio registers strategies with Hypothesis where that is installed: 0.3 s of every start in a test environment."""
     if "hypothesis" not in sys.modules:
         sys.modules["hypothesis"] = None  # type: ignore[assignment]  # None: "not installed" to an import
@@ -91,7 +91,7 @@ def _end_with(error: BaseException, *, debug: bool) -> int:
         traceback.print_exception(error)
     from quorate.admin.cli.explain import translate
 
-    ending = translate(error)
-    if ending.what:
-        sys.stderr.write(f"{ending.text()}\n")
-    return ending.exit_code
+    failure = translate(error)
+    if failure.what:
+        sys.stderr.write(f"{failure.text()}\n")
+    return failure.exit_code

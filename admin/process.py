@@ -27,8 +27,8 @@ _CRASHES: Final = frozenset({signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signa
 _UNCHANGED: Final = frozenset(
     {signal.SIGKILL, signal.SIGSTOP, signal.SIGTSTP, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH}
 )
-_MOST_OPEN_FILES: Final = 1024 * 1024
-_MOST_WAITING_SIGNALS: Final = 64
+_MAX_OPEN_FILES: Final = 1024 * 1024
+_MAX_WAITING_SIGNALS: Final = 64
 
 
 def _to_stderr(event: str, **fields: str) -> None:
@@ -53,7 +53,7 @@ class _Signals:
     def _receive(self, number: int, _frame: FrameType | None) -> None:
         if number in _STOP:  # the event loop has its own handlers, so it does not run
             signal.signal(number, signal.SIG_DFL)
-        if number in _STOP or self._received.qsize() < _MOST_WAITING_SIGNALS:
+        if number in _STOP or self._received.qsize() < _MAX_WAITING_SIGNALS:
             self._received.put(number)
 
     def _run(self) -> None:
@@ -135,7 +135,7 @@ def _crash_output() -> int:
 def _raise_open_files_limit() -> None:
     """To the hard limit, as the JVM does. If the system refuses, the listeners keep below the present one."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = _MOST_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _MOST_OPEN_FILES)
+    wanted = _MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _MAX_OPEN_FILES)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         with contextlib.suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -21,7 +21,7 @@ from quorate.testing.isolation import collectable_afterwards, logging_to
 
 Node = NodeTask | NodeProcess | KafkaProcess
 
-_MOST_REPLICAS: Final = 3
+_MAX_REPLICAS: Final = 3
 
 
 @attrs.frozen(kw_only=True)
@@ -103,7 +103,7 @@ class Nodes:
 @contextlib.asynccontextmanager
 async def launch(
     directory: pathlib.Path,
-    wanted: ClusterSpec,
+    spec: ClusterSpec,
     kafka: KafkaBrokers | None,
     *,
     processes: bool,
@@ -111,7 +111,7 @@ async def launch(
 ) -> AsyncIterator[Nodes]:
     """A ready cluster. At the end its nodes are killed: a test has no use for a controlled shutdown."""
     with HeldPorts() as ports, contextlib.ExitStack() as stack:
-        files = lay_out(directory, ports, random.SystemRandom(), wanted)
+        files = lay_out(directory, ports, random.SystemRandom(), spec)
         if not processes:
             stack.enter_context(logging_to(directory / LOG))
             stack.enter_context(collectable_afterwards())
@@ -120,7 +120,7 @@ async def launch(
                 NodeProcess(one) if processes else NodeTask(one, nursery) for one in files.nodes
             ]
             if kafka is not None:
-                nodes += _kafka_brokers(kafka, files, wanted, ports)
+                nodes += _kafka_brokers(kafka, files, spec, ports)
             try:
                 running = Nodes(files, nodes)
                 await running.start(timeout)
@@ -134,7 +134,7 @@ async def launch(
 
 
 def _kafka_brokers(
-    kafka: KafkaBrokers, files: ClusterFiles, wanted: ClusterSpec, ports: HeldPorts
+    kafka: KafkaBrokers, files: ClusterFiles, spec: ClusterSpec, ports: HeldPorts
 ) -> Iterator[KafkaProcess]:
     rng = random.SystemRandom()
     for id in range(FIRST_BROKER_ID, FIRST_BROKER_ID + kafka.count):
@@ -146,8 +146,8 @@ def _kafka_brokers(
             directory=files.directory / f"kafka-{id}",
             cluster_id=files.cluster_id,
             controllers=files.bootstrap_controllers,
-            replication=min(kafka.count, _MOST_REPLICAS),
-            settings={**security, **wanted.broker_settings},
+            replication=min(kafka.count, _MAX_REPLICAS),
+            settings={**security, **spec.broker_settings},
         )
         plan.directory.mkdir(mode=0o700, exist_ok=True)
         yield KafkaProcess(lay_out_broker(plan, rng), java=kafka.java, class_path=kafka.class_path)

@@ -21,7 +21,7 @@ from quorate.testing.launcher import KafkaBrokers, Node, Nodes, launch
 T = TypeVar("T")
 Config = Mapping[str, str | int | float | bool]
 
-_MOST_CONTROLLERS: Final = 9
+_MAX_CONTROLLERS: Final = 9
 
 
 class ClusterError(Exception):
@@ -166,9 +166,9 @@ def cluster(
     """
     if brokers is None:
         brokers = 3 if kafka is None else 1
-    if not 1 <= controllers <= _MOST_CONTROLLERS or brokers < 0:
-        raise ValueError(f"A cluster has 1 to {_MOST_CONTROLLERS} controllers, and 0 or more brokers.")
-    wanted = ClusterSpec(
+    if not 1 <= controllers <= _MAX_CONTROLLERS or brokers < 0:
+        raise ValueError(f"A cluster has 1 to {_MAX_CONTROLLERS} controllers, and 0 or more brokers.")
+    spec = ClusterSpec(
         controllers=controllers,
         brokers=brokers if kafka is None else 0,
         secure=secure,
@@ -182,7 +182,7 @@ def cluster(
         with _as_cluster_error():
             kafka_brokers = None if kafka is None else _find_kafka(kafka, brokers)
             nodes, token = stack.enter_context(
-                in_thread(launch(path, wanted, kafka_brokers, processes=processes, timeout=timeout))
+                in_thread(launch(path, spec, kafka_brokers, processes=processes, timeout=timeout))
             )
         yield LocalCluster(nodes, token, timeout)
 

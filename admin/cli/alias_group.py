@@ -57,9 +57,9 @@ _SUBJECTS: Final = {
 """The option whose value a bare word is."""
 _ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
 _OUTPUT: Final = ("--output", "-o")
-_NEEDLESS: Final = ("--yes", "-y")
+_YES_OPTIONS: Final = ("--yes", "-y")
 """Accepted by every command; without effect where there is no confirmation."""
-_ANSWERS: Final = {
+_UNSUPPORTED_OPTIONS: Final = {
     "--zookeeper": "write --bootstrap-server HOST:PORT of a broker or controller, as for Kafka's tools since 3.0",
     "--authorizer-properties": "write --bootstrap-server HOST:PORT of a broker or controller",
     "--force": "this command has no --force; --yes skips confirmations",
@@ -106,7 +106,7 @@ class UsageErrorWithRemedy(UsageError):  # type: ignore[misc]  # mypy does not s
 
 
 @attrs.frozen
-class _Piece:
+class _Token:
     """An option with its value, or a word (`name` is empty). `typed` is what it was before dashes became hyphens."""
 
     name: str
@@ -131,39 +131,39 @@ class AliasGroup(typer.core.TyperGroup):
         if command is not None:
             command = self.load(name or "", command)
         if not ctx.resilient_parsing and not isinstance(command, typer.core.TyperGroup):
-            rest = _as_the_parser_wants(ctx, command, rest)
+            rest = _normalized(ctx, command, rest)
         return name, command, rest
 
     def _command_first(self, args: list[str], *, is_root: bool) -> list[str]:
         """Moves the command before all options except the group's own; `--create` may be the command."""
         own, common = _takes_value(self), (*COMMON, *_ALIASES)
-        pieces = list(_pieces(args, {**dict.fromkeys(common, True), **own}))
-        mine = list(itertools.takewhile(lambda piece: piece.name in own, pieces))
-        others = pieces[len(mine) :]
-        at = next((at for at, piece in enumerate(others) if piece.name not in common), None)
+        tokens = list(_tokens(args, {**dict.fromkeys(common, True), **own}))
+        own_options = list(itertools.takewhile(lambda token: token.name in own, tokens))
+        others = tokens[len(own_options) :]
+        at = next((at for at, token in enumerate(others) if token.name not in common), None)
         if at is not None and others[at].name:
-            named = [at for at, piece in enumerate(others) if self._named(piece.words[0].lstrip("-"))]
+            named = [at for at, token in enumerate(others) if self._named(token.words[0].lstrip("-"))]
             at = next(iter(sorted(named, key=lambda at: not others[at].name)), None)
         if at is None:
             return args
         first, *rest = self._renamed(
             others[at].words[0].lstrip("-"), _typed(others[at + 1 :]), is_root=is_root
         )
-        return [*_typed(mine), first, *_typed(others[:at]), *rest]
+        return [*_typed(own_options), first, *_typed(others[:at]), *rest]
 
     def _renamed(self, first: str, rest: list[str], *, is_root: bool) -> list[str]:
         """The command under our name, and the rest of the command line."""
         if first == "help":
             return [*rest, "--help"]
         if is_root:
-            said = (pathlib.PurePath(first).name.removesuffix(".sh"), *rest)
+            typed = (pathlib.PurePath(first).name.removesuffix(".sh"), *rest)
             for phrase, words in _PHRASES.items():
-                if said[: len(phrase)] == phrase:
-                    return [*words, *said[len(phrase) :]]
+                if typed[: len(phrase)] == phrase:
+                    return [*words, *typed[len(phrase) :]]
             if first in _VERBS and rest:
-                thing = f"{rest[0]}s" if f"{rest[0]}s" in self.commands else self._named(rest[0])
-                if thing is not None:
-                    return [thing, first, *rest[1:]]
+                group = f"{rest[0]}s" if f"{rest[0]}s" in self.commands else self._named(rest[0])
+                if group is not None:
+                    return [group, first, *rest[1:]]
         return [self._named(first) or first, *rest]
 
     def _named(self, word: str) -> str | None:
@@ -177,48 +177,48 @@ class AliasGroup(typer.core.TyperGroup):
 
 def wants_json(args: Sequence[str]) -> bool:
     """Whether --output is json, anywhere in a command line that could not be parsed."""
-    found = [piece.words for piece in _pieces(args, dict.fromkeys(COMMON, True)) if piece.name in _OUTPUT]
+    found = [token.words for token in _tokens(args, dict.fromkeys(COMMON, True)) if token.name in _OUTPUT]
     return bool(found) and "".join(found[-1]).endswith("json")
 
 
-def _as_the_parser_wants(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
+def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """The words after a command, with our option names."""
     known = _takes_value(command)
     aliases = {alias: known[name] for alias, name in _ALIASES.items() if name in known and alias not in known}
-    pieces: list[_Piece] = []
-    for piece in _pieces(args, {**known, **aliases}):
-        if piece.name in known or piece.name in ("", "--"):
-            pieces.append(piece)
-        elif piece.name in aliases:
-            name = _ALIASES[piece.name]
-            pieces.append(_Piece(name, (name + piece.words[0].removeprefix(piece.name), *piece.words[1:])))
-        elif piece.name in _NEEDLESS or piece.name == f"--{command.name}":
+    tokens: list[_Token] = []
+    for token in _tokens(args, {**known, **aliases}):
+        if token.name in known or token.name in ("", "--"):
+            tokens.append(token)
+        elif token.name in aliases:
+            name = _ALIASES[token.name]
+            tokens.append(_Token(name, (name + token.words[0].removeprefix(token.name), *token.words[1:])))
+        elif token.name in _YES_OPTIONS or token.name == f"--{command.name}":
             continue
-        elif piece.name in _ANSWERS:
-            raise UsageErrorWithRemedy(f"No such option: {piece.name}", _ANSWERS[piece.name], ctx)
+        elif token.name in _UNSUPPORTED_OPTIONS:
+            raise UsageErrorWithRemedy(f"No such option: {token.name}", _UNSUPPORTED_OPTIONS[token.name], ctx)
         else:
-            pieces.append(piece)
-    is_understood = all(piece.name in ("", "--", *known) for piece in pieces)
-    if is_understood and not any(param.param_type_name == "argument" for param in command.params):
-        pieces = _with_subject(ctx, command, pieces)
-    return [word for piece in pieces for word in piece.words]
+            tokens.append(token)
+    are_all_known = all(token.name in ("", "--", *known) for token in tokens)
+    if are_all_known and not any(param.param_type_name == "argument" for param in command.params):
+        tokens = _with_subject(ctx, command, tokens)
+    return [word for token in tokens for word in token.words]
 
 
-def _with_subject(ctx: Any, command: Any, pieces: list[_Piece]) -> list[_Piece]:
+def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
     """`create orders`: adjacent words are values of the option that names the group's subject."""
-    words = [at for at, piece in enumerate(pieces) if not piece.name]
+    words = [at for at, token in enumerate(tokens) if not token.name]
     subject = _SUBJECTS.get(ctx.info_name or "", "--topic")
     option = next((param for param in command.params if subject in param.opts), None)
     if not words or option is None:
-        return pieces
-    is_given = any(piece.name in option.opts for piece in pieces)
-    stand_together = words[-1] - words[0] == len(words) - 1
-    is_clear = ctx.info_name in _SUBJECTS and not is_given and stand_together
+        return tokens
+    is_given = any(token.name in option.opts for token in tokens)
+    are_adjacent = words[-1] - words[0] == len(words) - 1
+    is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
     if not is_clear or (len(words) > 1 and not option.multiple):
-        word = pieces[words[-1]].words[0]
+        word = tokens[words[-1]].words[0]
         raise UsageErrorWithRemedy(f"Unexpected argument {word!r}.", f"did you mean {subject} {word}?", ctx)
-    named = [_Piece(subject, (subject, pieces[at].words[0])) for at in words]
-    return [*pieces[: words[0]], *named, *pieces[words[-1] + 1 :]]
+    named = [_Token(subject, (subject, tokens[at].words[0])) for at in words]
+    return [*tokens[: words[0]], *named, *tokens[words[-1] + 1 :]]
 
 
 def _takes_value(command: Any) -> dict[str, bool]:
@@ -232,19 +232,19 @@ def _takes_value(command: Any) -> dict[str, bool]:
     return found
 
 
-def _pieces(args: Sequence[str], known: Mapping[str, bool]) -> Iterator[_Piece]:
+def _tokens(args: Sequence[str], known: Mapping[str, bool]) -> Iterator[_Token]:
     """Options with their values, and single words. Everything after a "--" is one piece."""
     position = 0
     while position < len(args):
         word = args[position]
         if word == "--":
-            yield _Piece("--", tuple(args[position:]), tuple(args[position:]))
+            yield _Token("--", tuple(args[position:]), tuple(args[position:]))
             return
         word = _DASHES.sub("--", word, count=1) if _DASHES.match(word) else word
         name = _name(word)
         is_alone = "=" in word if name.startswith("--") else len(word) > 2
         end = position + (2 if known.get(name, False) and not is_alone else 1)
-        yield _Piece(name, (word, *args[position + 1 : end]), tuple(args[position:end]))
+        yield _Token(name, (word, *args[position + 1 : end]), tuple(args[position:end]))
         position = end
 
 
@@ -255,5 +255,5 @@ def _name(word: str) -> str:
     return word[:2] if word.startswith("-") and len(word) > 1 else ""
 
 
-def _typed(pieces: Sequence[_Piece]) -> list[str]:
-    return [word for piece in pieces for word in piece.typed]
+def _typed(tokens: Sequence[_Token]) -> list[str]:
+    return [word for token in tokens for word in token.typed]

@@ -82,7 +82,7 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     Raises:
         InvalidSettings: lists all errors in the file.
     """
-    raw = config_providers.resolved(read(path), os.environ).cleaned(_takes_no_marks)
+    raw = config_providers.resolved(read(path), os.environ).cleaned(_forbids_quotes)
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
@@ -96,20 +96,20 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
         ):
             reader.unknown(key, _KNOWN, "client")
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
-    way = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
+    security = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
     reader.check()
     warn(one for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
-    if (why := way.password_warning()) is not None:
+    if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
     return ClientSettings(
         servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers"),
         timeout_ms=reader.values.get("default.api.timeout.ms"),
         client_id=reader.values.get("client.id") or CLIENT_ID,
-        security=way,
+        security=security,
     )
 
 
-def _takes_no_marks(key: str) -> bool:
+def _forbids_quotes(key: str) -> bool:
     """Whether ` #` or quotation marks in a key's value must be a mistake; in passwords they may be intended."""
     return (key in _USED and key != "client.id") or (key in SECURITY_KEYS and not _may_be_secret(key))
 

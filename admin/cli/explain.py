@@ -92,7 +92,7 @@ def _rejected(error: Any) -> CommandError:
     )
 
 
-def _no_answer(error: Any) -> CommandError:
+def _no_response(error: Any) -> CommandError:
     return TimedOut(
         f"{error.what}.",
         where=", ".join(str(address) for address in error.reasons) or None,
@@ -148,7 +148,7 @@ def _unreadable(error: Any) -> CommandError:
     )
 
 
-def _as_it_says(error: Any) -> CommandError:
+def _with_own_text(error: Any) -> CommandError:
     return Refused(str(error))
 
 
@@ -158,10 +158,10 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     _name(KeyboardInterrupt): lambda _: Interrupted(""),
     _name(typer.Abort): lambda _: Interrupted(""),
     _name(OSError): _system,
-    "quorate.broker.main.CannotJoin": _as_it_says,
-    "quorate.zookeeper_mode.registration.CannotRegister": _as_it_says,
-    "quorate.metadata.server.startup.CannotListen": _as_it_says,
-    "quorate.metadata.errors.InvariantViolated": _as_it_says,
+    "quorate.broker.main.CannotJoin": _with_own_text,
+    "quorate.zookeeper_mode.registration.CannotRegister": _with_own_text,
+    "quorate.metadata.server.startup.CannotListen": _with_own_text,
+    "quorate.metadata.errors.InvariantViolated": _with_own_text,
     "quorate.metadata.errors.RemoteProtocolError": _protocol,
     "quorate.metadata.errors.RequestRejected": _rejected,
     "quorate.metadata.network.cluster_client.NeedsBroker": lambda error: Refused(
@@ -172,13 +172,13 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.image.replay.ReplayError": _unreadable,
     "quorate.metadata.records.batch.CorruptBatch": _unreadable,
     "quorate.metadata.records.codec.MalformedRecord": _unreadable,
-    "quorate.metadata.network.cluster_client.NoResponse": _no_answer,
+    "quorate.metadata.network.cluster_client.NoResponse": _no_response,
     "quorate.metadata.network.connection.CallFailed": _failure,
     "quorate.metadata.network.connection.ConnectFailed": _failure,
-    "quorate.metadata.raft.core.log_interface.StorageFailed": _as_it_says,
+    "quorate.metadata.raft.core.log_interface.StorageFailed": _with_own_text,
     "quorate.metadata.raft.log.errors.StorageRefused": _storage,
-    "quorate.metadata.network.security.tls.TlsConfigError": _as_it_says,
-    "quorate.metadata.server.config.settings.InvalidSettings": _as_it_says,
+    "quorate.metadata.network.security.tls.TlsConfigError": _with_own_text,
+    "quorate.metadata.server.config.settings.InvalidSettings": _with_own_text,
     "quorate.metadata.zookeeper.client.CannotConnect": lambda error: TimedOut(
         error.what, why=error.why, remedy=error.remedy
     ),

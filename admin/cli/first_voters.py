@@ -40,7 +40,7 @@ def initial_voters(text: str | None) -> Sequence[InitialVoter]:
         return [InitialVoter.parse(part) for part in text.removesuffix(",").split(",")]
 
 
-def warn_of_doubts(initial: Sequence[InitialVoter], node: NodeConfig) -> None:
+def warn_about_voters(initial: Sequence[InitialVoter], node: NodeConfig) -> None:
     """Warns on stderr about an accepted list."""
     warn(initial_voter_warnings(initial, node.node_id, controller_endpoint(node)))
 

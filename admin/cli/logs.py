@@ -49,13 +49,13 @@ def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | 
     stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
     render: Any = structlog.processors.JSONRenderer()
     if form is not LogForm.JSON:
-        render = _for_people(colors=stream is not None and stream.isatty())
+        render = _console_renderer(colors=stream is not None and stream.isatty())
     if isinstance(stream, LogSink):
         stream.notice = lambda count: render(
             None, "warning", stamp(None, "warning", {"event": _DROPPED, "lines": count, "level": "warning"})
         )
     processors: list[Any] = [
-        _drop_what_is_not_wanted,
+        _filter_by_level,
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
         stamp,
@@ -65,12 +65,12 @@ def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | 
     structlog.configure(
         processors=processors,
         wrapper_class=structlog.make_filtering_bound_logger(logging.DEBUG),
-        logger_factory=lambda *names: _Speaker(stream, *names[:1]),
+        logger_factory=lambda *names: _NamedLogger(stream, *names[:1]),
         cache_logger_on_first_use=True,
     )
 
 
-class _Speaker(structlog.WriteLogger):
+class _NamedLogger(structlog.WriteLogger):
     """One that has a name."""
 
     def __init__(self, file: TextIO | None, name: str = ROOT) -> None:
@@ -79,7 +79,7 @@ class _Speaker(structlog.WriteLogger):
         LOG_LEVELS.register(name)
 
 
-def _drop_what_is_not_wanted(logger: _Speaker, method: str, event: Any) -> Any:
+def _filter_by_level(logger: _NamedLogger, method: str, event: Any) -> Any:
     if not LOG_LEVELS.is_enabled(logger.name, _WEIGHTS[method]):
         raise structlog.DropEvent
     return event
@@ -123,6 +123,6 @@ def _shortened(value: object, characters: int) -> object:
     return f"{text[:half]} [{len(text) - 2 * half} characters omitted] {text[len(text) - half :]}"
 
 
-def _for_people(*, colors: bool) -> structlog.dev.ConsoleRenderer:
+def _console_renderer(*, colors: bool) -> structlog.dev.ConsoleRenderer:
     # A plain traceback: rich's shows local variables, which may be secret.
     return structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)

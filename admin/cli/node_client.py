@@ -80,6 +80,6 @@ def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
     return all(api.api_key != MetadataRequest.api_key for api in versions.api_keys)
 
 
-def failure_text(answer: Any) -> str | None:
+def failure_text(response: Any) -> str | None:
     """The reason why there is no answer; None if there is one."""
-    return answer.text if isinstance(answer, Failure) else None
+    return response.text if isinstance(response, Failure) else None

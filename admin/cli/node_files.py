@@ -21,22 +21,22 @@ def load_controller(path: pathlib.Path) -> ControllerConfig:
     Raises:
         InvalidSettings: lists all errors in the file.
     """
-    return _judged(ControllerConfig, read(path))
+    return _validated(ControllerConfig, read(path))
 
 
 def load_broker(raw: RawSettings) -> BrokerConfig:
     """As `load_controller`, for a file that is already read."""
-    return _judged(BrokerConfig, raw)
+    return _validated(BrokerConfig, raw)
 
 
 def load_either(path: pathlib.Path) -> NodeConfig:
     """The file of a node of either role."""
     raw = read(path)
     named = process_roles(overlay(raw, os.environ, ("process.roles",)))
-    return load_broker(raw) if named == ("broker",) else _judged(ControllerConfig, raw)
+    return load_broker(raw) if named == ("broker",) else _validated(ControllerConfig, raw)
 
 
-def _judged(kind: type[Kind], raw: RawSettings) -> Kind:
+def _validated(kind: type[Kind], raw: RawSettings) -> Kind:
     config, warnings = kind.from_file(raw, os.environ, socket.gethostname())
     warn(warnings)
     return config

@@ -46,7 +46,7 @@ def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
         parts = list(_split(text, brackets=True))
         for index, part in enumerate(parts):
             if index and "=" not in part:
-                raise _loose(option, parts, index)
+                raise _stray_text_error(option, parts, index)
             _add(pairs, option, part)
     return pairs
 
@@ -141,7 +141,7 @@ def _add(pairs: dict[str, str], option: str, text: str) -> None:
     pairs[key] = _enclosed(value.strip(), brackets=True)
 
 
-def _loose(option: str, parts: list[str], index: int) -> WrongUsage:
+def _stray_text_error(option: str, parts: list[str], index: int) -> WrongUsage:
     """`cleanup.policy=compact,delete`: the text after the comma is not a pair, and probably belongs to the value."""
     key, _, value = parts[index - 1].partition("=")
     rest = next((at for at in range(index, len(parts)) if "=" in parts[at]), len(parts))
@@ -157,14 +157,14 @@ def _split(text: str, *, brackets: bool) -> Iterator[str]:
     """Splits at the separating commas."""
     depth = start = position = 0
     while position < len(text):
-        letter = text[position]
+        character = text[position]
         quoted = _QUOTED.match(text, position) if not depth and _begins(text, start, position) else None
         if quoted is not None:
             position = quoted.end()
             continue
         if brackets:
-            depth += (letter == "[") - (letter == "]")
-        if letter == "," and depth == 0:
+            depth += (character == "[") - (character == "]")
+        if character == "," and depth == 0:
             yield text[start:position].strip()
             start = position + 1
         position += 1
@@ -179,13 +179,13 @@ def _begins(text: str, start: int, position: int) -> bool:
 
 def _enclosed(text: str, *, brackets: bool) -> str:
     """A name or value without enclosing quotation marks."""
-    if brackets and text.startswith("[") and text.endswith("]") and _is_one(text):
+    if brackets and text.startswith("[") and text.endswith("]") and _is_one_bracket_pair(text):
         return text[1:-1]
     quoted = _QUOTED.fullmatch(text)
     return text if quoted is None else quoted[1]
 
 
-def _is_one(text: str) -> bool:
+def _is_one_bracket_pair(text: str) -> bool:
     """Whether the first bracket matches the last one; also assumed if the brackets do not match."""
     return not _is_balanced(text) or _depths(text).index(0) == len(text) - 1
 
@@ -197,7 +197,7 @@ def _is_balanced(text: str) -> bool:
 
 def _depths(text: str) -> list[int]:
     """The bracket depth after each character."""
-    return list(accumulate((letter == "[") - (letter == "]") for letter in text))
+    return list(accumulate((character == "[") - (character == "]") for character in text))
 
 
 def check_once(names: Sequence[str]) -> None:

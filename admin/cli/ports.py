@@ -15,7 +15,7 @@ from quorate.admin.cli.errors import Refused
 
 LOOPBACK: Final = "127.0.0.1"
 _FIRST: Final = 20_000
-_BEHIND: Final = 32_000
+_END: Final = 32_000
 _TRIES: Final = 1_000
 
 
@@ -38,7 +38,7 @@ class HeldPorts:
             Refused: there is none.
         """
         for _ in range(_TRIES):
-            port = rng.randrange(_FIRST, _BEHIND)
+            port = rng.randrange(_FIRST, _END)
             holder = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
             try:
                 # Exclusive while binding, so that two launchers never get the same one; shared afterwards.
@@ -51,7 +51,7 @@ class HeldPorts:
             return port
         raise Refused(
             "No free port was found.",
-            where=f"{LOOPBACK}, ports {_FIRST} to {_BEHIND - 1}",
+            where=f"{LOOPBACK}, ports {_FIRST} to {_END - 1}",
             why=f"{_TRIES} randomly chosen ones are all in use",
             remedy="stop the processes that listen there",
         )

@@ -54,7 +54,7 @@ from quorate.metadata.server.reported_quorums import (
 
 NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
-BEHIND_MS: Final = 5_000
+LAGGING_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
 _PER_NODE_MS: Final = 3_000
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
@@ -95,11 +95,11 @@ class Replica:
             return "disk stalled"
         if self.leaderless:
             return "answers"
-        if self.fetched_ms_ago is not None and self.fetched_ms_ago > BEHIND_MS:
+        if self.fetched_ms_ago is not None and self.fetched_ms_ago > LAGGING_MS:
             return "silent"
         if self.caught_up_ms_ago is None:
             return "catching up"
-        return "lagging" if self.caught_up_ms_ago > BEHIND_MS else "in step"
+        return "lagging" if self.caught_up_ms_ago > LAGGING_MS else "in step"
 
     def document(self) -> dict[str, Any]:
         directory = None if self.directory_id is None else uuid_to_text(self.directory_id)
@@ -141,47 +141,47 @@ class QuorumView:
         return [one for one in self.replicas if one.role == "voter"]
 
     @property
-    def answered(self) -> bool:
+    def is_reachable(self) -> bool:
         return self.leader_id is not None or any(one.error is None for one in self.replicas)
 
     def problems(self) -> list[str]:
         """Problems for the operator; empty: the quorum is healthy."""
         found = [] if (several := describe_conflict(self.quorums)) is None else [several]
-        if self.leader_id is None and self.answered:
+        if self.leader_id is None and self.is_reachable:
             found += ["there is no active controller", *self._votes()]
         found += self.remarks
         for one in self.replicas:
             role = "controller" if one.role == "asked" else one.role
-            who = f"{role} {one.id}" if one.id is not None else f"{one.address}"
+            name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
             if one.error is not None:
-                found.append(f"{who} does not answer: {one.error}")
+                found.append(f"{name} does not answer: {one.error}")
             elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
-                found.append(f"{who} has not caught up since this leader was elected")
-            elif one.role == "voter" and (one.caught_up_ms_ago or 0) > BEHIND_MS:
+                found.append(f"{name} has not caught up since this leader was elected")
+            elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:
                 found.append(
-                    f"{who} lags by {one.lag} records, for {(one.caught_up_ms_ago or 0) / 1000:.1f} s"
+                    f"{name} lags by {one.lag} records, for {(one.caught_up_ms_ago or 0) / 1000:.1f} s"
                 )
             taken, slow_ms = one.flush_median_ms, one.flush_slow_ms
             if taken is not None and slow_ms is not None and is_slow(taken, slow_ms):
-                found.append(f"{who} has a slow disk: {verdict(taken, slow_ms)}")
+                found.append(f"{name} has a slow disk: {verdict(taken, slow_ms)}")
         return found
 
     def _votes(self) -> list[str]:
         """How many voters are needed, and how many are reachable."""
-        total, there = len(self.voters), sum(one.error is None for one in self.voters)
+        total, reachable = len(self.voters), sum(one.error is None for one in self.voters)
         if total == 0:
             return []
         needed = total // 2 + 1
-        outcome = "a leader should be elected soon" if there >= needed else "there is no majority"
-        return [f"{there} of {total} voters are reachable, {needed} are needed: {outcome}"]
+        outcome = "a leader should be elected soon" if reachable >= needed else "there is no majority"
+        return [f"{reachable} of {total} voters are reachable, {needed} are needed: {outcome}"]
 
     @property
     def remedy(self) -> str | None:
         """The remedy, if there is one for the whole quorum."""
         if len(self.quorums) > 1:
             return SEVERAL_QUORUMS_REMEDY
-        silent = [one for one in self.voters if one.error is not None]
-        if self.leader_id is None and 2 * len(silent) >= len(self.voters) > 0:
+        unreachable = [one for one in self.voters if one.error is not None]
+        if self.leader_id is None and 2 * len(unreachable) >= len(self.voters) > 0:
             return "start the voters that do not answer. If a majority of the disks is lost: docs/recovery.md"
         return None
 
@@ -246,11 +246,13 @@ async def describe_quorum(
 async def _without_quorum(session: Session) -> Refused:
     """Only brokers in ZooKeeper mode do not support this request."""
     seen = await session.client.describe(session.timeout_ms)
-    who = "none of them is" if seen.controller is None else f"broker {seen.controller.id} is"
+    controller = (
+        "there is none at the moment" if seen.controller is None else f"it is broker {seen.controller.id}"
+    )
     return Refused(
         "This cluster has no quorum: its metadata is in ZooKeeper.",
         where=", ".join(map(str, session.servers)),
-        why=f"one of the brokers is the controller; now {who}",
+        why=f"in ZooKeeper mode one of the brokers is the controller; {controller}",
         remedy="see `quorate brokers list`. For the quorum of a migration, name one of its controllers with "
         "--bootstrap",
     )
@@ -265,12 +267,12 @@ async def quorum_view(session: Session) -> QuorumView:
         return await _leaderless(session)
     addresses = _addresses(response)
     voters = [one.replica_id for one in partition.current_voters]
-    questions = {id: (addresses[id], flush_question(id)) for id in voters if id in addresses}
-    asked_as_voters = {address: (address, DESCRIBE_QUORUM) for address, _ in questions.values()}
-    answers = await call_nodes(
-        {**questions, **asked_as_voters, **_of_servers(session)}, session.request_options
+    requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}
+    quorum_requests = {address: (address, DESCRIBE_QUORUM) for address, _ in requests.values()}
+    responses = await call_nodes(
+        {**requests, **quorum_requests, **_of_servers(session)}, session.request_options
     )
-    silent = {id: is_silent(answers[id], led=True) for id in questions}
+    unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
     return QuorumView(
         cluster_id=await session.cluster_id(),
         leader_id=partition.leader_id,
@@ -278,11 +280,11 @@ async def quorum_view(session: Session) -> QuorumView:
         high_watermark=partition.high_watermark,
         recovery_id=await recovery_id(session, partition, addresses.get(partition.leader_id)),
         replicas=tuple(
-            with_flushes(one, answers[one.id]) if one.role == "voter" and one.id in answers else one
-            for one in replicas_of(partition, addresses, silent)
+            with_flushes(one, responses[one.id]) if one.role == "voter" and one.id in responses else one
+            for one in replicas_of(partition, addresses, unreachable)
         ),
-        quorums=_quorums(session, answers),
-        remarks=remarks([response, *answers.values()]),
+        quorums=_quorums(session, responses),
+        remarks=remarks([response, *responses.values()]),
     )
 
 
@@ -291,26 +293,30 @@ def _of_servers(session: Session) -> dict[Any, tuple[Address, Any]]:
     return {address: (address, DESCRIBE_QUORUM) for address in session.servers}
 
 
-def _quorums(session: Session, answers: Mapping[Any, Any]) -> dict[ReportedQuorum, tuple[Address, ...]]:
+def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuorum, tuple[Address, ...]]:
     return group_by_quorum({
-        address: answers[address] for address in session.servers if failure_text(answers[address]) is None
+        address: responses[address] for address in session.servers if failure_text(responses[address]) is None
     })  # fmt: skip
 
 
-def remarks(answers: Iterable[Any]) -> tuple[str, ...]:
+def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
     """Each server once. None for servers that were not asked or did not answer."""
-    said = [answer.remarks.splitlines() for answer in answers if isinstance(answer, DescribeQuorumResponse)]
-    return tuple(dict.fromkeys(text for texts in said for text in texts))
+    lines = [
+        response.remarks.splitlines()
+        for response in responses
+        if isinstance(response, DescribeQuorumResponse)
+    ]
+    return tuple(dict.fromkeys(text for texts in lines for text in texts))
 
 
-def is_silent(answer: Any, *, led: bool) -> str | None:
+def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
     """Why a node counts as unreachable; None: it is running, though it may refuse this client.
 
-    `led`: the leader gets its fetches, which counts more than a failed connection from here.
+    `has_leader`: the leader gets its fetches, which counts more than a failed connection from here.
     """
-    if not isinstance(answer, Failure) or answer.kind in ACCEPTED_CONNECTION:
+    if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
         return None
-    return None if led and answer.kind is FailureKind.UNREACHABLE else answer.text
+    return None if has_leader and response.kind is FailureKind.UNREACHABLE else response.text
 
 
 async def recovery_id(
@@ -319,7 +325,7 @@ async def recovery_id(
     """The recovery id of the leader's log: the answer to an empty Fetch contains it."""
     if leader is None:
         return None
-    nothing = FetchPartition(
+    empty_fetch = FetchPartition(
         partition=0,
         current_leader_epoch=partition.leader_epoch,
         fetch_offset=max(0, partition.high_watermark),
@@ -332,19 +338,19 @@ async def recovery_id(
         max_wait_ms=0,
         min_bytes=0,
         max_bytes=1,
-        topics=(FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(nothing,)),),
+        topics=(FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(empty_fetch,)),),
     )
-    answer = await call_node(leader, request, session.request_options)
-    if isinstance(answer, Failure) or not answer.responses:
+    response = await call_node(leader, request, session.request_options)
+    if isinstance(response, Failure) or not response.responses:
         return None
-    topic_id: uuid.UUID = answer.responses[0].topic_id
+    topic_id: uuid.UUID = response.responses[0].topic_id
     return None if topic_id == QUORATE_TOPIC_ID else topic_id
 
 
 def replicas_of(
     partition: DescribeQuorumResponsePartitionData,
     addresses: Mapping[int, Address],
-    silent: Mapping[int, str | None],
+    unreachable: Mapping[int, str | None],
 ) -> tuple[Replica, ...]:
     """The leader's report, with addresses and the errors of the nodes that were asked."""
     states = [*partition.current_voters, *partition.observers]
@@ -363,7 +369,7 @@ def replicas_of(
             lag=max(0, end - one.log_end_offset) if one.log_end_offset >= 0 else None,
             fetched_ms_ago=_ago(now_ms, one.last_fetch_timestamp),
             caught_up_ms_ago=_ago(now_ms, one.last_caught_up_timestamp),
-            error=silent.get(one.replica_id),
+            error=unreachable.get(one.replica_id),
         )
         for role, group in (("voter", partition.current_voters), ("observer", partition.observers))
         for one in _by_id(group)
@@ -380,72 +386,77 @@ def _ago(now_ms: int, then_ms: int) -> int | None:
 
 async def _leaderless(session: Session) -> QuorumView:
     """Without a known leader: the status of each given address, and of each voter that one of them knows."""
-    questions = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
-    answers = await call_nodes({**questions, **_of_servers(session)}, session.request_options)
+    requests = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
+    responses = await call_nodes({**requests, **_of_servers(session)}, session.request_options)
     voters = voters_known(
-        [answers[address] for address in session.servers if failure_text(answers[address]) is None]
+        [responses[address] for address in session.servers if failure_text(responses[address]) is None]
     )
-    others = {one.address: (where, DESCRIBE_QUORUM) for one, where in voters if one.address not in questions}
-    answers |= await call_nodes(others, session.request_options)
-    controllers, of_kafka = await _kafka_controllers(session, answers)
-    answers |= of_kafka
-    heard = [answers[address] for address in questions if failure_text(answers[address]) is None]
+    others = {one.address: (where, DESCRIBE_QUORUM) for one, where in voters if one.address not in requests}
+    responses |= await call_nodes(others, session.request_options)
+    controllers, of_kafka = await _kafka_controllers(session, responses)
+    responses |= of_kafka
+    received = [responses[address] for address in requests if failure_text(responses[address]) is None]
     of_voters = {one.address for one, _ in voters}
     return QuorumView(
-        cluster_id=heard[0].cluster_id if heard else None,
+        cluster_id=received[0].cluster_id if received else None,
         leader_id=None,
         leader_epoch=None,
         high_watermark=None,
         replicas=(
-            *(attrs.evolve(one, error=is_silent(answers[one.address], led=False)) for one, _ in voters),
+            *(
+                attrs.evolve(one, error=unreachable_reason(responses[one.address], has_leader=False))
+                for one, _ in voters
+            ),
             *(
                 Replica(
                     id=controllers.get(address),
                     role="asked",
                     address=address,
                     leaderless=True,
-                    error=failure_text(answers[address]),
+                    error=failure_text(responses[address]),
                 )
-                for address in questions | controllers
+                for address in requests | controllers
                 if address not in of_voters
             ),
         ),
-        quorums=_quorums(session, answers),
-        remarks=remarks(answers.values()),
+        quorums=_quorums(session, responses),
+        remarks=remarks(responses.values()),
     )
 
 
 async def _kafka_controllers(
-    session: Session, answers: Mapping[Any, Any]
+    session: Session, responses: Mapping[Any, Any]
 ) -> tuple[dict[str, int], dict[str, Any]]:
     """The ids and the answers of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
     request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
     given = {
         str(address): (address, request)
         for address in session.servers
-        if isinstance(answer := answers[str(address)], Failure)
-        and answer.kind is FailureKind.UNSUPPORTED_VERSION
+        if isinstance(response := responses[str(address)], Failure)
+        and response.kind is FailureKind.UNSUPPORTED_VERSION
     }
     found = await call_nodes(given, session.request_options)
     registered = {
         Address(node.host, node.port): node.broker_id
-        for answer in found.values()
-        if failure_text(answer) is None
-        for node in answer.brokers
+        for response in found.values()
+        if failure_text(response) is None
+        for node in response.brokers
     }
     others = {str(address): (address, request) for address in registered if address not in session.servers}
     found |= await call_nodes(others, session.request_options)
     return {str(address): id for address, id in registered.items()}, found
 
 
-def voters_known(answers: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:
+def voters_known(responses: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:
     """The voters and their addresses, from the replica with the highest epoch; empty from older releases."""
     reports = [
-        answer for answer in answers if answer.topics and answer.topics[0].partitions[0].current_voters
+        response
+        for response in responses
+        if response.topics and response.topics[0].partitions[0].current_voters
     ]
     if not reports:
         return []
-    newest = max(reports, key=lambda answer: answer.topics[0].partitions[0].leader_epoch)
+    newest = max(reports, key=lambda response: response.topics[0].partitions[0].leader_epoch)
     addresses = _addresses(newest)
     replicas = replicas_of(newest.topics[0].partitions[0], addresses, {})
     return [
@@ -461,7 +472,7 @@ def _addresses(response: DescribeQuorumResponse) -> dict[int, Address]:
     }
 
 
-def flush_question(node_id: int) -> DescribeConfigsRequest:
+def flush_times_request(node_id: int) -> DescribeConfigsRequest:
     """Whether the node is running, and its flush time."""
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER,
@@ -471,11 +482,11 @@ def flush_question(node_id: int) -> DescribeConfigsRequest:
     return DescribeConfigsRequest(resources=(resource,))
 
 
-def with_flushes(replica: Replica, answer: DescribeConfigsResponse | Failure) -> Replica:
+def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
     """With the flush time that it reports. Nodes with few flushes so far, and older releases, report none."""
-    if isinstance(answer, Failure):
-        return replica if replica.error else attrs.evolve(replica, not_asked=answer.text)
-    values = {one.name: one.value for result in answer.results for one in result.configs}
+    if isinstance(response, Failure):
+        return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
+    values = {one.name: one.value for result in response.results for one in result.configs}
     taken, slow = values.get(OBSERVED_FLUSH), values.get(SLOW_FLUSH)
     return attrs.evolve(
         replica,
@@ -486,17 +497,17 @@ def with_flushes(replica: Replica, answer: DescribeConfigsResponse | Failure) ->
 
 
 async def call_nodes(
-    questions: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
+    requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
 ) -> dict[Any, Any]:
     """Each node's answer or failure, in the order of the requests."""
     request_options = request_options or RequestOptions(timeout_ms=_PER_NODE_MS)
     request_options = attrs.evolve(request_options, timeout_ms=min(_PER_NODE_MS, request_options.timeout_ms))
-    answers: dict[Any, Any] = dict.fromkeys(questions)
+    responses: dict[Any, Any] = dict.fromkeys(requests)
 
-    async def ask_one(key: Any, address: Address, request: Any) -> None:
-        answers[key] = await call_node(address, request, request_options)
+    async def call_one(key: Any, address: Address, request: Any) -> None:
+        responses[key] = await call_node(address, request, request_options)
 
     async with trio.open_nursery() as nursery:
-        for key, (address, request) in questions.items():
-            nursery.start_soon(ask_one, key, address, request)
-    return answers
+        for key, (address, request) in requests.items():
+            nursery.start_soon(call_one, key, address, request)
+    return responses

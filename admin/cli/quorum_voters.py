@@ -22,15 +22,15 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, Listener, RemoveRaftVoterRequest
 
-_AGAIN_S: Final = 0.25
-_NOT_NOW: Final = frozenset(
+_RETRY_INTERVAL_S: Final = 0.25
+_RETRIABLE: Final = frozenset(
     (ErrorCode.request_timed_out, ErrorCode.not_leader_or_follower, ErrorCode.not_controller)
 )
 _CONTROLLERS: Final = 2  # DescribeCluster's endpoint type
 
 
 @attrs.frozen(kw_only=True)
-class Look:
+class VoterReport:
     """The leader's report on its replicas."""
 
     leader_id: int
@@ -57,8 +57,8 @@ class Step:
     already: bool = False
     """The voter set already has the change; but only the leader's answer confirms that it is committed."""
 
-    def done_in(self, look: Look) -> bool:
-        return look.votes(self.key) if self.adds else not look.votes(self.key)
+    def done_in(self, report: VoterReport) -> bool:
+        return report.votes(self.key) if self.adds else not report.votes(self.key)
 
     def request(self, timeout_ms: int) -> AddRaftVoterRequest | RemoveRaftVoterRequest:
         directory = self.key.directory_id or ZERO_UUID
@@ -83,10 +83,10 @@ class Step:
         return f"{'add' if self.adds else 'remove'} voter {self.key}{where}"
 
 
-async def look_at(session: Session) -> Look:
+async def describe_voters(session: Session) -> VoterReport:
     """Raises: TimedOut (the client's): no leader in time."""
     response, partition = await describe_quorum(session, session.timeout_ms)
-    return Look(
+    return VoterReport(
         leader_id=partition.leader_id,
         voters={
             one.replica_id: _key(one.replica_id, one.replica_directory_id) for one in partition.current_voters
@@ -100,9 +100,9 @@ async def look_at(session: Session) -> Look:
     )
 
 
-def after(look: Look, steps: tuple[Step, ...]) -> dict[int, ReplicaKey]:
+def after(report: VoterReport, steps: tuple[Step, ...]) -> dict[int, ReplicaKey]:
     """The voters after the steps."""
-    voters = dict(look.voters)
+    voters = dict(report.voters)
     for step in steps:
         if step.adds:
             voters[step.key.id] = step.key
@@ -118,52 +118,56 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 # ---- plans -------------------------------------------------------------------------------------------
 
 
-async def look_for_change(session: Session, node_id: int, *, adds: bool) -> Look:
-    """As `look_at`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
-    look = await look_at(session)
-    if all(key.directory_id is None for key in look.voters.values()):
+async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> VoterReport:
+    """As `describe_voters`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
+    report = await describe_voters(session)
+    if all(key.directory_id is None for key in report.voters.values()):
         raise Refused(
             "This quorum has static voters.",
             why="its kraft.version is 0: controller.quorum.voters lists the voters in every node's configuration",
             remedy="on Kafka 4.1 or later, first run `quorate features upgrade --feature kraft.version=1`",
         )
-    if adds and node_id not in look.voters and await _is_only_broker(session, look, node_id):
+    if adds and node_id not in report.voters and await _is_only_broker(session, report, node_id):
         raise Refused(
             f"Node {node_id} is a broker.",
             why="a broker follows the log as an observer, but only a controller can vote",
             remedy="format a controller with an unused node.id and --no-initial-controllers, start it, and add that id",
         )
-    return look
+    return report
 
 
-async def _is_only_broker(session: Session, look: Look, node_id: int) -> bool:
+async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -> bool:
     """False if that is unknown. A node of Kafka in combined mode is both broker and controller."""
     try:
         found, _ = await session.brokers()
         is_broker = any(one.broker_id == node_id for one in found.brokers)
-        return is_broker and node_id not in await _registered_controllers(session, look)
+        return is_broker and node_id not in await _registered_controllers(session, report)
     except (cluster_client.NoResponse, RequestRejected):
         return False
 
 
-async def _registered_controllers(session: Session, look: Look) -> dict[int, Endpoint]:
-    leader = look.endpoints[look.leader_id]
+async def _registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
+    leader = report.endpoints[report.leader_id]
     request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
     found = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
     if found.error_code is not ErrorCode.none:
         raise RequestRejected(
             found.error_code, found.error_message or "the leader did not list the controllers"
         )
-    return {node.broker_id: Endpoint(look.listener, node.host, node.port) for node in found.brokers}
+    return {node.broker_id: Endpoint(report.listener, node.host, node.port) for node in found.brokers}
 
 
 async def plan_to_add(
-    session: Session, look: Look, node_id: int, directory_id: uuid.UUID | None, address: Address | None
+    session: Session,
+    report: VoterReport,
+    node_id: int,
+    directory_id: uuid.UUID | None,
+    address: Address | None,
 ) -> tuple[Step, ...]:
     """The step that adds the voter."""
-    known = look.voters.get(node_id)
+    known = report.voters.get(node_id)
     if known is not None and directory_id in (None, known.directory_id):
-        return (Step(adds=True, key=known, endpoint=look.endpoints[node_id], already=True),)
+        return (Step(adds=True, key=known, endpoint=report.endpoints[node_id], already=True),)
     if known is not None:
         raise Refused(
             f"Node {node_id} is already a voter, with another directory id.",
@@ -171,13 +175,13 @@ async def plan_to_add(
             why="two directories of one node must never vote at the same time",
             remedy=f"if its disk is lost: quorate quorum replace-controller {node_id}",
         )
-    key = _spare(look, node_id, directory_id)
-    return (Step(adds=True, key=key, endpoint=await _endpoint(session, look, node_id, address)),)
+    key = _observer(report, node_id, directory_id)
+    return (Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address)),)
 
 
-def plan_to_remove(look: Look, node_id: int, directory_id: uuid.UUID | None) -> tuple[Step, ...]:
+def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> tuple[Step, ...]:
     """The step that removes the voter; empty if it is not a voter."""
-    known = look.voters.get(node_id)
+    known = report.voters.get(node_id)
     if known is None:
         return ()
     if directory_id is not None and directory_id != known.directory_id:
@@ -187,7 +191,7 @@ def plan_to_remove(look: Look, node_id: int, directory_id: uuid.UUID | None) -> 
             why=f"--directory-id is {uuid_to_text(directory_id)}",
             remedy="omit --directory-id, or see `quorate quorum describe`",
         )
-    if len(look.voters) == 1:
+    if len(report.voters) == 1:
         raise Refused(
             f"Node {node_id} is the only voter.",
             why="without a voter the quorum could not commit anything",
@@ -197,26 +201,30 @@ def plan_to_remove(look: Look, node_id: int, directory_id: uuid.UUID | None) -> 
 
 
 async def plan_to_replace(
-    session: Session, look: Look, node_id: int, directory_id: uuid.UUID | None, address: Address | None
+    session: Session,
+    report: VoterReport,
+    node_id: int,
+    directory_id: uuid.UUID | None,
+    address: Address | None,
 ) -> tuple[Step, ...]:
     """Removes the old directory id, then adds the new one; steps that are already done are omitted."""
-    known = look.voters.get(node_id)
-    fresh = [one for one in look.observers if one.id == node_id and one != known]
-    if known is not None and not fresh and directory_id in (None, known.directory_id):
+    known = report.voters.get(node_id)
+    new_directories = [one for one in report.observers if one.id == node_id and one != known]
+    if known is not None and not new_directories and directory_id in (None, known.directory_id):
         raise Refused(
             f"The leader knows no new directory of node {node_id}.",
             where=f"its voter is {known}",
             why="a replaced controller must first be an observer with a new directory id",
             remedy="format its new directory with --no-initial-controllers, start it, then repeat this command",
         )
-    key = _spare(look, node_id, directory_id)
-    add = Step(adds=True, key=key, endpoint=await _endpoint(session, look, node_id, address))
+    key = _observer(report, node_id, directory_id)
+    add = Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address))
     return (add,) if known is None else (Step(adds=False, key=known), add)
 
 
-def _spare(look: Look, node_id: int, directory_id: uuid.UUID | None) -> ReplicaKey:
+def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> ReplicaKey:
     """The node's observer: the one with the given directory id, or the only one."""
-    found = [one for one in look.observers if one.id == node_id]
+    found = [one for one in report.observers if one.id == node_id]
     if directory_id is not None:
         return ReplicaKey(NodeId(node_id), directory_id)
     if len(found) == 1:
@@ -228,18 +236,18 @@ def _spare(look: Look, node_id: int, directory_id: uuid.UUID | None) -> ReplicaK
             remedy="add --directory-id ID (`quorate storage info` shows it)",
         )
     raise Refused(
-        f"The leader, controller {look.leader_id}, has no observer {node_id}.",
+        f"The leader, controller {report.leader_id}, has no observer {node_id}.",
         why="a controller can become a voter only after it has caught up",
         remedy="start it first, formatted with --no-initial-controllers and with "
         "controller.quorum.bootstrap.servers of this cluster",
     )
 
 
-async def _endpoint(session: Session, look: Look, node_id: int, given: Address | None) -> Endpoint:
+async def _endpoint(session: Session, report: VoterReport, node_id: int, given: Address | None) -> Endpoint:
     """The controller's endpoint: the given one, or the one that it registered."""
     if given is not None:
-        return Endpoint(look.listener, given.host, given.port)
-    registered = await _registered_controllers(session, look)
+        return Endpoint(report.listener, given.host, given.port)
+    registered = await _registered_controllers(session, report)
     if node_id in registered:
         return registered[node_id]
     raise Refused(
@@ -256,18 +264,20 @@ async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
     """Refuses a removal if the remaining voters that answer are not a majority: it could never be committed."""
     view = await quorum_view(session)
     alive = {one.id for one in view.voters if one.error is None}
-    for left, gone in _sets(view, steps):
-        answering = len(left & alive)
-        if answering < len(left) // 2 + 1:
+    for left, removed in _voters_after_removals(view, steps):
+        reachable = len(left & alive)
+        if reachable < len(left) // 2 + 1:
             raise Refused(
-                f"Without controller {gone} there would be no majority.",
-                where=f"{len(left)} voters would remain, {answering} of them answer",
+                f"Without controller {removed} there would be no majority.",
+                where=f"{len(left)} voters would remain, {reachable} of them answer",
                 why="\n".join(f"{one.id}: {one.error}" for one in view.voters if one.error) or None,
                 remedy="restart the voters that do not answer, or remove one of them instead",
             )
 
 
-def _sets(view: QuorumView, steps: tuple[Step, ...]) -> Iterator[tuple[set[int | None], int]]:
+def _voters_after_removals(
+    view: QuorumView, steps: tuple[Step, ...]
+) -> Iterator[tuple[set[int | None], int]]:
     voters = {one.id for one in view.voters}
     for step in steps:
         if step.adds:
@@ -277,7 +287,7 @@ def _sets(view: QuorumView, steps: tuple[Step, ...]) -> Iterator[tuple[set[int |
             yield voters, step.key.id
 
 
-async def carry_out(session: Session, step: Step, report: Callable[[str], None]) -> None:
+async def apply_step(session: Session, step: Step, report: Callable[[str], None]) -> None:
     """Sends the change to the leader until it is made.
 
     Raises:
@@ -295,25 +305,25 @@ async def carry_out(session: Session, step: Step, report: Callable[[str], None])
                 remedy="see `quorate quorum status`; you can repeat the command at any time",
             )
         try:
-            answer = await session.client.call_controller(step.request(left_ms), left_ms)
+            response = await session.client.call_controller(step.request(left_ms), left_ms)
         except cluster_client.NoResponse as error:
             last = str(error)
         else:
-            if answer.error_code is ErrorCode.none:
+            if response.error_code is ErrorCode.none:
                 return
-            last = answer.error_message or answer.error_code.name
-            if answer.error_code not in _NOT_NOW:
-                if await _made(
+            last = response.error_message or response.error_code.name
+            if response.error_code not in _RETRIABLE:
+                if await _is_applied(
                     session, step
                 ):  # DUPLICATE_VOTER and VOTER_NOT_FOUND refer to committed voters only
                     return
-                raise RequestRejected(answer.error_code, last)
+                raise RequestRejected(response.error_code, last)
         report(last)
-        await trio.sleep(_AGAIN_S)
+        await trio.sleep(_RETRY_INTERVAL_S)
 
 
-async def _made(session: Session, step: Step) -> bool:
+async def _is_applied(session: Session, step: Step) -> bool:
     try:
-        return step.done_in(await look_at(session))
+        return step.done_in(await describe_voters(session))
     except (cluster_client.NoResponse, RequestRejected):
         return False

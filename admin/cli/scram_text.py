@@ -18,8 +18,8 @@ from quorate.admin.cli.errors import WrongUsage
 from quorate.metadata.network.security.salted import salted_password, saslprep_warning
 from quorate.metadata.records.mechanism_names import SCRAM
 
-FEWEST_ITERATIONS: Final = 4096
-MOST_ITERATIONS: Final = 16384
+MIN_ITERATIONS: Final = 4096
+MAX_ITERATIONS: Final = 16384
 SALT_BYTES: Final = 24
 SIZES: Final = {SCRAM["SCRAM-SHA-256"]: 32, SCRAM["SCRAM-SHA-512"]: 64}
 """Length of a salted password in bytes: that of the mechanism's hash."""
@@ -37,7 +37,7 @@ class ScramText:
 
     mechanism: int
     name: str | None = None
-    iterations: int = FEWEST_ITERATIONS
+    iterations: int = MIN_ITERATIONS
     salt: bytes | None = None
     password: str | None = attrs.field(default=None, repr=False)
     salted_password: bytes | None = attrs.field(default=None, repr=False)
@@ -81,7 +81,7 @@ def user_credential(option: str, text: str, *, in_file: bool = False) -> ScramTe
     Raises:
         WrongUsage: see `scram_text`.
     """
-    word, mechanism, inner = _opened(option, text, bare=in_file)
+    word, mechanism, inner = _split_mechanism(option, text, bare=in_file)
     found = _pairs(option, word, inner)
     first = next((at for at, one in enumerate(found) if one[1].lower() == "password"), len(found))
     if first == 0 and any(one[1].lower() in ("iterations", "salt") for one in found[1:]):
@@ -89,12 +89,12 @@ def user_credential(option: str, text: str, *, in_file: bool = False) -> ScramTe
             f"Invalid {option}.",
             why=f"{word}: everything after password= is the password, and it contains iterations= or salt=",
             remedy=f"write it before the password: {word}=[iterations=8192,password=secret]; if it belongs to the "
-            f"password, write {word}=[iterations={FEWEST_ITERATIONS},password=…]",
+            f"password, write {word}=[iterations={MIN_ITERATIONS},password=…]",
         )
     values = _values(option, word, inner, found[:first])
     if first < len(found):
         values["password"] = inner[found[first].end(1) + 1 :]
-    return _understood(option, word, mechanism, values)
+    return _credential(option, word, mechanism, values)
 
 
 def scram_text(option: str, text: str) -> ScramText:
@@ -103,11 +103,11 @@ def scram_text(option: str, text: str) -> ScramText:
     Raises:
         WrongUsage: it is malformed. The error does not contain the password.
     """
-    word, mechanism, inner = _opened(option, text)
-    return _understood(option, word, mechanism, _values(option, word, inner, _pairs(option, word, inner)))
+    word, mechanism, inner = _split_mechanism(option, text)
+    return _credential(option, word, mechanism, _values(option, word, inner, _pairs(option, word, inner)))
 
 
-def _opened(option: str, text: str, *, bare: bool = False) -> tuple[str, int, str]:
+def _split_mechanism(option: str, text: str, *, bare: bool = False) -> tuple[str, int, str]:
     """The mechanism as written, its number, and the text in the brackets."""
     word, equals, rest = text.partition("=")
     mechanism = mechanism_number(option, word)
@@ -119,7 +119,7 @@ def _opened(option: str, text: str, *, bare: bool = False) -> tuple[str, int, st
     return word.strip(), mechanism, rest[1:-1]
 
 
-def _understood(option: str, word: str, mechanism: int, values: dict[str, str]) -> ScramText:
+def _credential(option: str, word: str, mechanism: int, values: dict[str, str]) -> ScramText:
     if ("password" in values) == ("saltedpassword" in values):
         raise _unreadable(option, word, "it needs either password or saltedpassword")
     if "saltedpassword" in values and "salt" not in values:
@@ -141,14 +141,14 @@ def _understood(option: str, word: str, mechanism: int, values: dict[str, str]) 
     )
 
 
-def password_doubts(text: ScramText) -> Iterator[str]:
+def password_warnings(text: ScramText) -> Iterator[str]:
     """Warnings about a password that is not stored as it was probably meant."""
     yield from value_warnings.for_value("password", text.password or "")
     if (warning := saslprep_warning(text.password or "")) is not None:
         yield warning if text.name is None else f"user {text.name}: {warning}"
 
 
-def salted_by(text: ScramText) -> tuple[bytes, bytes]:
+def salt_and_hash(text: ScramText) -> tuple[bytes, bytes]:
     """(salt, salted password): the given ones, or with a new salt.
 
     Raises:
@@ -184,9 +184,9 @@ def _values(option: str, word: str, text: str, found: list[re.Match[str]]) -> di
 
 def _iterations(option: str, word: str, text: str | None) -> int:
     if text is None or text == "-1":  # the default of Kafka's tools
-        return FEWEST_ITERATIONS
-    if not text.isdecimal() or not FEWEST_ITERATIONS <= int(text) <= MOST_ITERATIONS:
-        raise _unreadable(option, word, f"iterations must be from {FEWEST_ITERATIONS} to {MOST_ITERATIONS}")
+        return MIN_ITERATIONS
+    if not text.isdecimal() or not MIN_ITERATIONS <= int(text) <= MAX_ITERATIONS:
+        raise _unreadable(option, word, f"iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
     return int(text)
 
 

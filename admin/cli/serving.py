@@ -53,7 +53,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
     try:
         trio.run(main)
     except BaseException as error:
-        _note_fault(error)
+        _log_unexpected_error(error)
         raise
 
 
@@ -74,7 +74,7 @@ async def _stop_at_eof(stop: trio.Event) -> None:
     stop.set()
 
 
-def _note_fault(error: BaseException) -> None:
+def _log_unexpected_error(error: BaseException) -> None:
     """Logs unexpected errors with their stack, so that the operator can report them."""
     if isinstance(translate(error), Fault):
         _log.error("unexpected error; the process ends", exc_info=error)

@@ -61,10 +61,10 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     """`pa*` as a literal name, `*` as a prefix, two topics as one."""
     word = resource.name.lower().replace("_", "-")
     option, start = f"--{word}", name.rstrip("*")
-    everyone = f"{option} '*', without --resource-pattern-type"
+    all_names = f"{option} '*', without --resource-pattern-type"
     if pattern == Pattern.PREFIXED and name.endswith("*"):
-        meant = f"{option} '{start}' --resource-pattern-type prefixed" if start else everyone
-        yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Write {meant}"
+        fix = f"{option} '{start}' --resource-pattern-type prefixed" if start else all_names
+        yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Write {fix}"
     elif pattern == Pattern.LITERAL and name.endswith("*") and start and "*" not in start:
         yield (
             f"'{name}' is the literal name of one {word}. For all names with that prefix write {option} '{start}' "
@@ -72,12 +72,12 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
         )
     elif resource is Resource.TOPIC and name != WILDCARD and _NO_TOPIC.search(name):
         several = name.replace(",", " ").split()
-        meant = (
+        fix = (
             f"For each of them write {_repeated(option, several)}"
             if len(several) > 1
-            else f"Use a name, a prefix (--resource-pattern-type prefixed), or {everyone}"
+            else f"Use a name, a prefix (--resource-pattern-type prefixed), or {all_names}"
         )
-        yield f"'{name}' is not a valid topic name. {meant}"
+        yield f"'{name}' is not a valid topic name. {fix}"
 
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:

@@ -17,7 +17,7 @@ from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, S
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
-_ELSEWHERE = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
+_NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
 
 
@@ -36,7 +36,7 @@ def load_zookeeper_settings(
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     problems = list(raw.problems)
 
-    def refuse(key: str, why: str) -> None:
+    def reject(key: str, why: str) -> None:
         if key == SET_ACL:
             return  # most commands create nothing, and a broker's own file may have its login elsewhere
         value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
@@ -44,9 +44,9 @@ def load_zookeeper_settings(
 
     for key in texts:
         ours = key.startswith(("zookeeper.", "quorate.zookeeper."))
-        if ours and key not in KEYS | IGNORED | _ELSEWHERE:
-            refuse(key, "there is no such key")
-    found = connect_settings(hosts, texts, refuse)
+        if ours and key not in KEYS | IGNORED | _NOT_USED:
+            reject(key, "there is no such key")
+    found = connect_settings(hosts, texts, reject)
     if problems:
         raise InvalidSettings(problems)
     configured_ms = found.connect_timeout_ms if _CONNECTION_TIMEOUT in texts else None

@@ -98,19 +98,19 @@ class NodeProcess(ChildProcess[NodeFiles]):
 
     async def start(self) -> None:
         if not self.running:
-            await self._forget()
+            await self._release_process()
             await super().start()
 
     async def wait(self) -> int:
         code = await super().wait()
-        await self._forget()
+        await self._release_process()
         return code
 
     def last_output(self) -> str:
         """The end of its output."""
         return "\n".join(self.lines()[-_LAST_LINES:])
 
-    async def _forget(self) -> None:
+    async def _release_process(self) -> None:
         process, self._process = self._process, None
         if process is not None and process.stdin is not None:
             await process.stdin.aclose()
@@ -157,7 +157,7 @@ class Cluster(Generic[NodeOfCluster]):
     async def stop(self) -> None:
         """Brokers first, since their controlled shutdown needs a controller; then the controllers."""
         for role in (self.brokers, self.controllers):
-            await _all_at_once(role)
+            await _stop_all(role)
 
     def kill_all(self) -> None:
         """All at once, like a power failure."""
@@ -172,7 +172,7 @@ class Cluster(Generic[NodeOfCluster]):
             node
         ) in self.nodes.values():  # even if all responses are good: a node that has exited got no request
             if node.ended_by_itself:
-                raise ended(node, await node.wait())
+                raise exit_error(node, await node.wait())
         return readiness
 
     @staticmethod
@@ -180,7 +180,7 @@ class Cluster(Generic[NodeOfCluster]):
         return [node.files for node in nodes if node.running]
 
 
-def ended(node: Node, code: int) -> Refused:
+def exit_error(node: Node, code: int) -> Refused:
     """The message for a node that ended by itself."""
     start = f"quorate {node.files.role} start {shlex.quote(str(node.files.config))}"
     if code == 0:
@@ -222,7 +222,7 @@ async def stop_on_signals(
         stopping.cancel()
 
 
-async def report_ends(nodes: Iterable[Launched], message: Callable[[Launched, int], Refused]) -> None:
+async def report_exits(nodes: Iterable[Launched], message: Callable[[Launched, int], Refused]) -> None:
     """Reports nodes that end; the others keep running. Never returns."""
 
     async def watch(node: Launched) -> None:
@@ -235,7 +235,7 @@ async def report_ends(nodes: Iterable[Launched], message: Callable[[Launched, in
         await trio.sleep_forever()
 
 
-async def _all_at_once(nodes: Sequence[Node]) -> None:
+async def _stop_all(nodes: Sequence[Node]) -> None:
     async with trio.open_nursery() as nursery:
         for node in nodes:
             nursery.start_soon(node.stop, STOP_WITHIN_S)

@@ -52,7 +52,7 @@ _CONTROLLER_LISTENER: Final = "CONTROLLER"
 _BROKER_LISTENER: Final = "PLAINTEXT"
 _BROKER_GRACE_MS: Final = 5_000
 """Timeout of a broker's controlled shutdown when all controllers have stopped."""
-_ITS_OWN: Final = frozenset({"node.id", "listeners", "metadata.log.dir"})
+_PER_NODE_KEYS: Final = frozenset({"node.id", "listeners", "metadata.log.dir"})
 """Keys that differ between nodes."""
 
 
@@ -142,26 +142,26 @@ class ClusterSpec:
 
 
 def lay_out(
-    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec | None = None
+    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec: ClusterSpec | None = None
 ) -> ClusterFiles:
     """The cluster in a directory: the existing one, or a new one. Reserves the nodes' ports.
 
     Raises:
         Refused: the directory is used for something else, has another number of controllers, or a port is in use.
     """
-    wanted = wanted or ClusterSpec()
+    spec = spec or ClusterSpec()
     directory = directory.absolute()
     _make(directory)
     if (directory / _SUMMARY).exists():
         files = _read(directory)
-        _check_controllers(files, wanted)
-        _check_security(files, wanted)
+        _check_controllers(files, spec)
+        _check_security(files, spec)
         for node in files.nodes:
             ports.hold(node.port, node.name)
-        files = _with_brokers(files, ports, rng, wanted)
+        files = _with_brokers(files, ports, rng, spec)
     else:
-        _sweep_unfinished(directory)
-        files = _begin(directory, ports, rng, wanted)
+        _remove_unfinished(directory)
+        files = _create(directory, ports, rng, spec)
     if files.security is not None:
         files.security.write_client_files(files.bootstrap)
     return files
@@ -221,20 +221,20 @@ def _by_id(nodes: Iterable[NodeFiles]) -> tuple[NodeFiles, ...]:
     return tuple(sorted(nodes, key=lambda node: node.id))
 
 
-def _check_controllers(files: ClusterFiles, wanted: ClusterSpec) -> None:
+def _check_controllers(files: ClusterFiles, spec: ClusterSpec) -> None:
     """The voters are in the log, so their number cannot be changed here."""
-    there = len(files.controllers)
-    if wanted.controllers not in (None, there):
+    existing = len(files.controllers)
+    if spec.controllers not in (None, existing):
         raise Refused(
-            f"This cluster has {plural(there, 'controller')}, not {wanted.controllers}.",
+            f"This cluster has {plural(existing, 'controller')}, not {spec.controllers}.",
             where=str(files.directory),
             why="its voters were set when it was created, and are in its metadata log",
-            remedy=f"omit --controllers, write --controllers {there}, or use another --dir",
+            remedy=f"omit --controllers, write --controllers {existing}, or use another --dir",
         )
 
 
-def _check_security(files: ClusterFiles, wanted: ClusterSpec) -> None:
-    if wanted.secure and files.security is None:
+def _check_security(files: ClusterFiles, spec: ClusterSpec) -> None:
+    if spec.secure and files.security is None:
         raise Refused(
             "This cluster was created without --secure.",
             where=str(files.directory),
@@ -244,19 +244,19 @@ def _check_security(files: ClusterFiles, wanted: ClusterSpec) -> None:
 
 
 def _with_brokers(
-    files: ClusterFiles, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec
+    files: ClusterFiles, ports: HeldPorts, rng: random.Random, spec: ClusterSpec
 ) -> ClusterFiles:
     """Adds missing brokers; surplus ones are not started."""
     brokers = list(files.brokers)
-    if wanted.brokers is None:
+    if spec.brokers is None:
         return files
-    while len(brokers) < wanted.brokers:
+    while len(brokers) < spec.brokers:
         id = NodeId(max((node.id for node in brokers), default=FIRST_BROKER_ID - 1) + 1)
         added = _plan(files.directory, "broker", id, ports, rng)
-        _write_config(added, files, {**_settings_like(files.brokers), **wanted.broker_settings})
+        _write_config(added, files, {**_settings_like(files.brokers), **spec.broker_settings})
         _format(added, files.cluster_id, (), rng)
         brokers.append(added)
-    return attrs.evolve(files, brokers=tuple(brokers[: wanted.brokers]))
+    return attrs.evolve(files, brokers=tuple(brokers[: spec.brokers]))
 
 
 def with_spare_controller(
@@ -274,7 +274,7 @@ def _settings_like(nodes: tuple[NodeFiles, ...]) -> dict[str, str]:
     if not nodes:
         return {}
     texts = read(nodes[-1].config).texts
-    return {key: text.value for key, text in texts.items() if key not in _ITS_OWN}
+    return {key: text.value for key, text in texts.items() if key not in _PER_NODE_KEYS}
 
 
 def format_spare(node: NodeFiles, cluster_id: str, rng: random.Random) -> None:
@@ -296,7 +296,7 @@ def format_spare(node: NodeFiles, cluster_id: str, rng: random.Random) -> None:
 # --- a new cluster
 
 
-def _sweep_unfinished(directory: pathlib.Path) -> None:
+def _remove_unfinished(directory: pathlib.Path) -> None:
     """Removes the files of an incomplete layout, and nothing else: no node has ever run on them."""
     unfinished = directory / _UNFINISHED
     if unfinished.exists():
@@ -317,17 +317,15 @@ def _sweep_unfinished(directory: pathlib.Path) -> None:
         )
 
 
-def _begin(
-    directory: pathlib.Path, ports: HeldPorts, rng: random.Random, wanted: ClusterSpec
-) -> ClusterFiles:
+def _create(directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec: ClusterSpec) -> ClusterFiles:
     (directory / _UNFINISHED).touch()
-    controllers = DEFAULT_CONTROLLERS if wanted.controllers is None else wanted.controllers
-    brokers = DEFAULT_BROKERS if wanted.brokers is None else wanted.brokers
+    controllers = DEFAULT_CONTROLLERS if spec.controllers is None else spec.controllers
+    brokers = DEFAULT_BROKERS if spec.brokers is None else spec.brokers
     files = ClusterFiles(
         directory=directory,
-        cluster_id=wanted.cluster_id or uuid_to_text(random_uuid(rng)),
+        cluster_id=spec.cluster_id or uuid_to_text(random_uuid(rng)),
         controllers=tuple(
-            _plan(directory, "controller", NodeId(wanted.first_controller_id + index), ports, rng)
+            _plan(directory, "controller", NodeId(spec.first_controller_id + index), ports, rng)
             for index in range(controllers)
         ),
         brokers=tuple(
@@ -339,14 +337,14 @@ def _begin(
         InitialVoter(id=node.id, host=LOOPBACK, port=node.port, directory_id=random_uuid(rng))
         for node in files.controllers
     )
-    users = SecurityFiles(directory / security_files.FOLDER).create() if wanted.secure else []
+    users = SecurityFiles(directory / security_files.FOLDER).create() if spec.secure else []
     for node in files.nodes:
-        extra = wanted.controller_settings if node.role == "controller" else wanted.broker_settings
+        extra = spec.controller_settings if node.role == "controller" else spec.broker_settings
         _write_config(node, files, extra)
     for node in files.nodes:
-        _format(node, files.cluster_id, voters, rng, wanted.metadata_version, users)
-    if wanted.client_settings:
-        write_private(directory / _CLIENT, properties_text(wanted.client_settings))
+        _format(node, files.cluster_id, voters, rng, spec.metadata_version, users)
+    if spec.client_settings:
+        write_private(directory / _CLIENT, properties_text(spec.client_settings))
     summary = json.dumps({"cluster_id": files.cluster_id}) + "\n"
     (directory / _UNFINISHED).write_text(summary)
     (directory / _UNFINISHED).rename(directory / _SUMMARY)

@@ -44,8 +44,8 @@ KEY: Final = "retention.ms"
 _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 30_000
 """Long enough for a slow machine to restart all nodes."""
-_LOOK_AGAIN_S: Final = 0.005
-_TRY_AGAIN: Final = (ErrorCode.request_timed_out, ErrorCode.not_controller, ErrorCode.kafka_storage_error)
+_POLL_INTERVAL_S: Final = 0.005
+_RETRIABLE: Final = (ErrorCode.request_timed_out, ErrorCode.not_controller, ErrorCode.kafka_storage_error)
 """After the first one the outcome is unknown; the others mean that nothing was changed."""
 
 
@@ -68,7 +68,7 @@ class Writer:
         self, client: ClusterClient, retriable: Collection[ErrorCode], pause_s: float, reads_topics: bool
     ) -> None:
         self.acknowledged: list[Acknowledged] = []
-        self.unanswered = 0
+        self.retries = 0
         self.reads = 0
         self._client = client
         self._retriable = retriable
@@ -78,7 +78,7 @@ class Writer:
         self._writing = trio.Lock()
         self._stopping = False
         self._stopped = trio.Event()
-        self._news = trio.Event()
+        self._progress = trio.Event()
 
     @classmethod
     @contextlib.asynccontextmanager
@@ -86,7 +86,7 @@ class Writer:
         cls,
         files: ClusterFiles,
         *,
-        retriable: Collection[ErrorCode] = _TRY_AGAIN,
+        retriable: Collection[ErrorCode] = _RETRIABLE,
         pause_s: float = 0,
         reads_topics: bool = False,
     ) -> AsyncIterator[Self]:
@@ -113,12 +113,12 @@ class Writer:
     async def acknowledged_after(self, moment: float) -> None:
         """Waits for a change that was sent and acknowledged after a given time."""
         while not self.acknowledged or self.acknowledged[-1].at <= moment:
-            await self._news.wait()
+            await self._progress.wait()
 
     async def more_changes(self, count: int = 10) -> None:
         """Waits until this many more changes are acknowledged."""
         for _ in range(count):
-            await self._news.wait()
+            await self._progress.wait()
 
     @property
     def longest_latency_s(self) -> float:
@@ -162,7 +162,7 @@ class Writer:
             try:
                 response = await self._client.call_controller(request, _TIMEOUT_MS)
             except NoResponse:
-                self.unanswered += 1  # setting the same value again is harmless
+                self.retries += 1  # setting the same value again is harmless
                 continue
             error = response.responses[0]
             if error.error_code is ErrorCode.none:
@@ -171,11 +171,11 @@ class Writer:
                 raise Refused(
                     "A change was refused.", why=f"{error.error_code.name.upper()}: {error.error_message}"
                 )
-            self.unanswered += 1
+            self.retries += 1
             await trio.sleep(self._pause_s)
         self.acknowledged.append(Acknowledged(value, sent, time.monotonic()))
-        news, self._news = self._news, trio.Event()
-        news.set()
+        progress, self._progress = self._progress, trio.Event()
+        progress.set()
 
 
 def config_request(topic: str, key: str, value: str) -> IncrementalAlterConfigsRequest:
@@ -223,25 +223,25 @@ class LeaderWatch:
         watch = cls(dead)
         async with background_tasks() as nursery:
             for node in survivors:
-                nursery.start_soon(watch._ask, node)
+                nursery.start_soon(watch._poll, node)
             yield watch
 
     def new_leader_text(self) -> str:
         return f"clients see controller {self._leader} as the active one"
 
-    async def _ask(self, node: NodeFiles) -> None:
+    async def _poll(self, node: NodeFiles) -> None:
         """Over one connection, to keep the polling fast."""
         request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
         async with connected_node(
             Address(LOOPBACK, node.port), RequestOptions(timeout_ms=_TIMEOUT_MS)
         ) as connection:
             while not self.found.is_set():
-                answer = await connection.call(request, _TIMEOUT_MS)
-                if answer.controller_id not in (-1, self._dead):
-                    self._leader = answer.controller_id
+                response = await connection.call(request, _TIMEOUT_MS)
+                if response.controller_id not in (-1, self._dead):
+                    self._leader = response.controller_id
                     self.found_at = time.monotonic()
                     self.found.set()
-                await trio.sleep(_LOOK_AGAIN_S)
+                await trio.sleep(_POLL_INTERVAL_S)
 
 
 class NodeLogs:
@@ -313,7 +313,7 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
                     ends[one.replica_id] = max(one.log_end_offset, ends.get(one.replica_id, -1))
                 if all(ends.get(id, -1) >= goal for id in ids):
                     return goal
-                await trio.sleep(_LOOK_AGAIN_S)
+                await trio.sleep(_POLL_INTERVAL_S)
     raise TimedOut(
         f"Not all of {list(ids)} reached offset {goal} within {within_s:g} s.", why=f"they are at {ends}"
     )
@@ -341,7 +341,7 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
     resource = DescribeConfigsResource(
         resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(KEY,)
     )
-    answers: dict[str, str | None] = {}
+    values: dict[str, str | None] = {}
     request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.login())
     for node in files.brokers:
         request = DescribeConfigsRequest(resources=(resource,))
@@ -349,5 +349,5 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
         why = failure_text(found)
         if why is not None:
             raise Refused(f"{node.name} did not answer.", why=why)
-        answers[node.name] = found.results[0].configs[0].value
-    return answers
+        values[node.name] = found.results[0].configs[0].value
+    return values

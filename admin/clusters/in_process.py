@@ -42,7 +42,7 @@ class NodeTask:
         self._log = log
         self._nodes = nodes
         self._nursery = nursery
-        self._life: trio.CancelScope | None = None
+        self._scope: trio.CancelScope | None = None
         self._stop = trio.Event()
         self._ended = trio.Event()
         self._last_output = ""
@@ -58,7 +58,7 @@ class NodeTask:
 
     @property
     def running(self) -> bool:
-        return self._life is not None and not self._ended.is_set()
+        return self._scope is not None and not self._ended.is_set()
 
     @property
     def ended_by_itself(self) -> bool:
@@ -69,13 +69,13 @@ class NodeTask:
         if self.running:
             return
         self._stop_requested = False
-        self._stop, self._ended, self._life = trio.Event(), trio.Event(), trio.CancelScope()
-        self._nursery.start_soon(self._live, self._life, self._stop, self._ended)
+        self._stop, self._ended, self._scope = trio.Event(), trio.Event(), trio.CancelScope()
+        self._nursery.start_soon(self._run_and_report, self._scope, self._stop, self._ended)
 
     def kill(self) -> None:
         self._stop_requested = True
-        if self._life is not None:
-            self._life.cancel()
+        if self._scope is not None:
+            self._scope.cancel()
 
     def terminate(self) -> None:
         self._stop_requested = True
@@ -86,7 +86,7 @@ class NodeTask:
         return 1 if self._last_output else 0
 
     async def stop(self, within_s: float) -> int:
-        if self._life is None:
+        if self._scope is None:
             return 0
         self.terminate()
         with trio.move_on_after(within_s):
@@ -97,12 +97,12 @@ class NodeTask:
     def last_output(self) -> str:
         return self._last_output
 
-    async def _live(self, life: trio.CancelScope, stop: trio.Event, ended: trio.Event) -> None:
+    async def _run_and_report(self, scope: trio.CancelScope, stop: trio.Event, ended: trio.Event) -> None:
         self._last_output = ""
         structlog.contextvars.bind_contextvars(who=self.name)  # inherited by its child tasks
         NODES_IN_PROCESS.set(self._nodes)
         try:
-            with life:
+            with scope:
                 await self._run(stop)
         except Exception as error:  # noqa: BLE001 - the other nodes keep running
             self._last_output = translate(error).text()

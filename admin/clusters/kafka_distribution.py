@@ -99,9 +99,9 @@ def from_maven(version: str) -> str:
     Raises:
         Refused: Maven is missing, or it does not find the release. TimedOut: timeout.
     """
-    kept = _cache() / f"kafka-{version}-{hashlib.sha256(_POM.encode()).hexdigest()[:12]}.classpath"
-    if kept.exists():
-        found = kept.read_text().strip()
+    cached = _cache() / f"kafka-{version}-{hashlib.sha256(_POM.encode()).hexdigest()[:12]}.classpath"
+    if cached.exists():
+        found = cached.read_text().strip()
         if all(pathlib.Path(path).exists() for path in found.split(os.pathsep)):
             return found
     if shutil.which("mvn") is None:
@@ -110,15 +110,15 @@ def from_maven(version: str) -> str:
             remedy="install Maven (on Debian: maven), or unpack a distribution of Apache Kafka and name it with\n"
             "--kafka-home DIR",
         )
-    kept.parent.mkdir(parents=True, exist_ok=True)
-    pom = kept.with_suffix(".pom.xml")
+    cached.parent.mkdir(parents=True, exist_ok=True)
+    pom = cached.with_suffix(".pom.xml")
     pom.write_text(_POM)
-    unfinished = kept.with_suffix(f".{os.getpid()}")
+    unfinished = cached.with_suffix(f".{os.getpid()}")
     command = ["mvn", "-q", "-B", "-f", str(pom), f"-Dkafka={version}"]
     command += ["dependency:build-classpath", f"-Dmdep.outputFile={unfinished}"]
     _run_maven(command, version)
-    unfinished.rename(kept)
-    return kept.read_text().strip()
+    unfinished.rename(cached)
+    return cached.read_text().strip()
 
 
 def _run_maven(command: list[str], version: str) -> None:
@@ -131,10 +131,10 @@ def _run_maven(command: list[str], version: str) -> None:
             remedy="run the command again: the download continues",
         ) from error
     if done.returncode:
-        said = [line for line in (done.stdout + done.stderr).splitlines() if line.strip()]
+        output = [line for line in (done.stdout + done.stderr).splitlines() if line.strip()]
         raise Refused(
             f"Maven does not find Apache Kafka {version}.",
-            why="its output:\n" + "\n".join(said[:8]),
+            why="its output:\n" + "\n".join(output[:8]),
             remedy="give a release with --version, such as 4.3.1 or 3.9.2, and look at Maven's settings (~/.m2)",
         )
 

@@ -36,13 +36,13 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
             f"-Dlog4j.configuration={files.reload4j.absolute().as_uri()}",
         )
         self._java = [java, *_heap(), *_FLAGS, *logging, *flags, "-cp", class_path]
-        self._said_before = 0
+        self._earlier_lines = 0
 
     async def start(self) -> None:
         """Starts the process; `last_output` only has the output of this start."""
         if not self.running:
             ensure_logging(self.files)
-            self._said_before = len(self.lines())
+            self._earlier_lines = len(self.lines())
         await super().start()
 
     def _command(self) -> list[str]:
@@ -50,7 +50,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
 
     def last_output(self) -> str:
         """Its error messages, or else the end of its output."""
-        lines = self.lines()[self._said_before :]
+        lines = self.lines()[self._earlier_lines :]
         errors = [line for line in lines if any(word in line for word in _ERROR_WORDS)]
         return "\n".join((errors or lines)[-_LAST_LINES:])
 

@@ -44,7 +44,7 @@ _COMPARED_AT_MOST: Final = 100
 _TRIED_AT_MOST: Final = 100
 _READY_S: Final = 30.0
 _PAUSE_S: Final = 0.03
-_TRY_AGAIN: Final = frozenset({
+_RETRIABLE: Final = frozenset({
     ErrorCode.not_controller,
     ErrorCode.request_timed_out,
     ErrorCode.broker_not_available,
@@ -235,16 +235,18 @@ async def fill(scene: Scene) -> None:
             topics.CreatableTopic(name=name, num_partitions=count, replication_factor=2)
             for name, count in TOPICS.items()
         )
-        await _all_done(client, topics.CreateTopicsRequest(topics=wanted), lambda answer: answer.topics)
+        await _all_done(client, topics.CreateTopicsRequest(topics=wanted), lambda response: response.topics)
         await _all_done(
-            client, config_request("payments", "cleanup.policy", "compact"), lambda answer: answer.responses
+            client,
+            config_request("payments", "cleanup.policy", "compact"),
+            lambda response: response.responses,
         )
         entity = (quotas.EntityData(entity_type="user", entity_name="alice"),)
         entry = quotas.AlteredEntry(
             entity=entity, ops=(quotas.OpData(key="producer_byte_rate", value=1048576.0),)
         )
         await _all_done(
-            client, quotas.AlterClientQuotasRequest(entries=(entry,)), lambda answer: answer.entries
+            client, quotas.AlterClientQuotasRequest(entries=(entry,)), lambda response: response.entries
         )
         creation = acls.AclCreation(
             resource_type=2,
@@ -255,26 +257,28 @@ async def fill(scene: Scene) -> None:
             operation=3,
             permission_type=3,
         )
-        await _all_done(client, acls.CreateAclsRequest(creations=(creation,)), lambda answer: answer.results)
+        await _all_done(
+            client, acls.CreateAclsRequest(creations=(creation,)), lambda response: response.results
+        )
 
 
 async def write_once(scene: Scene) -> None:
     """A change that must succeed."""
     async with open_client(scene.addresses) as client:
         await _all_done(
-            client, config_request(TOPIC, KEY, str(_FIRST_VALUE)), lambda answer: answer.responses
+            client, config_request(TOPIC, KEY, str(_FIRST_VALUE)), lambda response: response.responses
         )
 
 
 async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], Any]) -> None:
     tries = 0
     while True:
-        answer = await client.call_controller(request, _TIMEOUT_MS)
-        wrong = [one for one in items(answer) if one.error_code is not ErrorCode.none]
+        response = await client.call_controller(request, _TIMEOUT_MS)
+        wrong = [one for one in items(response) if one.error_code is not ErrorCode.none]
         if not wrong:
             return
         why = f"{wrong[0].error_code.name.upper()}: {wrong[0].error_message}"
-        if any(one.error_code not in _TRY_AGAIN for one in wrong):
+        if any(one.error_code not in _RETRIABLE for one in wrong):
             raise Refused("A request was refused.", why=why)
         tries += 1
         if tries == _TRIED_AT_MOST:
@@ -286,7 +290,7 @@ async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], 
 async def writing(scene: Scene) -> AsyncIterator[Writer]:
     """A client that continuously changes a config and reads the topics, whichever node is the controller."""
     files = scene.brokers.files
-    async with Writer.writing(files, retriable=_TRY_AGAIN, pause_s=_PAUSE_S, reads_topics=True) as writer:
+    async with Writer.writing(files, retriable=_RETRIABLE, pause_s=_PAUSE_S, reads_topics=True) as writer:
         writer.go()
         yield writer
         await writer.stop()

@@ -46,7 +46,7 @@ from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.znodes import Tree
 
 _TIMEOUT_MS: Final = 30_000
-_LOOK_AGAIN_S: Final = 0.05
+_POLL_INTERVAL_S: Final = 0.05
 _GUEST: Final = "quorate-rehearsal"
 """The user whose quota is set and removed, so that something is written to both sides."""
 _SESSION_MS: Final = 3_600_000
@@ -260,7 +260,7 @@ class _Rehearsing:
 
     async def _until(self, is_there: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
         while not is_there(found := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
         return found
 
     async def _quota(self, value: float | None) -> None:

@@ -75,30 +75,30 @@ async def poll_readiness(
 ) -> Readiness:
     """Asks all of them at once. `down`: nodes that must be neither the active controller nor unfenced."""
     request_options = RequestOptions(timeout_ms=_PER_NODE_MS, security=security)
-    answers: dict[int, Any] = {}
+    responses: dict[int, Any] = {}
 
-    async def ask_one(node: Target) -> None:
+    async def call_one(node: Target) -> None:
         request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
-        answers[node.id] = await call_node(Address(LOOPBACK, node.port), request, request_options)
+        responses[node.id] = await call_node(Address(LOOPBACK, node.port), request, request_options)
 
     async with trio.open_nursery() as nursery:
         for node in (*controllers, *brokers):
-            nursery.start_soon(ask_one, node)
-    return evaluate_readiness(controllers, brokers, answers, down)
+            nursery.start_soon(call_one, node)
+    return evaluate_readiness(controllers, brokers, responses, down)
 
 
 def evaluate_readiness(
     controllers: Sequence[Target],
     brokers: Sequence[Target],
-    answers: Mapping[int, Any],
+    responses: Mapping[int, Any],
     down: Collection[int] = (),
 ) -> Readiness:
     """Evaluates the answers and errors."""
     for node in (*controllers, *brokers):
-        why = failure_text(answers[node.id])
+        why = failure_text(responses[node.id])
         if why is not None:
             return Readiness(missing=f"{node.name}: {why}")
-    named = {node.id: _metadata(answers[node.id]).controller_id for node in controllers}
+    named = {node.id: _metadata(responses[node.id]).controller_id for node in controllers}
     for node in controllers:
         if named[node.id] < 0:
             return Readiness(missing=f"{node.name} does not know the active controller yet")
@@ -109,7 +109,7 @@ def evaluate_readiness(
         return Readiness(missing=f"controller {active} is down and has no successor yet")
     wanted = {node.id for node in brokers}
     for node in brokers:
-        unfenced = {one.node_id for one in _metadata(answers[node.id]).brokers}
+        unfenced = {one.node_id for one in _metadata(responses[node.id]).brokers}
         if stale := unfenced.intersection(down):
             return Readiness(active=active, missing=f"{node.name} does not see {sorted(stale)} fenced yet")
         absent = wanted - unfenced
@@ -120,7 +120,7 @@ def evaluate_readiness(
     return Readiness(active=active)
 
 
-def _metadata(answer: Any) -> MetadataResponse:
-    if not isinstance(answer, MetadataResponse):
-        raise TypeError(f"{answer!r} is not an answer to a Metadata request")
-    return answer
+def _metadata(response: Any) -> MetadataResponse:
+    if not isinstance(response, MetadataResponse):
+        raise TypeError(f"{response!r} is not an answer to a Metadata request")
+    return response

@@ -60,7 +60,7 @@ class SecurityFiles:
     def create(self) -> list[UserScramCredentialRecord]:
         """Writes certificates and passwords. Returns the credentials that the controllers are formatted with."""
         # Clusters without security need none of these imports.
-        from quorate.admin.cli.scram_text import salted_by, scram_text
+        from quorate.admin.cli.scram_text import salt_and_hash, scram_text
         from quorate.admin.clusters.certificates import issue
         from quorate.controller.handlers.credentials import scram_record
 
@@ -73,7 +73,7 @@ class SecurityFiles:
         records = []
         for user in (ADMIN, APP):
             text = scram_text("--secure", f"{MECHANISM}=[password={passwords[user]}]")
-            salt, salted = salted_by(text)
+            salt, salted = salt_and_hash(text)
             records.append(
                 scram_record(
                     user, text.mechanism, salt=salt, salted_password=salted, iterations=text.iterations

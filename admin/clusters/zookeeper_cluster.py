@@ -35,7 +35,7 @@ SESSION_MS: Final = 3_000
 _SUMMARY: Final = "zookeeper.json"
 _QUORUM: Final = "cluster.json"
 _LISTENS_WITHIN_S: Final = 20.0
-_LOOK_AGAIN_S: Final = 0.05
+_POLL_INTERVAL_S: Final = 0.05
 
 
 @attrs.frozen(kw_only=True)
@@ -69,7 +69,7 @@ class ServerProcess(NodeProcess):
                 try:
                     stream = await trio.open_tcp_stream(LOOPBACK, self.files.port)
                 except OSError:
-                    await trio.sleep(_LOOK_AGAIN_S)
+                    await trio.sleep(_POLL_INTERVAL_S)
                     continue
                 await stream.aclose()
                 return

@@ -158,7 +158,7 @@ async def list_acls(
     """Lists all ACLs, or those that match the options."""
     targets = _targets(resources)
     pattern = _pattern(resources.resource_pattern_type)
-    acls = await _found(session, _questions(targets, pattern, _principals("--principal", principal)))
+    acls = await _found(session, _describe_requests(targets, pattern, _principals("--principal", principal)))
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
@@ -188,7 +188,7 @@ async def _found(session: Session, requests: Iterable[DescribeAclsRequest]) -> l
     return sorted(found, key=attrs.astuple)
 
 
-def _questions(
+def _describe_requests(
     targets: Sequence[_Target], pattern: int, principals: Sequence[str]
 ) -> Iterable[DescribeAclsRequest]:
     for target in targets or (None,):
@@ -216,15 +216,15 @@ async def add_acls(session: Session, resources: _Resources, access: _Access) -> 
     pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
         raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL is literal or prefixed")
-    who = _who(access)
-    if not who:
+    grantees = _grantees(access)
+    if not grantees:
         raise WrongUsage(
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
     targets = _required(_targets(resources))
     rights = _rights(targets, access)
-    acls = _combined(rights, pattern, who)
-    session.printer.warn(_doubts(rights, pattern, who))
+    acls = _combined(rights, pattern, grantees)
+    session.printer.warn(_warnings(rights, pattern, grantees))
     response = await session.write(
         CreateAclsRequest(creations=tuple(convert_acl(one, AclCreation) for one in acls))
     )
@@ -261,10 +261,10 @@ async def remove_acls(
     """
     pattern = _pattern(resources.resource_pattern_type)
     targets = _required(_targets(resources))
-    who = _who(access)
-    if who:
+    grantees = _grantees(access)
+    if grantees:
         rights = _rights(targets, access)
-        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _combined(rights, pattern, who))
+        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _combined(rights, pattern, grantees))
     elif access.operation or access.producer or access.consumer or access.idempotent:
         raise WrongUsage(
             "No principal given.",
@@ -283,14 +283,14 @@ async def remove_acls(
         return
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
-        what = "the given ACLs" if who else "ALL ACLs"
+        what = "the given ACLs" if grantees else "ALL ACLs"
         confirm([f"This removes {what} of: {named}."], "Remove them?")
     await _remove(session, filters)
 
 
 async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> None:
     response = await session.write(DeleteAclsRequest(filters=filters))
-    gone: dict[Acl, None] = {}
+    removed: dict[Acl, None] = {}
     errors = []
     for one, result in zip(filters, response.filter_results, strict=True):
         if result.error_code is not ErrorCode.none:
@@ -298,8 +298,8 @@ async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> No
             errors.append(
                 ItemError(item=item, code=result.error_code, message=result.error_message, many=True)
             )
-        gone.update((convert_acl(match, Acl), None) for match in result.matching_acls)
-    acls = sorted(gone, key=attrs.astuple)
+        removed.update((convert_acl(match, Acl), None) for match in result.matching_acls)
+    acls = sorted(removed, key=attrs.astuple)
     absent = ["No ACL matched."] if not errors else []
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
@@ -377,7 +377,7 @@ def _principals(option: str, texts: list[str] | None) -> list[str]:
     return list(dict.fromkeys(texts or ()))
 
 
-def _who(access: _Access) -> list[tuple[Permission, str, str]]:
+def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
     """(permission, principal, host)"""
     allow, deny = access.allow_principal, access.deny_principal
     for hosts, principals, name in ((access.allow_host, allow, "allow"), (access.deny_host, deny, "deny")):
@@ -441,21 +441,21 @@ def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) 
         )
 
 
-def _doubts(
-    rights: Sequence[tuple[_Target, Operation]], pattern: int, who: Sequence[tuple[Permission, str, str]]
+def _warnings(
+    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> Iterable[str]:
     for target, operation in rights:
         if target.type is not Resource.CLUSTER:
             yield from value_warnings.for_resource(target.type, target.name, pattern)
         yield from value_warnings.for_operation(target.type, operation)
-    for permission, principal, host in who:
+    for permission, principal, host in grantees:
         word = permission.name.lower()
         yield from value_warnings.for_principal(f"--{word}-principal", principal)
         yield from value_warnings.for_host(f"--{word}-host", host)
 
 
 def _combined(
-    rights: Sequence[tuple[_Target, Operation]], pattern: int, who: Sequence[tuple[Permission, str, str]]
+    rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> list[Acl]:
     return [
         Acl(
@@ -469,7 +469,7 @@ def _combined(
             permission_type=int(permission),
         )
         for target, operation in rights
-        for permission, principal, host in who
+        for permission, principal, host in grantees
     ]
 
 

@@ -29,7 +29,7 @@ app = command_group("List, describe and unregister brokers.")
 _CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type (KIP-919)."""
 
-_PATIENCE_MS: Final = 2_000
+_PROBE_TIMEOUT_MS: Final = 2_000
 """Short: the list is also shown without an active controller."""
 
 IdsOption = Annotated[
@@ -74,13 +74,13 @@ async def describe_brokers(session: Session, id: IdsOption = None) -> None:
             errors.append(ItemError(item=f"broker {broker_id}", code=code, message=why))
             documents.append({"id": broker_id, "error": error_document(code, why)})
             continue
-        said = {
+        details = {
             "leads": leads[broker_id],
             "holds": holds[broker_id],
             "problems": problems.get(broker_id, []),
             "error": None,
         }
-        documents.append({**_document(broker), **said})
+        documents.append({**_document(broker), **details})
         address = f"{broker.host}:{broker.port}"
         rows.append((broker_id, address, broker.rack, _state(broker), leads[broker_id], holds[broker_id]))
     session.printer.show(
@@ -136,7 +136,9 @@ async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
 async def _problems(session: Session) -> dict[int, list[str]]:
     """The active controller's report of ids that two processes claim, by id; empty if it does not answer."""
     try:
-        quorum = await session.client.call_controller(DESCRIBE_QUORUM, min(session.timeout_ms, _PATIENCE_MS))
+        quorum = await session.client.call_controller(
+            DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)
+        )
     except (NoResponse, RequestRejected):
         return {}
     leader = quorum.topics[0].partitions[0].leader_id if quorum.topics else None
@@ -148,9 +150,11 @@ async def _problems(session: Session) -> dict[int, list[str]]:
         resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
     )
     address = Address(where[0].host, where[0].port)
-    answer = await call_node(address, DescribeConfigsRequest(resources=(resource,)), session.request_options)
+    response = await call_node(
+        address, DescribeConfigsRequest(resources=(resource,)), session.request_options
+    )
     found: dict[int, list[str]] = {}
-    for config in () if isinstance(answer, Failure) else answer.results[0].configs:
+    for config in () if isinstance(response, Failure) else response.results[0].configs:
         for node_id, text in read_observed(config.value).items():
             found.setdefault(node_id, []).append(text)
     return found

@@ -53,7 +53,7 @@ _WORDS: Final = {
     ResourceType.CLIENT_METRICS: "client-metrics",
     ResourceType.GROUP: "group",
 }
-_ELSEWHERE: Final = {
+_OTHER_COMMANDS: Final = {
     "users": "`quorate users` for passwords, `quorate quotas` with --user for quotas",
     "clients": "`quorate quotas` with --client",
     "ips": "`quorate quotas` with --ip",
@@ -406,11 +406,11 @@ async def _check_deletions(session: Session, entities: Sequence[_Entity], names:
     present = {config.name for result in results for config in result.configs}
     for name in unknown:
         if name not in present:
-            meant = suggest_key(_KEYS[type], name)
+            closest = suggest_key(_KEYS[type], name)
             raise WrongUsage(
                 "Invalid --delete-config.",
                 why=f"{name} is not a {_WORDS[type]} config, and it is not set",
-                remedy=None if meant is None else f"did you mean {meant.name}?",
+                remedy=None if closest is None else f"did you mean {closest.name}?",
             )
 
 
@@ -484,11 +484,11 @@ def _type(word: str) -> ResourceType:
     for known in (word, f"{word}s"):
         if known in _TYPES:
             return _TYPES[known]
-        if known in _ELSEWHERE:
+        if known in _OTHER_COMMANDS:
             raise WrongUsage(
                 "Invalid --entity-type.",
                 why=f"{known} have their own command",
-                remedy=f"write {_ELSEWHERE[known]}",
+                remedy=f"write {_OTHER_COMMANDS[known]}",
             )
     raise parsing.unknown("--entity-type", "type", word, _TYPES)
 

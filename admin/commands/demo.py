@@ -39,7 +39,7 @@ from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
-_AT_MOST_S: Final = 60.0
+_TIMEOUT_S: Final = 60.0
 _WRITE_BEFORE_S: Final = 1.5
 _WRITE_AFTER_S: Final = 1.0
 _READY_WITHIN_S: Final = 20.0
@@ -59,10 +59,10 @@ def demo() -> None:
             random.SystemRandom(),
             ClusterSpec(controller_settings=settings, broker_settings=settings),
         )
-        trio.run(run_until_stopped, _Demo(files).tell, _AT_MOST_S)
+        trio.run(run_until_stopped, _Demo(files).run, _TIMEOUT_S)
 
 
-async def run_until_stopped(tell: Callable[[], Awaitable[None]], at_most_s: float) -> None:
+async def run_until_stopped(run: Callable[[], Awaitable[None]], timeout_s: float) -> None:
     """Runs a demo. Ctrl-C and SIGTERM end it early and stop all nodes.
 
     Raises:
@@ -73,20 +73,20 @@ async def run_until_stopped(tell: Callable[[], Awaitable[None]], at_most_s: floa
         async with background_tasks() as nursery:
             nursery.start_soon(stop_on_signals, signals, stopping, ())
             try:
-                with stopping, trio.fail_after(at_most_s):
-                    await tell()
+                with stopping, trio.fail_after(timeout_s):
+                    await run()
             except Exception as error:
-                raise unexpected(error, at_most_s) from error
+                raise demo_failure(error, timeout_s) from error
     if stopping.cancelled_caught:
         raise Interrupted("Stopped. All processes and files were removed.")
 
 
-def unexpected(failure: Exception, at_most_s: float = _AT_MOST_S) -> CommandError:
+def demo_failure(failure: Exception, timeout_s: float = _TIMEOUT_S) -> CommandError:
     """Any error fails the demo: exit code 1."""
     if isinstance(failure, trio.TooSlowError):
         return Refused(
             "The demo timed out.",
-            why=f"it took more than {at_most_s:g} s; the machine may be overloaded",
+            why=f"it took more than {timeout_s:g} s; the machine may be overloaded",
             remedy="run it again",
         )
     cause = translate(failure)
@@ -100,27 +100,27 @@ class _Demo:
         self._files = files
         self._began = time.monotonic()
 
-    async def tell(self) -> None:
+    async def run(self) -> None:
         _chapter("1. Start a cluster")
         async with running(self._files) as cluster:
             leader = await self._start(cluster)
             async with Writer.writing(self._files) as writer:
-                await self._work(writer)
+                await self._write(writer)
                 gap_s = await self._kill(cluster, leader, writer)
-                await self._bring_back(cluster, leader, writer)
+                await self._restart(cluster, leader, writer)
                 await writer.stop()
-            offset = await self._check_answers(cluster, writer)
+            offset = await self._check_writes(cluster, writer)
         self._check_disks(offset)
-        self._sum_up(writer, leader, gap_s)
+        self._summarize(writer, leader, gap_s)
 
     async def _start(self, cluster: Cluster[NodeProcess]) -> NodeProcess:
         began = time.monotonic()
-        _say("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
+        _print("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
         found = await cluster.ready(within_s=_READY_WITHIN_S)
         for node in cluster.nodes.values():
             leads = "  <- leads" if node.files.id == found.active else ""
-            _say(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
-        _say(
+            _print(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
+        _print(
             f"After {time.monotonic() - began:.1f} s a leader is elected, the brokers are registered, and all nodes "
             "hold the same metadata."
         )
@@ -128,18 +128,18 @@ class _Demo:
             raise Refused("There is no active controller, although the cluster reported that it is ready.")
         return cluster.node(found.active)
 
-    async def _work(self, writer: Writer) -> None:
+    async def _write(self, writer: Writer) -> None:
         _chapter("2. Write to it")
         for name, partitions in await create_topics(self._files):
-            _say(f"  created topic {name} with {plural(partitions, 'partition')}, 2 replicas each")
-        _say(
+            _print(f"  created topic {name} with {plural(partitions, 'partition')}, 2 replicas each")
+        _print(
             f"A client changes a config of topic {TOPIC} through a broker, one change after another. A change counts "
             "when it is\nacknowledged: a majority of the controllers has it on disk."
         )
         writer.go()
         await trio.sleep(_WRITE_BEFORE_S)
         p50, p99 = writer.latencies_ms()
-        _say(
+        _print(
             f"  {len(writer.acknowledged)} changes in {_WRITE_BEFORE_S:g} s, one at a time: "
             f"p50 {p50:.1f} ms, p99 {p99:.1f} ms"
         )
@@ -163,8 +163,8 @@ class _Demo:
             (gap_s, "the client's next change is acknowledged"),
         ]
         for at, text in sorted(seen):
-            _say(f"  +{_ms(max(0.0, at))}  {text}")
-        _say(
+            _print(f"  +{_ms(max(0.0, at))}  {text}")
+        _print(
             "Why so fast: a killed process closes its connections. A follower that is disconnected and then refused "
             "suspects its leader,\nsends pre-votes (so that a short interruption changes nothing), "
             "and becomes a candidate."
@@ -172,23 +172,23 @@ class _Demo:
         await trio.sleep(_WRITE_AFTER_S)
         return gap_s
 
-    async def _bring_back(self, cluster: Cluster[NodeProcess], dead: NodeProcess, writer: Writer) -> None:
+    async def _restart(self, cluster: Cluster[NodeProcess], dead: NodeProcess, writer: Writer) -> None:
         _chapter(f"4. {dead.name} restarts on the same disk")
         missed = len(writer.acknowledged)
         began = time.monotonic()
         await dead.start()
         offset = await replicated_to(self._files, [dead.files.id], within_s=_READY_WITHIN_S)
         await cluster.ready(within_s=_READY_WITHIN_S)
-        _say(
+        _print(
             f"  process {dead.pid}: reads its log, finds the new leader, fetches what it missed (up to offset "
             f"{offset})"
         )
-        _say(
+        _print(
             f"After {time.monotonic() - began:.1f} s it is an ordinary follower. The client kept writing meanwhile "
             f"({len(writer.acknowledged) - missed} changes)."
         )
 
-    async def _check_answers(self, cluster: Cluster[NodeProcess], writer: Writer) -> Offset:
+    async def _check_writes(self, cluster: Cluster[NodeProcess], writer: Writer) -> Offset:
         _chapter("5. Check the data")
         acknowledged = [one.value for one in writer.acknowledged]
         logged = await values_in_log(self._files)
@@ -198,34 +198,34 @@ class _Demo:
                 f"{plural(len(missing), 'acknowledged change')} missing from the log.",
                 why=f"the first one set {TOPIC} to {missing[0]}",
             )
-        _say(f"  all {len(acknowledged)} acknowledged changes are in the committed log")
-        if writer.unanswered:
-            _say(
-                f"  ({plural(writer.unanswered, 'change')} sent but not answered when the leader died: "
+        _print(f"  all {len(acknowledged)} acknowledged changes are in the committed log")
+        if writer.retries:
+            _print(
+                f"  ({plural(writer.retries, 'change')} sent but not answered when the leader died: "
                 "the client retried)"
             )
         for broker, value in (await values_at_brokers(self._files)).items():
             if value != acknowledged[-1]:
                 raise Refused(f"{broker} answers {value}; {acknowledged[-1]} was acknowledged last.")
-            _say(f"  {broker} returns the last one: {value}")
-        everybody = [node.files.id for node in cluster.nodes.values()]
-        return Offset(await replicated_to(self._files, everybody, within_s=_READY_WITHIN_S) - 1)
+            _print(f"  {broker} returns the last one: {value}")
+        all_ids = [node.files.id for node in cluster.nodes.values()]
+        return Offset(await replicated_to(self._files, all_ids, within_s=_READY_WITHIN_S) - 1)
 
     def _check_disks(self, offset: Offset) -> None:
-        _say("All nodes are stopped. The metadata images on their disks:")
+        _print("All nodes are stopped. The metadata images on their disks:")
         digests = {}
         for node in self._files.nodes:
             digests[node.name] = digest(LogFiles.at(node.data).image(offset)).hex()
-            _say(f"  {node.name:<13} at offset {offset}: digest {digests[node.name][:16]}…")
+            _print(f"  {node.name:<13} at offset {offset}: digest {digests[node.name][:16]}…")
         if len(set(digests.values())) != 1:
             raise Refused("The nodes' disks hold different metadata.", why=str(digests))
 
-    def _sum_up(self, writer: Writer, leader: NodeProcess, gap_s: float) -> None:
+    def _summarize(self, writer: Writer, leader: NodeProcess, gap_s: float) -> None:
         _chapter("Summary")
-        _say(f"  {len(writer.acknowledged)} changes acknowledged, 0 lost, same metadata on all five disks")
-        _say(f"  leader {leader.files.id} killed; the client waited {_ms(gap_s).strip()} for the next one")
-        _say(f"  {time.monotonic() - self._began:.1f} s in total; all processes and files were removed")
-        _say("Next: `quorate dev --dir DIR` runs such a cluster until you stop it.")
+        _print(f"  {len(writer.acknowledged)} changes acknowledged, 0 lost, same metadata on all five disks")
+        _print(f"  leader {leader.files.id} killed; the client waited {_ms(gap_s).strip()} for the next one")
+        _print(f"  {time.monotonic() - self._began:.1f} s in total; all processes and files were removed")
+        _print("Next: `quorate dev --dir DIR` runs such a cluster until you stop it.")
 
 
 def _chapter(title: str) -> None:
@@ -233,7 +233,7 @@ def _chapter(title: str) -> None:
     typer.echo(typer.style(title, bold=True))
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     typer.echo(text)
 
 

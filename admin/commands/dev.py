@@ -17,7 +17,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import zookeeper_cluster
-from quorate.admin.clusters.cluster import Cluster, ended, report_ends, running, stop_on_signals
+from quorate.admin.clusters.cluster import Cluster, exit_error, report_exits, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import (
     DEFAULT_BROKERS,
     DEFAULT_CONTROLLERS,
@@ -99,9 +99,9 @@ def dev(
             start = partial(_starting_on_zookeeper, on_zookeeper)
             trio.run(_run, on_zookeeper.brokers, printer, start, on_zookeeper.zookeeper)
         return
-    wanted = ClusterSpec(controllers=controllers, brokers=brokers, secure=secure)
+    spec = ClusterSpec(controllers=controllers, brokers=brokers, secure=secure)
     with HeldPorts() as ports:
-        files = lay_out(dir, ports, random.SystemRandom(), wanted)
+        files = lay_out(dir, ports, random.SystemRandom(), spec)
         trio.run(_run, files, printer, _starter(in_process=in_process))
 
 
@@ -110,12 +110,12 @@ def _without_quorum(controllers: int | None, *, in_process: bool, secure: bool) 
     Raises:
         WrongUsage: an option that does not apply to ZooKeeper mode.
     """
-    for asked, option, why in (
+    for is_given, option, why in (
         (controllers is not None, "--controllers", "a cluster in ZooKeeper mode has no separate controllers"),
         (in_process, "--in-process", "each broker in ZooKeeper mode is a process"),
         (secure, "--secure", "--secure writes its users to the metadata log of a quorum"),
     ):
-        if asked:
+        if is_given:
             raise WrongUsage(
                 f"--zookeeper and {option} exclude each other.", why=why, remedy=f"omit {option}"
             )
@@ -157,7 +157,7 @@ async def _run(
                         ready_document(files, cluster, zookeeper),
                         _ready_text(files, found, time.monotonic() - began, zookeeper),
                     )
-                    await report_ends(cluster.nodes.values(), ended)
+                    await report_exits(cluster.nodes.values(), exit_error)
 
 
 def ready_document(

@@ -19,7 +19,7 @@ from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.cli.results import check_response
 from quorate.admin.clusters import kafka_distribution
-from quorate.admin.clusters.cluster import report_ends, stop_on_signals
+from quorate.admin.clusters.cluster import report_exits, stop_on_signals
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import (
     KafkaBrokerFiles,
@@ -43,8 +43,8 @@ FIRST_KAFKA_BROKER_ID: Final = 201
 _READY_WITHIN_S: Final = 120.0
 _LISTENS_WITHIN_S: Final = 20.0
 """After the broker is unfenced: Kafka's brokers open their client port only then."""
-_LOOK_AGAIN_S: Final = 0.2
-_MOST_REPLICAS: Final = 3
+_POLL_INTERVAL_S: Final = 0.2
+_MAX_REPLICAS: Final = 3
 _GROUPS: Final = {
     GROUP_VERSION: "the new consumer protocol",
     SHARE_VERSION: "share groups",
@@ -93,11 +93,11 @@ async def up(
     """
     java = kafka_distribution.java()
     class_path = await trio.to_thread.run_sync(_class_path, version, kafka_home)
-    quorum = await _look_at_quorum(session)
+    quorum = await _describe_quorum(session)
     rng = random.SystemRandom()
     with HeldPorts() as ports:
         found = [
-            _laid_out(
+            _broker_files(
                 dir / f"kafka-{first_id + number}", first_id + number, quorum, ports, rng, brokers, log_dirs
             )
             for number in range(brokers)
@@ -120,7 +120,7 @@ class _Quorum:
     voters: frozenset[int]
 
 
-async def _look_at_quorum(session: Session) -> _Quorum:
+async def _describe_quorum(session: Session) -> _Quorum:
     cluster = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
     check_response("Could not describe the cluster.", cluster.error_code, cluster.error_message)
     response = await session.write(DESCRIBE_QUORUM)
@@ -140,7 +140,7 @@ async def _look_at_quorum(session: Session) -> _Quorum:
     )
 
 
-def _laid_out(
+def _broker_files(
     directory: pathlib.Path,
     id: int,
     quorum: _Quorum,
@@ -163,7 +163,7 @@ def _laid_out(
         controller_listener=quorum.listener,
         voters=quorum.voters,
         log_dirs=log_dirs,
-        replication=min(brokers, _MOST_REPLICAS),
+        replication=min(brokers, _MAX_REPLICAS),
     )
     return lay_out_broker(plan, rng)
 
@@ -179,11 +179,11 @@ async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProce
                     for one in processes:
                         await one.start()
                     await _ready(session, processes)
-                    warnings = await _look_at_features(session, processes[0].files)
+                    warnings = await _feature_warnings(session, processes[0].files)
                     took_s = time.monotonic() - began
                     session.printer.line(_document(quorum, processes), _text(quorum, processes, took_s))
                     session.printer.warn(warnings)
-                    await report_ends(processes, _ended)
+                    await report_exits(processes, _exit_error)
             finally:
                 with trio.CancelScope(shield=True):
                     await _stop(processes)
@@ -200,11 +200,11 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
         while True:
             for one in processes:
                 if one.ended_by_itself:
-                    raise _ended(one, await one.wait())
+                    raise _exit_error(one, await one.wait())
             missing -= await _unfenced(session)
             if not missing:
                 return
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
     late = next(one for one in processes if one.files.id in missing)
     raise TimedOut(
         f"Broker {late.files.id} is not ready after {_READY_WITHIN_S:g} s.",
@@ -223,18 +223,18 @@ async def _unfenced(session: Session) -> set[int]:
     return {one.broker_id for one in found.brokers if not one.is_fenced}
 
 
-async def _look_at_features(session: Session, broker: KafkaBrokerFiles) -> list[str]:
+async def _feature_warnings(session: Session, broker: KafkaBrokerFiles) -> list[str]:
     """The features that clients will miss; empty if the broker requires authentication, as its user configured."""
     request = ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
     address, request_options = Address(LOOPBACK, broker.port), RequestOptions(timeout_ms=session.timeout_ms)
     with trio.move_on_after(_LISTENS_WITHIN_S):
         while True:
-            answer = await call_node(address, request, request_options)
-            if isinstance(answer, ApiVersionsResponse):
-                return missing_groups(answer, broker.address)
-            if answer.kind in ACCEPTED_CONNECTION:
+            response = await call_node(address, request, request_options)
+            if isinstance(response, ApiVersionsResponse):
+                return missing_groups(response, broker.address)
+            if response.kind in ACCEPTED_CONNECTION:
                 return []
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
     return []
 
 
@@ -261,7 +261,7 @@ async def _stop(processes: Sequence[KafkaProcess]) -> None:
             nursery.start_soon(one.stop)
 
 
-def _ended(one: KafkaProcess, code: int) -> Refused:
+def _exit_error(one: KafkaProcess, code: int) -> Refused:
     if code in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM):  # how a JVM exits after its shutdown hooks
         return Refused(f"Broker {one.files.id} has shut down cleanly.")
     how = f"exit code {code}" if code >= 0 else f"by {signal.Signals(-code).name}"

@@ -25,11 +25,11 @@ from quorate.admin.cli.record_text import (
     type_name,
     type_names,
 )
-from quorate.admin.directories.diff import Parting, compare
+from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
-from quorate.admin.directories.log_format import Ends, Piece
+from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import LogFiles, described, is_kafkas, note_running
+from quorate.admin.directories.offline_log import LogFiles, described, is_kafka_log, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.replay import ReplayError
@@ -59,7 +59,7 @@ FromOption = Annotated[
 
 
 @attrs.frozen(kw_only=True)
-class _Wanted:
+class _RecordFilter:
     """Which records are shown."""
 
     first: int = 0
@@ -100,12 +100,12 @@ def dump(
     Of a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
     per line.
     """
-    wanted = _Wanted(first=first or 0, last=last, types=_types(type), no_ops=not changes)
+    wanted = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     shown_file = None
     files = LogFiles.at(path)
     note_running(path)
     for piece in files.pieces():
-        if isinstance(piece, Ends):
+        if isinstance(piece, UnreadableTail):
             sys.stderr.write(f"Intact batches end here: {piece}\n")
             continue
         records = [] if batches_only else list(wanted.of(piece.batch))
@@ -113,13 +113,13 @@ def dump(
             continue
         if piece.path != shown_file:
             shown_file = piece.path
-            _say(printer, str(piece.path))
+            _print_heading(printer, str(piece.path))
         _dump_batch(printer, piece, records)
 
 
 def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyRecord]]) -> None:
     batch = piece.batch
-    _say(printer, f"{batch_line(batch)}  at byte {piece.position}")
+    _print_heading(printer, f"{batch_line(batch)}  at byte {piece.position}")
     if not records:
         document = {"file": piece.path.name, "position": piece.position, **batch_document(batch)}
         if not printer.for_people:
@@ -161,7 +161,7 @@ async def tail(
     changes: ChangesOption = False,
 ) -> None:
     """Prints the last records. Of a running cluster, only committed ones."""
-    wanted = _Wanted(first=first or 0, types=_types(type), no_ops=not changes)
+    wanted = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
     if first is None:
         batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
         records = [(batch, *found) for batch in batches for found in wanted.of(batch)]
@@ -285,28 +285,28 @@ def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
     """
     note_running(left, right)
     with printer.progress("Reading"):
-        parting = compare(left, right)
-    document = {"left": str(left), "right": str(right), "parting": parting.document()}
-    printer.show(document, *_parting_lines(left, right, parting))
-    if parting.diverge:
-        recovery = "" if is_kafkas(left) else ". Without a quorum, see `quorate storage recover --dry-run`"
+        divergence = compare(left, right)
+    document = {"left": str(left), "right": str(right), "parting": divergence.document()}
+    printer.show(document, *_divergence_lines(left, right, divergence))
+    if divergence.diverge:
+        recovery = "" if is_kafka_log(left) else ". Without a quorum, see `quorate storage recover --dry-run`"
         raise Unhealthy(
             "The logs diverge.",
-            why=f"they are equal up to offset {parting.at.offset}; after it each has different records",
+            why=f"they are equal up to offset {divergence.at.offset}; after it each has different records",
             remedy="records on a majority of the voters are committed. In a running quorum the others are truncated\n"
             f"automatically{recovery}",
         )
 
 
-def _parting_lines(left: pathlib.Path, right: pathlib.Path, parting: Parting) -> Iterator[str]:
-    if parting.compared_from is None:
+def _divergence_lines(left: pathlib.Path, right: pathlib.Path, divergence: Divergence) -> Iterator[str]:
+    if divergence.compared_from is None:
         yield "The logs have no common offsets: one begins, with a snapshot, after the other's end."
-    elif parting.same:
-        yield f"Equal from offset {parting.compared_from} to {parting.at.offset}."
+    elif divergence.same:
+        yield f"Equal from offset {divergence.compared_from} to {divergence.at.offset}."
         return
     else:
-        yield f"Equal from offset {parting.compared_from} to {parting.at.offset} (epoch {parting.at.epoch})."
-    for path, tail in ((left, parting.left), (right, parting.right)):
+        yield f"Equal from offset {divergence.compared_from} to {divergence.at.offset} (epoch {divergence.at.epoch})."
+    for path, tail in ((left, divergence.left), (right, divergence.right)):
         yield f"{path}: {tail.text()}"
         yield from (record_line(offset, record) for offset, _, record in tail.shown)
         if tail.count > len(tail.shown):
@@ -329,7 +329,7 @@ def export(printer: Printer, path: WholeDirectory) -> None:
         lines.line(document, "")
 
 
-def _say(printer: Printer, text: str) -> None:
+def _print_heading(printer: Printer, text: str) -> None:
     """A headline for people."""
     if printer.for_people:
         printer.line({}, text)

@@ -66,7 +66,7 @@ class ElectionType(enum.StrEnum):
     UNCLEAN = "unclean"
 
 
-_MOST_NAMES: Final = 20
+_MAX_NAMES: Final = 20
 """Partitions named in one warning."""
 _NUMBERS: Final = {ElectionType.PREFERRED: 0, ElectionType.UNCLEAN: 1}
 
@@ -163,8 +163,8 @@ async def execute(
         f"\nStarted reassignment of {plural(done, 'partition')}.",
     )
     moving = {one: wanted[one] for one, (code, _) in errors.items() if code is ErrorCode.none}
-    session.printer.warn(dead_that_stay(moving, found))
-    session.printer.warn(fewer_replicas(moving, current, ongoing))
+    session.printer.warn(offline_replica_warnings(moving, found))
+    session.printer.warn(dropped_replica_warnings(moving, current, ongoing))
     check_items("moved", _failed(errors), len(wanted))
 
 
@@ -287,18 +287,18 @@ async def elect_leaders(
         for one in response.replica_election_results
         for each in one.partition_result
     }
-    needless = {one for one, (code, _) in results.items() if code is ErrorCode.election_not_needed}
-    outcomes = {one: (ErrorCode.none, None) if one in needless else results[one] for one in results}
+    not_needed = {one for one, (code, _) in results.items() if code is ErrorCode.election_not_needed}
+    outcomes = {one: (ErrorCode.none, None) if one in not_needed else results[one] for one in results}
     errors = _failed(outcomes)
-    elected = plural(len(outcomes) - len(needless) - len(errors), "leader")
+    elected = plural(len(outcomes) - len(not_needed) - len(errors), "leader")
     session.printer.show(
         {
             "partitions": [
-                {"needed": (one["topic"], one["partition"]) not in needless, **one}
+                {"needed": (one["topic"], one["partition"]) not in not_needed, **one}
                 for one in _documents(outcomes)
             ]
         },
-        f"Elected {elected}; {len(needless)} needed no election.",
+        f"Elected {elected}; {len(not_needed)} needed no election.",
     )
     check_items("given a leader", errors, len(results))
 
@@ -360,7 +360,7 @@ def _replicas(found: Mapping[Place, MetadataResponsePartition]) -> Assignments:
     return {place: one.replica_nodes for place, one in found.items()}
 
 
-def dead_that_stay(
+def offline_replica_warnings(
     moving: Mapping[Place, tuple[int, ...]], found: Mapping[Place, MetadataResponsePartition]
 ) -> list[str]:
     """A warning for each broker that keeps offline replicas: a reassignment may complete without them."""
@@ -377,7 +377,7 @@ def dead_that_stay(
     ]
 
 
-def fewer_replicas(
+def dropped_replica_warnings(
     moving: Assignments, current: Assignments, ongoing: Mapping[Place, OngoingPartitionReassignment]
 ) -> list[str]:
     """A warning for each way in which the replication factor falls. Replicas that are being added do not count yet."""
@@ -394,8 +394,8 @@ def fewer_replicas(
 
 
 def _shortened(names: list[str]) -> str:
-    left = len(names) - _MOST_NAMES
-    return ", ".join(names[:_MOST_NAMES]) + (f" and {left:,} more" if left > 0 else "")
+    left = len(names) - _MAX_NAMES
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {left:,} more" if left > 0 else "")
 
 
 def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:

@@ -13,7 +13,7 @@ from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy,
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
-from quorate.admin.cli.quorum_registrations import check_gone
+from quorate.admin.cli.quorum_registrations import check_stopped
 from quorate.admin.cli.quorum_view import (
     QuorumView,
     Replica,
@@ -44,7 +44,7 @@ async def status(session: Session) -> None:
             f"These nodes refused this client, so their status is the leader's report: "
             f"{', '.join(not_asked)}."
         )
-    if view.answered or not session.printer.for_people:
+    if view.is_reachable or not session.printer.for_people:
         session.printer.show(view.document(), *lines)
     _end(view)
 
@@ -78,7 +78,7 @@ def _row(one: Replica) -> tuple[object, ...]:
 
 def _end(view: QuorumView) -> None:
     """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
-    if not view.answered:
+    if not view.is_reachable:
         reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
         raise TimedOut(
             "No node answered.",
@@ -208,12 +208,12 @@ async def watch(
     With --output json, each line is the document of `quorum status`. Ends at Ctrl-C, --count or --until-healthy. The
     exit code is that of the last status.
     """
-    looks = 0
+    printed = 0
     failure: CommandError | None = None
-    while count is None or looks < count:
-        if looks:
+    while count is None or printed < count:
+        if printed:
             await trio.sleep(interval)
-        looks += 1
+        printed += 1
         try:
             view = await quorum_view(session)
         except (cluster_client.NoResponse, RequestRejected) as error:
@@ -289,9 +289,9 @@ async def add_controller(
     The controller must have caught up: first format it with --no-initial-controllers and start it. Waits until the
     change is committed.
     """
-    look = await voters.look_for_change(session, node_id, adds=True)
+    report = await voters.describe_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)
-    steps = await voters.plan_to_add(session, look, node_id, disk, where)
+    steps = await voters.plan_to_add(session, report, node_id, disk, where)
     await _change(session, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True)
 
 
@@ -309,8 +309,8 @@ async def remove_controller(
     It continues as an observer. A leader resigns. Waits until the change is committed. Refused if the remaining voters
     that answer are not a majority.
     """
-    look = await voters.look_for_change(session, node_id, adds=False)
-    steps = voters.plan_to_remove(look, node_id, _directory_id(directory_id))
+    report = await voters.describe_for_change(session, node_id, adds=False)
+    steps = voters.plan_to_remove(report, node_id, _directory_id(directory_id))
     await _change(session, steps, f"Controller {node_id} is not a voter.", dry_run=dry_run, force=force)
 
 
@@ -329,9 +329,9 @@ async def replace_controller(
     Removes the old directory id, then adds the new one. First format the new disk with --no-initial-controllers and
     start the controller.
     """
-    look = await voters.look_for_change(session, node_id, adds=True)
+    report = await voters.describe_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)
-    steps = await voters.plan_to_replace(session, look, node_id, disk, where)
+    steps = await voters.plan_to_replace(session, report, node_id, disk, where)
     await _change(
         session,
         steps,
@@ -352,7 +352,7 @@ async def unregister_controller(
     A registered controller blocks upgrades of features that it does not support, even while it is stopped. First remove
     it from the voters and stop it.
     """
-    is_registered = await check_gone(session, id)
+    is_registered = await check_stopped(session, id)
     response = await session.write(UnregisterControllerRequest(controller_id=id))
     code, message = response.error_code, response.error_message
     failed = f"Controller {id} was not unregistered."
@@ -387,9 +387,9 @@ async def _change(
     if not dry_run:
         with session.printer.progress("Waiting for the quorum") as progress:
             for step in steps:
-                await voters.carry_out(session, step, lambda _why: progress(0))
-    look = await voters.look_at(session)
-    votes = voters.after(look, steps) if dry_run else look.voters
+                await voters.apply_step(session, step, lambda _why: progress(0))
+    report = await voters.describe_voters(session)
+    votes = voters.after(report, steps) if dry_run else report.voters
     changes = [step for step in steps if not step.already]
     document = {
         "dry_run": dry_run,
@@ -399,11 +399,13 @@ async def _change(
             for key in votes.values()
         ],
     }
-    said = [f"{'Would ' if dry_run else 'Done: '}{step}." for step in changes] or [nothing]
+    lines = [f"{'Would ' if dry_run else 'Done: '}{step}." for step in changes] or [nothing]
     ids = ", ".join(map(str, votes))
     voting = "Voters would be" if dry_run and changes else "Voters"
-    said.append(f"{voting}: {ids}; a majority is {len(votes) // 2 + 1}. Controller {look.leader_id} leads.")
-    session.printer.show(document, *said)
+    lines.append(
+        f"{voting}: {ids}; a majority is {len(votes) // 2 + 1}. Controller {report.leader_id} leads."
+    )
+    session.printer.show(document, *lines)
 
 
 def _directory_id(text: str | None) -> uuid.UUID | None:

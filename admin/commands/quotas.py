@@ -100,7 +100,7 @@ async def _show(session: Session, named: Sequence[_Parts]) -> None:
         found.update((_parts(entry.entity), entry) for entry in response.entries or ())
     shown = sorted(found.items(), key=repr)
     if not shown:
-        session.printer.warn(_doubts(named))
+        session.printer.warn(_warnings(named))
     session.printer.show(
         {"quotas": [_described(parts, entry) for parts, entry in shown]},
         Table(("ENTITY", "QUOTA", "VALUE"), list(_rows(shown))),
@@ -149,7 +149,7 @@ async def alter_quotas(
     ops = (*_set("--add-config", add_config), *_removed(delete_config))
     _check_ops(ops)
     if add_config:
-        session.printer.warn(_doubts(entities))
+        session.printer.warn(_warnings(entities))
     response = await session.write(
         AlterClientQuotasRequest(
             entries=tuple(AlteredEntry(entity=_entity(parts), ops=ops) for parts in entities),
@@ -171,7 +171,7 @@ async def alter_quotas(
     check_items("altered", errors, len(entities))
 
 
-def _doubts(entities: Sequence[_Parts]) -> Iterable[str]:
+def _warnings(entities: Sequence[_Parts]) -> Iterable[str]:
     options = {_USER: "--user", _CLIENT: "--client"}
     for kind, name in (part for parts in entities for part in parts):
         if kind in options and name is not None:

@@ -126,8 +126,8 @@ async def describe_tokens(session: Session, owner_principal: OwnerOption = None)
     These are your own tokens, tokens you may renew, and tokens that an ACL on them or their owners lets you describe.
     """
     owners = [principal("--owner-principal", text) for text in owner_principal or ()]
-    asked = (TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in owners)
-    response = await session.read(DescribeDelegationTokenRequest(owners=tuple(asked) or None))
+    principals = (TokenPrincipal(principal_type=kind, principal_name=name) for kind, name in owners)
+    response = await session.read(DescribeDelegationTokenRequest(owners=tuple(principals) or None))
     check_response("Could not describe the tokens.", response.error_code, None)
     titles = ("TOKEN", "OWNER", "RENEWERS", "ISSUED", "EXPIRES", "ENDS", "HMAC")
     shown = [

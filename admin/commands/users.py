@@ -16,8 +16,8 @@ from quorate.admin.cli.results import ItemError, check_items, check_response, er
 from quorate.admin.cli.scram_text import (
     ScramText,
     mechanism_number,
-    password_doubts,
-    salted_by,
+    password_warnings,
+    salt_and_hash,
     user_credential,
     user_credentials,
 )
@@ -127,7 +127,7 @@ async def create_users(
     Only a salted hash of the password is sent.
     """
     names = _required(user)
-    added = _added(password, add_config, add_config_file) or _every_mechanism(_asked())
+    added = _added(password, add_config, add_config_file) or _every_mechanism(_prompt_for_password())
     found = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("No user was created.", found.error_code, found.error_message)
     present = [one.user for one in found.results if one.user in names]
@@ -200,7 +200,7 @@ async def _alter(
     _check(added, removed)
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
-        session.printer.warn(warning for one in added for warning in password_doubts(one))
+        session.printer.warn(warning for one in added for warning in password_warnings(one))
     # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
     for request in (*_deletions(removed), *_upsertions(names, added)):
@@ -252,7 +252,7 @@ def _every_mechanism(password: str) -> list[ScramText]:
     return [ScramText(mechanism=number, password=password) for number in SCRAM_MECHANISMS]
 
 
-def _asked() -> str:
+def _prompt_for_password() -> str:
     if not sys.stdin.isatty():
         raise WrongUsage(
             "No password given.",
@@ -263,7 +263,7 @@ def _asked() -> str:
 
 
 def _upsertion(name: str, text: ScramText) -> ScramCredentialUpsertion:
-    salt, salted = salted_by(text)
+    salt, salted = salt_and_hash(text)
     return ScramCredentialUpsertion(
         name=name, mechanism=text.mechanism, iterations=text.iterations, salt=salt, salted_password=salted
     )

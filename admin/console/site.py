@@ -32,7 +32,7 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     async def status(parameters: dict[str, Any]) -> Document:
         source = source_of(parameters)
         if parameters.get("seen") == str(source.version):
-            await source.wait_for_news()
+            await source.wait_for_change()
         return source.status() | constants
 
     async def samples(parameters: dict[str, Any]) -> object:

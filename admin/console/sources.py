@@ -58,7 +58,7 @@ class Source(abc.ABC):
         self.loading = False
         self._announce()
 
-    async def wait_for_news(self) -> None:
+    async def wait_for_change(self) -> None:
         with trio.move_on_after(0.2 if self.loading else 5):
             await self._changed.wait()
 

@@ -2,7 +2,7 @@
 
 Written batches are never split or merged, so equal logs have equal batches. They are compared batch by batch, from the
 first offset that both still have. Records in a snapshot cannot be compared one by one; then only the images are
-compared (`lost_and_back`).
+compared (`topic_changes`).
 """
 
 import pathlib
@@ -76,7 +76,7 @@ class Tail:
 
 
 @attrs.frozen(kw_only=True)
-class Parting:
+class Divergence:
     """The comparison of two logs."""
 
     compared_from: Offset | None
@@ -106,7 +106,7 @@ class Parting:
         }
 
 
-def compare(left: pathlib.Path, right: pathlib.Path) -> Parting:
+def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
     """Reads both directories, changes neither.
 
     Raises:
@@ -125,18 +125,18 @@ def compare(left: pathlib.Path, right: pathlib.Path) -> Parting:
 
 def compare_logs(
     left: pathlib.Path, left_log: RecoveryReport, right: pathlib.Path, right_log: RecoveryReport
-) -> Parting:
+) -> Divergence:
     """As `compare`, for directories that are already described."""
     start = max(left_log.start, right_log.start)
     if start > min(left_log.end.offset, right_log.end.offset):
-        return _apart(left, left_log, right, right_log)
+        return _without_overlap(left, left_log, right, right_log)
     ours, theirs = _batches(left, left_log, start), _batches(right, right_log, start)
     at = OffsetAndEpoch(start, Epoch(0))
     one, other = next(ours, None), next(theirs, None)
     while one is not None and other is not None and _equal(one, other):
         at = one.end
         one, other = next(ours, None), next(theirs, None)
-    return Parting(
+    return Divergence(
         compared_from=start,
         at=at,
         left=_tail(at.offset, left_log, one, ours),
@@ -164,9 +164,9 @@ def _tail(first: Offset, log: RecoveryReport, batch: RecordBatch | None, rest: I
     return tail
 
 
-def _apart(
+def _without_overlap(
     left: pathlib.Path, left_log: RecoveryReport, right: pathlib.Path, right_log: RecoveryReport
-) -> Parting:
+) -> Divergence:
     """One begins, with a snapshot, after the other's end: it has more, but the exact records are unknown."""
     first = min(left_log.end.offset, right_log.end.offset)
 
@@ -178,11 +178,11 @@ def _apart(
         return tail
 
     end = left_log.end if left_log.end.offset == first else right_log.end
-    return Parting(compared_from=None, at=end, left=beyond(left, left_log), right=beyond(right, right_log))
+    return Divergence(compared_from=None, at=end, left=beyond(left, left_log), right=beyond(right, right_log))
 
 
 @attrs.frozen(kw_only=True)
-class States:
+class TopicChanges:
     """How the topics change if one image replaces another."""
 
     lost: Mapping[str, str]
@@ -191,16 +191,16 @@ class States:
     """Only in the new image; unknown or deleted in the other."""
 
 
-def lost_and_back(stays: MetadataImage, goes: MetadataImage) -> States:
+def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
     """Topics by id: one that was deleted and created again with the same name is in both."""
-    changes = difference(goes, stays)
-    return States(
+    changes = difference(replaced, kept)
+    return TopicChanges(
         lost={uuid_to_text(one.id): one.name for one in changes.deleted_topics.values()},
         back={uuid_to_text(topic_id): name for topic_id, name in changes.created_topics.items()},
     )
 
 
-def ends(info: DirectoryInfo) -> str:
+def log_range_text(info: DirectoryInfo) -> str:
     """`offsets 0 to 57, last epoch 3, flushed up to 57 at least`."""
     log = info.log
     return (

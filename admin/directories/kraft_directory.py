@@ -45,7 +45,7 @@ from quorate.metadata.raft.log.layout import (
 from quorate.metadata.records.kafka_format import KafkaBatch, decoded
 
 
-class NotKrafts(StorageRefused):
+class KraftDirectoryRefused(StorageRefused):
     """Not a directory of one of Kafka's controllers, or unusable."""
 
 
@@ -81,26 +81,26 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     """Reads a directory (`metadata.log.dir`, or the partition's in it) and checks its newest snapshot and log.
 
     Raises:
-        NotKrafts: it is not such a directory, it is locked, or its log is damaged before the end.
+        KraftDirectoryRefused: it is not such a directory, it is locked, or its log is damaged before the end.
     """
     path = kraft_log.log_directory(directory)
-    meta_path = kraft_log.home(path) / META_PROPERTIES
+    meta_path = kraft_log.node_directory(path) / META_PROPERTIES
     if not meta_path.exists() or not path.is_dir():
-        raise NotKrafts(
+        raise KraftDirectoryRefused(
             "Not a metadata directory of one of Apache Kafka's controllers",
             where=directory,
             why=f"there is no {META_PROPERTIES} in it or next to it",
             remedy=f"name the metadata.log.dir of a stopped controller: the one that holds {PARTITION}",
         )
-    if kraft_log.is_quorates(meta_path.parent):
-        raise NotKrafts(
+    if kraft_log.is_quorate_directory(meta_path.parent):
+        raise KraftDirectoryRefused(
             "This is already a directory of a Quorate controller",
             where=meta_path,
             why="its meta.properties has quorate.format",
             remedy="start a controller on it, or copy it; there is nothing to import",
         )
     if (process := kraft_log.running_on(path)) is not None:
-        raise NotKrafts(
+        raise KraftDirectoryRefused(
             "A process is using this directory",
             where=meta_path.parent,
             why=f"its lock is held by process {process}",
@@ -109,7 +109,7 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     try:
         info = kraft_log.describe(path)
     except kraft_log.KraftDamaged as error:
-        raise NotKrafts(
+        raise KraftDirectoryRefused(
             "This log cannot be imported",
             where=error.where,
             why=error.why,
@@ -154,10 +154,10 @@ def make_kraft_directory(plan: KraftPlan) -> None:
     """Creates it. `meta.properties` is written last, so a directory that has one is complete.
 
     Raises:
-        NotKrafts: the target is not empty.
+        KraftDirectoryRefused: the target is not empty.
     """
     if plan.directory.exists() and occupants(os.listdir(plan.directory)):
-        raise NotKrafts(
+        raise KraftDirectoryRefused(
             "The directory is not empty",
             where=plan.directory,
             why="existing files are never overwritten",

@@ -22,7 +22,7 @@ from quorate.admin.cli.output import plural
 from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
 from quorate.admin.directories.kraft_import import check_copy, interpret, opening_batches
 from quorate.admin.directories.new_quorum import sealed
-from quorate.admin.directories.offline_log import LogFiles, refuse_kafkas
+from quorate.admin.directories.offline_log import LogFiles, refuse_kafka_directory
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
@@ -88,7 +88,7 @@ def export_dynamic(
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
     """
-    source = _look(directory)
+    source = _read_source(directory)
     plan = FormatPlan(
         directory=into,
         cluster_id=source.meta.cluster_id,
@@ -151,7 +151,7 @@ def export_static(
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
     """
-    source = _look(directory)
+    source = _read_source(directory)
     if node_id not in voter_ids:
         raise Refused(
             f"Node {node_id} is not one of the voters {', '.join(map(str, voter_ids))}.",
@@ -186,8 +186,8 @@ def export_static(
     return _checked(source, directory, into, node_id, directory_id, epoch, None)
 
 
-def _look(directory: pathlib.Path) -> _Source:
-    refuse_kafkas(directory)
+def _read_source(directory: pathlib.Path) -> _Source:
+    refuse_kafka_directory(directory)
     meta = read_meta(_FILES, directory)
     holder = locked_by(_FILES, directory)
     if holder is not None:

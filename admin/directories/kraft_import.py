@@ -79,7 +79,7 @@ class Source:
         return found
 
 
-def look(directories: Sequence[pathlib.Path]) -> Source:
+def read_source(directories: Sequence[pathlib.Path]) -> Source:
     """Reads all directories, and chooses the longest log by epoch, then offset, as an election does.
 
     Raises:

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from quorate.admin.directories.log_format import Ends, Piece
+from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.metadata.ids import (
     LOG_START,
     METADATA_TOPIC,
@@ -63,10 +63,10 @@ class KraftDamaged(StorageRefused):
 def log_directory(path: Path) -> Path:
     """The metadata partition, if the path is one of Kafka's log directories; otherwise the path."""
     inside = path / PARTITION
-    return inside if inside.is_dir() and not is_quorates(path) else path
+    return inside if inside.is_dir() and not is_quorate_directory(path) else path
 
 
-def is_quorates(directory: Path) -> bool:
+def is_quorate_directory(directory: Path) -> bool:
     return "quorate.format" in _properties(directory / META_PROPERTIES)
 
 
@@ -74,7 +74,7 @@ def recognizes(path: Path) -> bool:
     """Whether Kafka wrote this file, or the files of this directory. They may be copies under another name."""
     if not path.is_dir():
         return _begins_with_batch(path) or path.absolute().parent.name == PARTITION
-    if is_quorates(path):
+    if is_quorate_directory(path):
         return False
     files = (file for file in path.iterdir() if file.suffix in (".log", ".checkpoint"))
     return path.absolute().name == PARTITION or any(map(_begins_with_batch, files))
@@ -91,12 +91,12 @@ def _begins_with_batch(path: Path) -> bool:
 # --- batches
 
 
-def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Ends]:
+def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
     """Raises: KraftDamaged: intact batches follow unreadable bytes."""
     with path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size  # what a running node appends later is not read
         for piece in _pieces(path, file, position, size):
-            if isinstance(piece, Ends):
+            if isinstance(piece, UnreadableTail):
                 if _has_batch(file, piece.position, size):
                     raise KraftDamaged(path, f"byte {piece.position}: {piece.why}; intact batches follow")
                 if running_on(path.parent) and path in _segments(path.parent)[-1:]:
@@ -121,7 +121,7 @@ def position_before(path: Path, offset: int) -> int:
     return position if isinstance(found, Piece) and found.batch.base_offset <= offset else 0
 
 
-def snapshot_pieces(path: Path) -> Iterator[Piece | Ends]:
+def snapshot_pieces(path: Path) -> Iterator[Piece | UnreadableTail]:
     with path.open("rb") as file:
         yield from _pieces(path, file, 0, os.fstat(file.fileno()).st_size)
 
@@ -134,14 +134,14 @@ def snapshot_batches(directory: Path, id: OffsetAndEpoch) -> Iterator[RecordBatc
         raise KraftDamaged(path, str(error)) from error
 
 
-def _all_intact(pieces: Iterable[Piece | Ends]) -> Iterator[RecordBatch]:
+def _all_intact(pieces: Iterable[Piece | UnreadableTail]) -> Iterator[RecordBatch]:
     for piece in pieces:
-        if isinstance(piece, Ends):
+        if isinstance(piece, UnreadableTail):
             raise KraftDamaged(piece.path, f"byte {piece.position}: {piece.why}")
         yield piece.batch
 
 
-def _pieces(path: Path, file: BinaryIO, position: int, size: int) -> Iterator[Piece | Ends]:
+def _pieces(path: Path, file: BinaryIO, position: int, size: int) -> Iterator[Piece | UnreadableTail]:
     file.seek(position)
     while position < size:
         data = file.read(kafka_format.HEADER_BYTES)
@@ -150,7 +150,7 @@ def _pieces(path: Path, file: BinaryIO, position: int, size: int) -> Iterator[Pi
             batch = kafka_format.read_batch(data)
         except MalformedRecord as error:
             if any(chunk.strip(b"\0") for chunk in _chunks(file, position, size)):  # zeros: preallocated
-                yield Ends(path, position, str(error))
+                yield UnreadableTail(path, position, str(error))
             return
         yield Piece(path, position, batch)
         position += len(data)
@@ -173,7 +173,7 @@ def _segments(directory: Path) -> list[Path]:
 # --- the node
 
 
-def home(directory: Path) -> Path:
+def node_directory(directory: Path) -> Path:
     """The directory of meta.properties and the lock: the parent of the partition, except in a flat copy."""
     return directory if (directory / META_PROPERTIES).exists() else directory.resolve().parent
 
@@ -184,7 +184,7 @@ def running_on(directory: Path) -> str | None:
     layout, type_at, pid_at = ("hhqqi4x", 0, 4) if sys.platform == "linux" else ("qqihh8x", 3, 2)
     query = struct.pack(layout, *(fcntl.F_WRLCK if at == type_at else 0 for at in range(5)))
     try:
-        with (home(directory) / LOCK).open("rb") as file:
+        with (node_directory(directory) / LOCK).open("rb") as file:
             lock = struct.unpack(layout, fcntl.fcntl(file, fcntl.F_GETLK, query))
     except FileNotFoundError:
         return None
@@ -194,7 +194,7 @@ def running_on(directory: Path) -> str | None:
 
 
 def read_identity(directory: Path) -> MetaProperties:
-    path = home(directory) / META_PROPERTIES
+    path = node_directory(directory) / META_PROPERTIES
     values = _properties(path)
     try:
         return MetaProperties(
@@ -288,7 +288,7 @@ def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
     start, end, count, torn = newest.offset, newest, 0, None
     previous: RecordBatch | None = None
     for piece in (piece for segment in segments for piece in segment_pieces(segment)):
-        if isinstance(piece, Ends):
+        if isinstance(piece, UnreadableTail):
             if piece.path != segments[-1]:
                 raise KraftDamaged(piece.path, f"byte {piece.position}: {piece.why}")
             torn = TornTail(

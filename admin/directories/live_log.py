@@ -18,8 +18,8 @@ from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.records.batch import RecordBatch
 
-_REST_S: Final = 0.2
-_RETRY_S: Final = 0.1
+_POLL_INTERVAL_S: Final = 0.2
+_RETRY_INTERVAL_S: Final = 0.1
 
 
 class LiveLog:
@@ -53,7 +53,7 @@ class LiveLog:
                 at_end = self.high_watermark is not None and self._at.offset >= self.high_watermark
                 if at_end and not wait:
                     return None
-                await trio.sleep(_REST_S)
+                await trio.sleep(_POLL_INTERVAL_S)
         return self._ready.popleft()
 
     async def _read_from_leader(self) -> None:
@@ -73,30 +73,30 @@ class LiveLog:
                         "(--directory)",
                         moved.reasons,
                     ) from None
-                await trio.sleep(_RETRY_S)
+                await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read(self, leader: Leader) -> None:
         # Kafka answers an epoch before its oldest snapshot with a snapshot, even if it still has that part of the log.
-        answer = await leader.fetch(
+        response = await leader.fetch(
             OffsetAndEpoch(self._at.offset, max(self._at.epoch, self._declined.epoch))
         )
-        self.high_watermark = answer.high_watermark
-        if answer.diverging is not None:
+        self.high_watermark = response.high_watermark
+        if response.diverging is not None:
             raise Refused(
                 "The log diverges from what was read before.",
-                why=f"it diverges at offset {answer.diverging.offset}",
+                why=f"it diverges at offset {response.diverging.offset}",
                 remedy="read it again from the beginning",
             )
-        if (id := answer.snapshot_id) is None:
-            self._ready.extend(answer.batches)
-            self._at = answer.batches[-1].end if answer.batches else self._at
+        if (id := response.snapshot_id) is None:
+            self._ready.extend(response.batches)
+            self._at = response.batches[-1].end if response.batches else self._at
             return
-        if self._oldest and self._at == LOG_START and answer.log_start < id.offset:
-            if answer.log_start == 0:
+        if self._oldest and self._at == LOG_START and response.log_start < id.offset:
+            if response.log_start == 0:
                 # Offset 0 is always answered with a snapshot. Its record is only the first LeaderChange.
                 self._at, self._declined = OffsetAndEpoch(Offset(1), id.epoch), id
                 return
-            id = await _oldest_snapshot(leader, answer.log_start, id)
+            id = await _oldest_snapshot(leader, response.log_start, id)
         try:
             self._ready.append(await leader.snapshot(id))
         except RequestRejected as error:
@@ -116,6 +116,6 @@ async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndE
     low, high = 0, int(newest.epoch)
     while low < high:
         middle = (low + high) // 2
-        answer = await leader.fetch(OffsetAndEpoch(newest.offset, Epoch(middle)), max_bytes=1)
-        low, high = (low, middle) if answer.snapshot_id is None else (middle + 1, high)
+        response = await leader.fetch(OffsetAndEpoch(newest.offset, Epoch(middle)), max_bytes=1)
+        low, high = (low, middle) if response.snapshot_id is None else (middle + 1, high)
     return OffsetAndEpoch(log_start, Epoch(low))

@@ -22,7 +22,7 @@ class Piece:
 
 
 @attrs.frozen
-class Ends:
+class UnreadableTail:
     """The end of the intact batches before the end of the file, and the reason."""
 
     path: pathlib.Path
@@ -36,7 +36,7 @@ class Ends:
 class LogFormat(Protocol):
     """Reads files and never changes them. `directory` is the one that holds the segments."""
 
-    def segment_pieces(self, path: pathlib.Path, position: int = 0) -> Iterator[Piece | Ends]:
+    def segment_pieces(self, path: pathlib.Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
         """The batches of a segment from a position on."""
         ...
 
@@ -44,7 +44,7 @@ class LogFormat(Protocol):
         """The position of a batch at or before an offset in a segment; 0 if no nearer one is known."""
         ...
 
-    def snapshot_pieces(self, path: pathlib.Path) -> Iterator[Piece | Ends]:
+    def snapshot_pieces(self, path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
         """The batches of a snapshot file, header and footer included, as far as they are intact."""
         ...
 

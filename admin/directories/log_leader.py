@@ -57,13 +57,13 @@ class Leader:
             high_watermark=Offset(wire.NOT_TRACKED),
         )
         response = await self._send(request, kafka_topic={"topic_id": METADATA_TOPIC_ID})
-        answer = (
+        result = (
             _from_kafka(response)
             if self.is_kafka
             else cast(raft.FetchResponse, response_from_wire(response, ""))
         )
-        self._check(answer.error)
-        return answer
+        self._check(result.error)
+        return result
 
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
         data, size = bytearray(), 1
@@ -77,12 +77,12 @@ class Leader:
                     max_bytes=MAX_BATCH_BYTES,
                 )
                 response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
-                answer = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
-                self._check(answer.error)
-                if not answer.data:
+                result = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
+                self._check(result.error)
+                if not result.data:
                     raise RemoteProtocolError("a FetchSnapshot was answered without data")
-                data += answer.data
-                size = answer.size
+                data += result.data
+                size = result.size
                 progress(len(data))
         return await trio.to_thread.run_sync(self._decode_snapshot, id, data, abandon_on_cancel=True)
 
@@ -154,10 +154,10 @@ def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:
         raise RemoteProtocolError("a Fetch was not answered with exactly one partition")
     partition = response.responses[0].partitions[0]
     topic = attrs.evolve(response.responses[0], partitions=(attrs.evolve(partition, records=b""),))
-    answer = cast(raft.FetchResponse, response_from_wire(attrs.evolve(response, responses=(topic,)), ""))
+    result = cast(raft.FetchResponse, response_from_wire(attrs.evolve(response, responses=(topic,)), ""))
     batches = kafka_format.read_batches(partition.records or b"", may_be_cut=True)
     committed = tuple(batch for batch in batches if batch.end_offset <= partition.high_watermark)
-    return attrs.evolve(answer, batches=committed, recovery_id=None)
+    return attrs.evolve(result, batches=committed, recovery_id=None)
 
 
 def _not_authorized(where: str) -> Refused:

@@ -30,7 +30,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 P = ParamSpec("P")
 
-_LOOK_AGAIN_S: Final = 0.2
+_POLL_INTERVAL_S: Final = 0.2
 
 
 class LogSource(Protocol):
@@ -77,7 +77,7 @@ class DirectorySource:
         while not isinstance(piece := next(self._pieces, None), Piece):
             if not wait:
                 return None
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
             files = LogFiles.at(self._files.path)
             self._pieces = files.pieces(self._start) if self._last is None else files.pieces_after(self._last)
         self._last = piece

@@ -2,7 +2,7 @@
 
 The log on a disk may have uncommitted records after the high watermark. This module reports where the intact batches
 end; `log verify` decides whether that is damage. A running node may be writing a batch, or delete a file that is being
-read: see `steady`.
+read: see `read_consistently`.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ import attrs
 from quorate.admin.cli.errors import CommandError, Refused
 from quorate.admin.directories import kraft_log, quorate_log
 from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.log_format import Ends, LogFormat, Piece
+from quorate.admin.directories.log_format import LogFormat, Piece, UnreadableTail
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -32,8 +32,8 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 Read = TypeVar("Read")
 
 _FILES: Final = RealFiles()
-_MOST_READS: Final = 10
-_WRONG: Final = (
+_MAX_READS: Final = 10
+_TRANSIENT_ERRORS: Final = (
     StorageRefused,
     StorageFailed,
     SnapshotNotFound,
@@ -54,13 +54,13 @@ def locate(path: pathlib.Path) -> tuple[LogFormat, pathlib.Path]:
     return quorate_log, path
 
 
-def is_kafkas(path: pathlib.Path) -> bool:
+def is_kafka_log(path: pathlib.Path) -> bool:
     return locate(path)[0] is kraft_log
 
 
-def refuse_kafkas(directory: pathlib.Path) -> None:
+def refuse_kafka_directory(directory: pathlib.Path) -> None:
     """For commands that work only on Quorate's directories."""
-    if is_kafkas(directory):
+    if is_kafka_log(directory):
         raise Refused(
             "This directory belongs to Apache Kafka.",
             where=str(directory),
@@ -69,14 +69,14 @@ def refuse_kafkas(directory: pathlib.Path) -> None:
         )
 
 
-def steady(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
+def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
     """The result of `read` on a directory. If its node is running, only errors that repeat at the same place count."""
     before = None
-    for _ in range(_MOST_READS):
+    for _ in range(_MAX_READS):
         process = running_on(directory)
         try:
             return read()
-        except _WRONG as problem:
+        except _TRANSIENT_ERRORS as problem:
             place = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
             if place == before or not (process or running_on(directory)):
                 raise
@@ -102,7 +102,7 @@ def note_running(*paths: pathlib.Path) -> None:
 def described(directory: pathlib.Path) -> DirectoryInfo:
     """A directory's identity and contents, also for a running node. Raises: StorageRefused: it is damaged."""
     format, path = locate(directory)
-    return steady(path, lambda: format.describe(path))
+    return read_consistently(path, lambda: format.describe(path))
 
 
 @attrs.frozen(kw_only=True)
@@ -152,7 +152,7 @@ class LogFiles:
     def directory(self) -> pathlib.Path:
         return self.path if self.path.is_dir() else self.path.parent
 
-    def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | Ends]:
+    def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | UnreadableTail]:
         """The batches that end after `start`, in order; of a snapshot file all its own batches.
 
         Files that a running node deletes are skipped.
@@ -163,7 +163,7 @@ class LogFiles:
         for path in self.segments[max(bisect_right(bases, start) - 1, 0) :]:
             try:
                 for piece in self.format.segment_pieces(path, self.format.position_before(path, start)):
-                    if isinstance(piece, Ends):
+                    if isinstance(piece, UnreadableTail):
                         yield piece
                         return
                     if piece.batch.end_offset > start:
@@ -172,7 +172,7 @@ class LogFiles:
                 if path == self.path:
                     raise
 
-    def pieces_after(self, last: Piece) -> Iterator[Piece | Ends]:
+    def pieces_after(self, last: Piece) -> Iterator[Piece | UnreadableTail]:
         """The batches that a running node has appended since. Reads on from the position of `last` if it is there."""
         if self.segments[-1:] == (last.path,):
             rest = self.format.segment_pieces(last.path, last.position)
@@ -198,7 +198,7 @@ class LogFiles:
 
     def built(self, last: Offset | None = None) -> ImageBuilder:
         """As `image`, with the replay's other results."""
-        return steady(self.path, lambda: LogFiles.at(self.path)._built(last))
+        return read_consistently(self.path, lambda: LogFiles.at(self.path)._built(last))
 
     def _built(self, last: Offset | None) -> ImageBuilder:
         wanted = None if last is None else Offset(last + 1)

@@ -5,7 +5,7 @@ import pathlib
 from collections.abc import Generator, Iterator
 from typing import Final
 
-from quorate.admin.directories.log_format import Ends, Piece
+from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.metadata.raft.log.files import File, RealFiles
@@ -19,7 +19,7 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 _FILES: Final = RealFiles()
 
 
-def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | Ends]:
+def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
     base = segment_base(path.name)
     if base is None:
         raise ValueError(f"{path} is not a segment")
@@ -31,7 +31,7 @@ def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | En
             if stop == before:
                 break  # otherwise the node was writing a batch, which is complete now
         if stop.bad is not None:
-            yield Ends(path, stop.position, stop.bad)
+            yield UnreadableTail(path, stop.position, stop.bad)
 
 
 def position_before(path: pathlib.Path, offset: int) -> int:
@@ -49,7 +49,7 @@ def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Gene
     return stop
 
 
-def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
+def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
     with contextlib.closing(_FILES.open(path, "read")) as file:
         end = 0
         try:
@@ -57,7 +57,7 @@ def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | Ends]:
                 yield Piece(path, position, batch)
                 end = position + len(batch.data)
         except CorruptBatch as error:
-            yield Ends(path, end, str(error))
+            yield UnreadableTail(path, end, str(error))
 
 
 def snapshot_batches(directory: pathlib.Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:

@@ -20,9 +20,15 @@ import trio
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
-from quorate.admin.directories.diff import Parting, States, compare_logs, ends, lost_and_back
+from quorate.admin.directories.diff import (
+    Divergence,
+    TopicChanges,
+    compare_logs,
+    log_range_text,
+    topic_changes,
+)
 from quorate.admin.directories.new_quorum import Recovery, exchange, recover_directory
-from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafkas
+from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafka_directory
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
@@ -42,12 +48,12 @@ from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT
 
 RECOVER: Final = "recover"
-_PATIENCE_MS: Final = 2_000
+_PROBE_TIMEOUT_MS: Final = 2_000
 """Timeout of the check whether a voter answers."""
 
 
 @attrs.frozen(kw_only=True)
-class Shown:
+class GivenDirectory:
     """A given directory. `info` None: it cannot be read; `problem` has the reason."""
 
     directory: pathlib.Path
@@ -73,7 +79,7 @@ class Shown:
         if self.info is None:
             return f"{self.directory}: cannot be read: {self.problem.what if self.problem else ''}"
         role = "controller" if self.is_controller else "broker"
-        return f"{self.directory}: {role} {self.info.meta.node_id}, {ends(self.info)}"
+        return f"{self.directory}: {role} {self.info.meta.node_id}, {log_range_text(self.info)}"
 
     def document(self) -> dict[str, Any]:
         info, problem = self.info, self.problem
@@ -104,12 +110,12 @@ def votes(info: DirectoryInfo) -> bool:
 
 
 @attrs.frozen(kw_only=True)
-class Against:
+class Comparison:
     """The comparison of the chosen log with another one."""
 
-    other: Shown
-    parting: Parting
-    states: States
+    other: GivenDirectory
+    divergence: Divergence
+    topics: TopicChanges
 
     @property
     def acknowledged(self) -> bool:
@@ -117,16 +123,16 @@ class Against:
         return not self.other.is_controller
 
     def document(self) -> dict[str, Any]:
-        parting = self.parting
+        divergence = self.divergence
         return {
             "directory": str(self.other.directory),
-            "compared_from": parting.compared_from,
-            "part_at": {"offset": parting.at.offset, "epoch": parting.at.epoch},
+            "compared_from": divergence.compared_from,
+            "part_at": {"offset": divergence.at.offset, "epoch": divergence.at.epoch},
             "surely_acknowledged": self.acknowledged,
-            "lost": parting.right.document(),
-            "kept": parting.left.document(),
-            "topics_lost": dict(self.states.lost),
-            "topics_back": dict(self.states.back),
+            "lost": divergence.right.document(),
+            "kept": divergence.left.document(),
+            "topics_lost": dict(self.topics.lost),
+            "topics_back": dict(self.topics.back),
         }
 
 
@@ -134,10 +140,10 @@ class Against:
 class Choice:
     """The chosen log, and the consequences."""
 
-    chosen: Shown
+    chosen: GivenDirectory
     info: DirectoryInfo
-    shown: tuple[Shown, ...]
-    against: tuple[Against, ...]
+    shown: tuple[GivenDirectory, ...]
+    comparisons: tuple[Comparison, ...]
     image: MetadataImage
     transaction_open: bool
     digest: bytes
@@ -147,7 +153,7 @@ class Choice:
     @property
     def stray(self) -> dict[str, str]:
         """Topic id -> name: lost topics whose data brokers may still have."""
-        return {topic_id: name for one in self.against for topic_id, name in one.states.lost.items()}
+        return {topic_id: name for one in self.comparisons for topic_id, name in one.topics.lost.items()}
 
     @property
     def data_brokers(self) -> list[BrokerRegistration]:
@@ -156,13 +162,13 @@ class Choice:
         return [brokers[one] for one in sorted(brokers) if LIGHTWEIGHT not in brokers[one].features]
 
 
-def look_at(directories: Sequence[pathlib.Path]) -> tuple[Shown, ...]:
+def read_directories(directories: Sequence[pathlib.Path]) -> tuple[GivenDirectory, ...]:
     """Reads every directory. Unreadable ones are reported.
 
     Raises:
         Refused: several clusters, or no usable controller's directory.
     """
-    shown = tuple(_look(path) for path in dict.fromkeys(path.absolute() for path in directories))
+    shown = tuple(_read_directory(path) for path in dict.fromkeys(path.absolute() for path in directories))
     clusters = {one.info.meta.cluster_id for one in shown if one.info is not None}
     if len(clusters) > 1:
         raise Refused(
@@ -183,22 +189,22 @@ def look_at(directories: Sequence[pathlib.Path]) -> tuple[Shown, ...]:
     return shown
 
 
-def _look(directory: pathlib.Path) -> Shown:
-    refuse_kafkas(directory)
+def _read_directory(directory: pathlib.Path) -> GivenDirectory:
+    refuse_kafka_directory(directory)
     is_controller = (directory / BOOTSTRAP).exists()
     try:
         info = described(directory)
     except StorageRefused as problem:
-        return Shown(directory=directory, is_controller=is_controller, problem=problem)
-    return Shown(directory=directory, is_controller=is_controller, info=info, process=info.process)
+        return GivenDirectory(directory=directory, is_controller=is_controller, problem=problem)
+    return GivenDirectory(directory=directory, is_controller=is_controller, info=info, process=info.process)
 
 
-def longest(shown: Sequence[Shown]) -> Shown:
+def longest(shown: Sequence[GivenDirectory]) -> GivenDirectory:
     """The directory with the longest log by Raft's rule; of equal ones the first."""
     return max((one for one in shown if one.may_be_chosen), key=lambda one: one.rank)
 
 
-def choose(shown: tuple[Shown, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
+def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
     """The requested directory, or the one with the longest log. Replays its records.
 
     Raises:
@@ -219,8 +225,8 @@ def choose(shown: tuple[Shown, ...], wanted: pathlib.Path | None, epoch_above: i
         chosen=chosen,
         info=chosen.info,
         shown=shown,
-        against=tuple(
-            _against(chosen, chosen.info, image, one, one.info)
+        comparisons=tuple(
+            _compare(chosen, chosen.info, image, one, one.info)
             for one in shown
             if one is not chosen and one.info is not None
         ),
@@ -232,13 +238,13 @@ def choose(shown: tuple[Shown, ...], wanted: pathlib.Path | None, epoch_above: i
     )
 
 
-def _known_epochs(shown: Sequence[Shown]) -> list[int]:
+def _known_epochs(shown: Sequence[GivenDirectory]) -> list[int]:
     infos = [one.info for one in shown if one.info is not None]
     voted = [info.election.epoch for info in infos if info.election is not None]
     return [*(info.log.end.epoch for info in infos), *voted]
 
 
-def _named(shown: Sequence[Shown], wanted: pathlib.Path) -> Shown:
+def _named(shown: Sequence[GivenDirectory], wanted: pathlib.Path) -> GivenDirectory:
     for one in shown:
         if one.directory == wanted:
             return one
@@ -249,15 +255,19 @@ def _named(shown: Sequence[Shown], wanted: pathlib.Path) -> Shown:
     )
 
 
-def _against(
-    chosen: Shown, info: DirectoryInfo, image: MetadataImage, other: Shown, other_info: DirectoryInfo
-) -> Against:
-    parting = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
-    goes = LogFiles.at(other.directory).built().image()
-    return Against(other=other, parting=parting, states=lost_and_back(image, goes))
+def _compare(
+    chosen: GivenDirectory,
+    info: DirectoryInfo,
+    image: MetadataImage,
+    other: GivenDirectory,
+    other_info: DirectoryInfo,
+) -> Comparison:
+    divergence = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
+    replaced = LogFiles.at(other.directory).built().image()
+    return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
 
 
-def _own_endpoints(chosen: Shown, info: DirectoryInfo, image: MetadataImage) -> tuple[Endpoint, ...]:
+def _own_endpoints(chosen: GivenDirectory, info: DirectoryInfo, image: MetadataImage) -> tuple[Endpoint, ...]:
     """The endpoint of the new quorum's voter: from the voters' records, or from its registration."""
     voter = info.voters.voters.get(info.meta.node_id)
     if voter is not None:
@@ -273,7 +283,7 @@ def _own_endpoints(chosen: Shown, info: DirectoryInfo, image: MetadataImage) -> 
     return tuple(Endpoint(one.name, one.host, one.port) for one in registered.listeners)
 
 
-def check_all_stopped(shown: Sequence[Shown]) -> None:
+def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
     """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
     for one in shown:
         if one.process is not None and one.is_controller:
@@ -285,7 +295,7 @@ def check_all_stopped(shown: Sequence[Shown]) -> None:
             )
 
 
-def check_no_voter_answers(shown: Sequence[Shown], security: ClientSecurity) -> None:
+def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSecurity) -> None:
     """Tries to reach every voter of these logs at its address.
 
     Raises:
@@ -293,32 +303,32 @@ def check_no_voter_answers(shown: Sequence[Shown], security: ClientSecurity) -> 
     """
     cluster_id = next(one.info.meta.cluster_id for one in shown if one.info is not None)
     voters = voters_of(shown)
-    asked = {
+    addresses = {
         node_id: Address(found.host, found.port)
         for node_id in voters.ids
         if (found := voters.endpoint(node_id)) is not None
     }
-    request_options = RequestOptions(timeout_ms=_PATIENCE_MS, security=security)
-    answers = trio.run(
+    request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
+    responses = trio.run(
         call_nodes,
-        {node_id: (address, IDENTITY_REQUEST) for node_id, address in asked.items()},
+        {node_id: (address, IDENTITY_REQUEST) for node_id, address in addresses.items()},
         request_options,
     )
-    check_who_cannot_be_asked(answers, asked)
+    check_no_unidentified_process(responses, addresses)
     alive = {
-        node_id: answer
-        for node_id, answer in answers.items()
-        if failure_text(answer) is None and answer.cluster_id == cluster_id
+        node_id: response
+        for node_id, response in responses.items()
+        if failure_text(response) is None and response.cluster_id == cluster_id
     }
     if not alive:
         return
-    leaders = {answer.controller_id for answer in alive.values()} - {-1}
-    said = [f"controller {node_id} at {asked[node_id]} answers" for node_id in alive]
-    said += [f"controller {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
+    leaders = {response.controller_id for response in alive.values()} - {-1}
+    reasons = [f"controller {node_id} at {addresses[node_id]} answers" for node_id in alive]
+    reasons += [f"controller {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
     raise Refused(
         "A voter of this cluster answers.",
-        where=", ".join(str(asked[node_id]) for node_id in alive),
-        why="\n".join(said),
+        where=", ".join(str(addresses[node_id]) for node_id in alive),
+        why="\n".join(reasons),
         remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
         "with `quorate quorum replace-controller`. Otherwise stop all controllers first",
     )
@@ -326,33 +336,35 @@ def check_no_voter_answers(shown: Sequence[Shown], security: ClientSecurity) -> 
 
 def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
     """The servers that answer as nodes of this cluster, without TLS and authentication."""
-    asked = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
-    answers = trio.run(call_nodes, asked, RequestOptions(timeout_ms=_PATIENCE_MS))
+    addresses = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
+    responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
     return [
         servers[number]
-        for number, answer in answers.items()
-        if failure_text(answer) is None and answer.cluster_id == cluster_id
+        for number, response in responses.items()
+        if failure_text(response) is None and response.cluster_id == cluster_id
     ]
 
 
-def check_who_cannot_be_asked(answers: Mapping[NodeId, Any], asked: Mapping[NodeId, Address]) -> None:
+def check_no_unidentified_process(
+    responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]
+) -> None:
     """Raises: Refused: one of them accepted the connection and did not answer."""
-    strange = {
-        node_id: answer.text
-        for node_id, answer in answers.items()
-        if isinstance(answer, Failure) and answer.kind in ACCEPTED_CONNECTION
+    unidentified = {
+        node_id: response.text
+        for node_id, response in responses.items()
+        if isinstance(response, Failure) and response.kind in ACCEPTED_CONNECTION
     }
-    if strange:
+    if unidentified:
         raise Refused(
             "A process listens at the address of a voter of this cluster, and could not be identified.",
-            where=", ".join(str(asked[node_id]) for node_id in strange),
-            why="\n".join(strange.values()),
+            where=", ".join(str(addresses[node_id]) for node_id in unidentified),
+            why="\n".join(unidentified.values()),
             remedy="if its listener requires TLS or authentication, add --command-config. If it is a controller of\n"
             "this cluster, stop it first",
         )
 
 
-def voters_of(shown: Sequence[Shown]) -> VoterSet:
+def voters_of(shown: Sequence[GivenDirectory]) -> VoterSet:
     """All voters of any of these logs."""
     found: dict[NodeId, Voter] = {}
     for one in sorted((one for one in shown if one.may_be_chosen), key=lambda one: one.rank):

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.directories.diff import ends
-from quorate.admin.directories.recover import Against, Choice, Recovered, Shown
+from quorate.admin.directories.diff import log_range_text
+from quorate.admin.directories.recover import Choice, Comparison, GivenDirectory, Recovered
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20
@@ -17,7 +17,7 @@ def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) ->
         "cluster_id": choice.info.meta.cluster_id,
         "chosen": str(choice.chosen.directory),
         "shown": [one.document() for one in choice.shown],
-        "comparisons": [one.document() for one in choice.against],
+        "comparisons": [one.document() for one in choice.comparisons],
         "would_be_stray": choice.stray,
         "kafka_brokers": [
             {"id": one.id, "listeners": [f"{each.host}:{each.port}" for each in one.listeners]}
@@ -54,40 +54,45 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         if one.problem is not None:
             lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
         lines += [f"Note on {one.directory}: {text}" for text in _findings(one)]
-    lines += ["", f"Chosen: {choice.chosen.directory}: {ends(choice.info)}."]
-    lines += [text for one in choice.against for text in _against_lines(one)]
+    lines += ["", f"Chosen: {choice.chosen.directory}: {log_range_text(choice.info)}."]
+    lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
     lines += _unknown_loss(choice)
     lines += _stray_lines(choice)
     return lines
 
 
-def _findings(one: Shown) -> list[str]:
+def _findings(one: GivenDirectory) -> list[str]:
     return [] if one.info is None else list(one.info.log.lines()[1:])
 
 
-def _against_lines(one: Against) -> list[str]:
-    parting, other = one.parting, one.other.directory
-    if parting.same:
+def _comparison_lines(one: Comparison) -> list[str]:
+    divergence, other = one.divergence, one.other.directory
+    if divergence.same:
         return [f"Compared with {other}: the same log, nothing is lost."]
     since = (
-        "" if parting.compared_from is not None else ", not comparable record by record: one is in a snapshot"
+        ""
+        if divergence.compared_from is not None
+        else ", not comparable record by record: one is in a snapshot"
     )
     lines = [
-        f"Compared with {other}: the logs diverge at offset {parting.at.offset} (epoch {parting.at.epoch}){since}."
+        (
+            f"Compared with {other}: the logs diverge at offset {divergence.at.offset} "
+            f"(epoch {divergence.at.epoch}){since}."
+        )
     ]
-    lost = parting.right
+    lost = divergence.right
     if not lost.count:
         lines.append("  lost: nothing")
     elif one.acknowledged:
         lines.append(f"  LOST, certainly acknowledged (brokers only get committed records): {lost.text()}")
     else:
         lines.append(f"  lost, acknowledged if a majority had them: {lost.text()}")
-    lines.append(f"  kept, only in the chosen log: {parting.left.text()}")
-    if one.states.lost:
-        lines.append(f"  lost topics: {_named(one.states.lost.values())}")
-    if one.states.back:
+    lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
+    if one.topics.lost:
+        lines.append(f"  lost topics: {_named(one.topics.lost.values())}")
+    if one.topics.back:
         lines.append(
-            f"  topics that are unknown or deleted in the other log: {_named(one.states.back.values())}"
+            f"  topics that are unknown or deleted in the other log: {_named(one.topics.back.values())}"
         )
     return lines
 

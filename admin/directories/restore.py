@@ -53,7 +53,7 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_bat
 
 _FORMAT: Final = 1
 _HEAD: Final = "quorate_backup"
-_MOST_HEAD_BYTES: Final = 64 * 1024
+_MAX_HEAD_BYTES: Final = 64 * 1024
 RESTORE: Final = "restore"
 
 
@@ -146,7 +146,7 @@ def read_backup(path: pathlib.Path) -> Backup:
             "and `quorate snapshot save` writes a backup",
         )
     data = path.read_bytes()
-    first, _, content = data[:_MOST_HEAD_BYTES].partition(b"\n")
+    first, _, content = data[:_MAX_HEAD_BYTES].partition(b"\n")
     try:
         head = json.loads(first)
         if head[_HEAD] != _FORMAT:

@@ -8,7 +8,7 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import LoadedSnapshot
-from quorate.admin.directories.log_format import Ends
+from quorate.admin.directories.log_format import UnreadableTail
 from quorate.admin.directories.offline_log import LogFiles, described, is_snapshot
 from quorate.admin.directories.restore import is_backup, read_backup
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
@@ -69,7 +69,7 @@ class StoredLog:
                 return
         end = start.offset
         for piece in files.pieces(end):
-            if isinstance(piece, Ends):
+            if isinstance(piece, UnreadableTail):
                 if self.cluster_id is not None:
                     described(files.directory)  # raises unless this is a torn tail
             elif piece.batch.base_offset > end:

@@ -12,7 +12,7 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.directories.offline_log import LogFiles, locate, steady
+from quorate.admin.directories.offline_log import LogFiles, locate, read_consistently
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -56,7 +56,7 @@ def verify_directory(directory: pathlib.Path) -> Verified:
             where=str(directory),
             remedy="name the directory of this file; `quorate log dump` reads a single file",
         )
-    return steady(directory, lambda: _verify(directory))
+    return read_consistently(directory, lambda: _verify(directory))
 
 
 def _verify(directory: pathlib.Path) -> Verified:

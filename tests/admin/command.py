@@ -32,10 +32,10 @@ class Ran:
 
 
 @contextlib.contextmanager
-def dev_cluster(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, Any]]:
+def dev_cluster(directory: pathlib.Path, spec: ClusterSpec) -> Iterator[dict[str, Any]]:
     """The ready line of `quorate dev`, all nodes in its process, until the block ends; then it must have ended well."""
     with HeldPorts() as ports:
-        lay_out(directory, ports, random.Random(), wanted)
+        lay_out(directory, ports, random.Random(), spec)
     words = ["dev", "--dir", str(directory), "--in-process", "--output", "json"]
     with subprocess.Popen(
         [sys.executable, "-P", "-m", "quorate.admin", *words],

@@ -124,7 +124,7 @@ def export_and_import(scratch, directory, *, static):
 
 def imported(kafkas, directory):
     kraft_import.import_kraft(
-        kraft_import.look([kafkas]),
+        kraft_import.read_source([kafkas]),
         directory=directory,
         node_id=NODE,
         listener="CONTROLLER",

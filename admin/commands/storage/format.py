@@ -12,13 +12,13 @@ from quorate.admin.cli.first_voters import (
     check_cluster_id,
     controller_endpoint,
     initial_voters,
-    warn_of_doubts,
+    warn_about_voters,
 )
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
-from quorate.admin.cli.scram_text import password_doubts, salted_by, scram_text
+from quorate.admin.cli.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
@@ -135,7 +135,7 @@ def format_storage(
     )
     done = format_directory(plan, random.SystemRandom())
     if not done.already:
-        warn_of_doubts(plan.initial, node)
+        warn_about_voters(plan.initial, node)
     document = {
         "directory": str(plan.directory),
         "role": node.ROLE,
@@ -157,8 +157,8 @@ def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
         )
 
 
-def _check_alone(*said: object) -> None:
-    if any(said):
+def _check_alone(*values: object) -> None:
+    if any(values):
         raise WrongUsage(
             "--kafka-broker excludes the quorum's options.",
             why="a broker's directories hold only its identity; voters, features and users are in the metadata log",
@@ -180,12 +180,12 @@ def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *
 def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:
     given = [
         quorum
-        for quorum, said in (
+        for quorum, is_given in (
             (Quorum.STANDALONE, standalone),
             (Quorum.INITIAL_CONTROLLERS, initial is not None),
             (Quorum.NONE, none),
         )
-        if said
+        if is_given
     ]
     if len(given) > 1:
         raise WrongUsage(
@@ -238,15 +238,19 @@ def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
     """The initial SCRAM credentials. Brokers may be formatted with the same command line; they ignore these."""
     found: dict[tuple[str, int], UserScramCredentialRecord] = {}
     for text in texts or ():
-        said = scram_text("--add-scram", text)
-        if not said.name:
+        credential = scram_text("--add-scram", text)
+        if not credential.name:
             raise WrongUsage("Invalid --add-scram.", why="the user's name is missing", remedy="add name=")
-        if (said.name, said.mechanism) in found:
-            raise WrongUsage("Invalid --add-scram.", why=f"user {said.name} is given twice")
-        warn(password_doubts(said))
-        salt, salted = salted_by(said)
-        found[said.name, said.mechanism] = scram_record(
-            said.name, said.mechanism, salt=salt, salted_password=salted, iterations=said.iterations
+        if (credential.name, credential.mechanism) in found:
+            raise WrongUsage("Invalid --add-scram.", why=f"user {credential.name} is given twice")
+        warn(password_warnings(credential))
+        salt, salted = salt_and_hash(credential)
+        found[credential.name, credential.mechanism] = scram_record(
+            credential.name,
+            credential.mechanism,
+            salt=salt,
+            salted_password=salted,
+            iterations=credential.iterations,
         )
     return list(found.values())
 

@@ -9,7 +9,7 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer, plural
-from quorate.admin.directories.offline_log import described, is_kafkas
+from quorate.admin.directories.offline_log import described, is_kafka_log
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.server.config.files import read
@@ -24,17 +24,17 @@ def storage_info(
     ],
 ) -> None:
     """Shows a directory's identity and contents. Also works while the node is running."""
-    directory = path if path.is_dir() else _kafkas_directory(path) or load_either(path).metadata_log_dir
+    directory = path if path.is_dir() else _kafka_directory(path) or load_either(path).metadata_log_dir
     info = described(directory)
     printer.show(_info_document(directory, info), *_info_lines(directory, info))
 
 
-def _kafkas_directory(config: pathlib.Path) -> pathlib.Path | None:
+def _kafka_directory(config: pathlib.Path) -> pathlib.Path | None:
     """The metadata directory that a configuration names, if Kafka wrote it. Our rules do not apply to such a file."""
     values = {key: text.cleaned.strip() for key, text in read(config).texts.items()}
     log_dirs = values.get("log.dirs") or values.get("log.dir", "")
     named = values.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
-    return pathlib.Path(named) if os.path.isdir(named) and is_kafkas(pathlib.Path(named)) else None
+    return pathlib.Path(named) if os.path.isdir(named) and is_kafka_log(pathlib.Path(named)) else None
 
 
 def _info_document(directory: pathlib.Path, info: DirectoryInfo) -> dict[str, Any]:
@@ -72,10 +72,10 @@ def _voters(info: DirectoryInfo) -> list[str]:
 
 def _info_lines(directory: pathlib.Path, info: DirectoryInfo) -> list[str]:
     election = info.election
-    memory = "missing or damaged"
+    election_text = "missing or damaged"
     if election is not None:
         leader = "unknown" if election.leader_id is None else election.leader_id
-        memory = f"epoch {election.epoch}, leader {leader}, vote for {election.voted or 'none'}"
+        election_text = f"epoch {election.epoch}, leader {leader}, vote for {election.voted or 'none'}"
     snapshots = ", ".join(map(str, info.log.snapshots)) or "none"
     return [
         f"Directory      {directory}",
@@ -91,7 +91,7 @@ def _info_lines(directory: pathlib.Path, info: DirectoryInfo) -> list[str]:
             if info.process is None
             else (f"Running        process {info.process}; its log is read up to the last complete batch",)
         ),
-        f"Quorum state   {memory}",
+        f"Quorum state   {election_text}",
         f"Voters         {', '.join(_voters(info)) or 'unknown'} (kraft.version {info.kraft_version})",
         f"Log            {_log_text(info)}",
         f"Snapshots      {snapshots}",

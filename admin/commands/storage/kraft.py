@@ -11,7 +11,7 @@ from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     controller_endpoint,
     initial_voters,
-    warn_of_doubts,
+    warn_about_voters,
 )
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
@@ -45,7 +45,7 @@ def import_kraft_storage(
     """
     node, initial = load_controller(config), initial_voters(initial_controllers)
     with printer.progress("Reading"):
-        source = kraft_import.look(directories)
+        source = kraft_import.read_source(directories)
     done = kraft_import.import_kraft(
         source,
         directory=node.metadata_log_dir,
@@ -55,7 +55,7 @@ def import_kraft_storage(
         initial=initial,
         rng=random.SystemRandom(),
     )
-    warn_of_doubts(initial, node)
+    warn_about_voters(initial, node)
     printer.show(kraft_import.document(done), *kraft_import.lines(done))
 
 

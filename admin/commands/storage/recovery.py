@@ -12,7 +12,7 @@ from quorate.admin.cli.first_voters import (
     check_cluster_id,
     controller_endpoint,
     initial_voters,
-    warn_of_doubts,
+    warn_about_voters,
 )
 from quorate.admin.cli.make_command import confirm, offline_command
 from quorate.admin.cli.node_files import load_controller
@@ -82,7 +82,7 @@ def recover_storage(
     The source directory is copied, never changed. Without --into the copy takes its name, and the source is renamed.
     See docs/recovery.md.
     """
-    shown = recover.look_at(directories)
+    shown = recover.read_directories(directories)
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
     report = choice_lines(choice)
@@ -91,7 +91,7 @@ def recover_storage(
         return
     recover.check_all_stopped(shown)
     if not (ignore_live_voters or although_voters_answer):
-        recover.check_no_voter_answers(shown, load_client_settings(command_config).login())
+        recover.check_no_voter_responds(shown, load_client_settings(command_config).login())
     if not yes:
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
     done = recover.recover(choice, into, random.SystemRandom())
@@ -137,7 +137,7 @@ def restore_storage(
         epoch_above=epoch_above,
         rng=random.SystemRandom(),
     )
-    warn_of_doubts(initial, node)
+    warn_about_voters(initial, node)
     printer.show(restore.document(done), *restore.lines(done))
     printer.warn(
         f"{server} answers: a quorum of this cluster is running. Stop it before you start this controller: otherwise "

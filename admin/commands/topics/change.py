@@ -89,10 +89,10 @@ async def create_topics(
         validate_only=validate_only,
     )
     response = await session.write(request)
-    _tell_created(session, response.topics, if_not_exists=if_not_exists, validate_only=validate_only)
+    _print_created(session, response.topics, if_not_exists=if_not_exists, validate_only=validate_only)
 
 
-def _tell_created(
+def _print_created(
     session: Session, results: Sequence[CreatableTopicResult], *, if_not_exists: bool, validate_only: bool
 ) -> None:
     documents, lines, errors = [], [], []

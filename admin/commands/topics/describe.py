@@ -91,10 +91,10 @@ async def describe_topics(
         and not (topics_with_overrides and not one.configs)
         and not (if_exists and one.topic.error_code in ABSENT)
     ]
-    _tell_described(session, described, kept)
+    _print_described(session, described, kept)
 
 
-def _tell_described(session: Session, described: Sequence[_Described], kept: "_Kept | None") -> None:
+def _print_described(session: Session, described: Sequence[_Described], kept: "_Kept | None") -> None:
     """All topics; with filters only those with a matching partition."""
     shown = list(described)
     if kept is not None:

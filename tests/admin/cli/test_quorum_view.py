@@ -6,12 +6,12 @@ import attrs
 import pytest
 
 from quorate.admin.cli.quorum_view import (
-    BEHIND_MS,
+    LAGGING_MS,
     QuorumView,
     Replica,
-    is_silent,
     remarks,
     replicas_of,
+    unreachable_reason,
     voters_known,
     with_flushes,
 )
@@ -103,7 +103,7 @@ def test_a_quorum_in_step_is_healthy():
 
 
 def test_a_voter_behind_for_long_is_a_problem_and_an_observer_is_not():
-    late = _NOW - BEHIND_MS - 100
+    late = _NOW - LAGGING_MS - 100
     partition = _partition(_state(1, 4, late), _state(2, 10, _NOW), observers=(_state(101, 1, late),))
 
     assert _view(replicas_of(partition, {}, {})).problems() == ["voter 1 lags by 6 records, for 5.1 s"]
@@ -126,30 +126,30 @@ def test_without_a_leader_the_quorum_is_not_healthy_and_yet_answered():
     ]
     view = _view(asked, leader=None)
 
-    assert view.answered
+    assert view.is_reachable
     assert view.problems() == ["there is no active controller", "h:2 does not answer: refused"]
-    assert not _view(asked[1:], leader=None).answered
+    assert not _view(asked[1:], leader=None).is_reachable
 
 
 @pytest.mark.parametrize(
-    ("word", "role", "voters", "observers", "silent"),
+    ("word", "role", "voters", "observers", "unreachable"),
     [
         ("in step", "voter", [_state(3, 100, _NOW - 100)], [], {}),
-        ("lagging", "voter", [_state(3, 40, _NOW - BEHIND_MS - 1, _NOW)], [], {}),
+        ("lagging", "voter", [_state(3, 40, _NOW - LAGGING_MS - 1, _NOW)], [], {}),
         ("catching up", "voter", [_state(3, 40, -1, _NOW)], [], {}),
         ("unreachable", "voter", [_state(3, 100, _NOW - 100)], [], {3: "refused"}),
         ("in step", "observer", [], [_state(3, 100, _NOW - 100)], {}),
-        ("lagging", "observer", [], [_state(3, 40, _NOW - BEHIND_MS - 1, _NOW)], {}),
+        ("lagging", "observer", [], [_state(3, 40, _NOW - LAGGING_MS - 1, _NOW)], {}),
         ("catching up", "observer", [], [_state(3, 40, -1, _NOW)], {}),
-        ("silent", "observer", [], [_state(3, 100, _NOW - BEHIND_MS - 1, _NOW - BEHIND_MS - 1)], {}),
-        ("silent", "voter", [_state(3, 100, _NOW - BEHIND_MS - 1, _NOW - BEHIND_MS - 1)], [], {}),
-        ("silent", "observer", [], [_state(3, 40, -1, _NOW - BEHIND_MS - 1)], {}),
+        ("silent", "observer", [], [_state(3, 100, _NOW - LAGGING_MS - 1, _NOW - LAGGING_MS - 1)], {}),
+        ("silent", "voter", [_state(3, 100, _NOW - LAGGING_MS - 1, _NOW - LAGGING_MS - 1)], [], {}),
+        ("silent", "observer", [], [_state(3, 40, -1, _NOW - LAGGING_MS - 1)], {}),
     ],
 )
-def test_each_state_has_its_word(word, role, voters, observers, silent):
+def test_each_state_has_its_word(word, role, voters, observers, unreachable):
     partition = _partition(_state(2, 100, _NOW), *voters, observers=observers)
 
-    (third,) = [one for one in replicas_of(partition, {}, silent) if one.id == 3]
+    (third,) = [one for one in replicas_of(partition, {}, unreachable) if one.id == 3]
 
     assert (third.role, third.state) == (role, word)
     assert third.document()["state"] == word
@@ -180,17 +180,19 @@ def test_who_does_not_let_us_in_is_judged_by_the_leaders_word(kind, healthy):
     answer = Failure(kind=kind, written=False, text="why")
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
 
-    leader, third = replicas_of(partition, {}, {3: is_silent(answer, led=True)})
-    told = with_flushes(third, answer)
+    leader, third = replicas_of(partition, {}, {3: unreachable_reason(answer, has_leader=True)})
+    replica = with_flushes(third, answer)
 
-    assert (_view([leader, told]).problems() == []) == healthy
-    assert (is_silent(answer, led=False) is None) == (healthy and kind is not FailureKind.UNREACHABLE)
-    assert (told.state, told.not_asked, told.error) == (
+    assert (_view([leader, replica]).problems() == []) == healthy
+    assert (unreachable_reason(answer, has_leader=False) is None) == (
+        healthy and kind is not FailureKind.UNREACHABLE
+    )
+    assert (replica.state, replica.not_asked, replica.error) == (
         ("in step", "why", None) if healthy else ("unreachable", None, "why")
     )
 
 
-def _leaderless(*silent):
+def _leaderless(*unreachable):
     voters = _partition(*[_state(id, -1, -1) for id in (1, 2, 3)])
     response = DescribeQuorumResponse(
         error_code=ErrorCode.not_leader_or_follower,
@@ -203,7 +205,8 @@ def _leaderless(*silent):
     known = voters_known([DescribeQuorumResponse(error_code=ErrorCode.not_leader_or_follower), response])
     assert [where for _, where in known] == [Address("h", id) for id in (1, 2, 3)]
     return _view(
-        [attrs.evolve(one, error="refused" if one.id in silent else None) for one, _ in known], leader=None
+        [attrs.evolve(one, error="refused" if one.id in unreachable else None) for one, _ in known],
+        leader=None,
     )
 
 
@@ -238,14 +241,18 @@ def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
 
 
 def test_what_servers_find_wrong_is_reported_once():
-    silent = Failure(kind=FailureKind.UNREACHABLE, written=False, text="why")
-    said = DescribeQuorumResponse(remarks="Broker 2 has the node.id of voter 2.\nTwo processes are voter 3.")
-    view = attrs.evolve(_view([]), remarks=remarks([said, said, DescribeQuorumResponse(), silent]))
+    unreachable = Failure(kind=FailureKind.UNREACHABLE, written=False, text="why")
+    response = DescribeQuorumResponse(
+        remarks="Broker 2 has the node.id of voter 2.\nTwo processes are voter 3."
+    )
+    view = attrs.evolve(
+        _view([]), remarks=remarks([response, response, DescribeQuorumResponse(), unreachable])
+    )
 
     assert view.problems() == ["Broker 2 has the node.id of voter 2.", "Two processes are voter 3."]
 
 
-def _said_of_flushes(**values):
+def _flush_times_response(**values):
     configs = tuple(
         DescribeConfigsResourceResult(name=name, value=value, read_only=True, is_sensitive=False)
         for name, value in values.items()
@@ -270,9 +277,9 @@ def _said_of_flushes(**values):
 def test_a_slow_disk_is_named_with_its_numbers(taken, slow, problems):
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
     leader, third = replicas_of(partition, {}, {})
-    answer = _said_of_flushes(**{OBSERVED_FLUSH: taken, SLOW_FLUSH: slow})
+    answer = _flush_times_response(**{OBSERVED_FLUSH: taken, SLOW_FLUSH: slow})
 
-    told = with_flushes(third, answer)
+    replica = with_flushes(third, answer)
 
-    assert _view([leader, told]).problems() == problems
-    assert told.document()["flush_median_ms"] == (int(taken) if taken else None)
+    assert _view([leader, replica]).problems() == problems
+    assert replica.document()["flush_median_ms"] == (int(taken) if taken else None)

@@ -18,8 +18,8 @@ HERE = Address("host", 9093)
 AT_HERE = Endpoint("CONTROLLER", "host", 9093)
 
 
-def look(*observers: ReplicaKey, among: tuple[int, ...] = (1, 2, 3)) -> voters.Look:
-    return voters.Look(
+def report(*observers: ReplicaKey, among: tuple[int, ...] = (1, 2, 3)) -> voters.VoterReport:
+    return voters.VoterReport(
         leader_id=1,
         voters={n: KEYS[n] for n in among},
         observers=observers,
@@ -27,11 +27,11 @@ def look(*observers: ReplicaKey, among: tuple[int, ...] = (1, 2, 3)) -> voters.L
     )
 
 
-def to_add(seen: voters.Look, node_id: int, **options: object) -> tuple[voters.Step, ...]:
+def to_add(seen: voters.VoterReport, node_id: int, **options: object) -> tuple[voters.Step, ...]:
     return _run(voters.plan_to_add, seen, node_id, **options)
 
 
-def to_replace(seen: voters.Look, node_id: int, **options: object) -> tuple[voters.Step, ...]:
+def to_replace(seen: voters.VoterReport, node_id: int, **options: object) -> tuple[voters.Step, ...]:
     return _run(voters.plan_to_replace, seen, node_id, **options)
 
 
@@ -41,77 +41,77 @@ def _run(plan, seen, node_id, directory_id=None, address=HERE):
 
 
 def test_an_observer_becomes_a_voter() -> None:
-    assert to_add(look(KEYS[4]), 4) == (voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE),)
+    assert to_add(report(KEYS[4]), 4) == (voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE),)
 
 
 def test_a_voter_is_asked_for_again_so_that_its_commit_is_certain() -> None:
-    (step,) = to_add(look(), 3)
+    (step,) = to_add(report(), 3)
     assert (step.already, step.key) == (True, KEYS[3])
 
 
 @pytest.mark.parametrize(
-    ("seen", "node_id", "options", "said"),
+    ("seen", "node_id", "options", "message"),
     [
-        (look(), 4, {}, "has no observer 4"),
-        (look(KEYS[4], ReplicaKey(NodeId(4), NEW_3.directory_id)), 4, {}, "several directory ids"),
-        (look(), 3, {"directory_id": NEW_3.directory_id}, "with another directory id"),
+        (report(), 4, {}, "has no observer 4"),
+        (report(KEYS[4], ReplicaKey(NodeId(4), NEW_3.directory_id)), 4, {}, "several directory ids"),
+        (report(), 3, {"directory_id": NEW_3.directory_id}, "with another directory id"),
     ],
 )
-def test_what_is_not_added(seen, node_id, options, said) -> None:
-    with pytest.raises(Refused, match=said):
+def test_what_is_not_added(seen, node_id, options, message) -> None:
+    with pytest.raises(Refused, match=message):
         to_add(seen, node_id, **options)
 
 
 def test_which_of_several_disks_can_be_said() -> None:
     other = ReplicaKey(NodeId(4), NEW_3.directory_id)
-    (step,) = to_add(look(KEYS[4], other), 4, directory_id=other.directory_id)
+    (step,) = to_add(report(KEYS[4], other), 4, directory_id=other.directory_id)
     assert step.key == other
 
 
 def test_a_voter_goes_with_the_disk_that_votes() -> None:
-    assert voters.plan_to_remove(look(), 3, None) == (voters.Step(adds=False, key=KEYS[3]),)
-    assert voters.plan_to_remove(look(), 4, None) == ()
+    assert voters.plan_to_remove(report(), 3, None) == (voters.Step(adds=False, key=KEYS[3]),)
+    assert voters.plan_to_remove(report(), 4, None) == ()
 
 
 @pytest.mark.parametrize(
-    ("seen", "directory_id", "said"),
+    ("seen", "directory_id", "message"),
     [
-        (look(), NEW_3.directory_id, "has another directory id"),
-        (look(among=(3,)), None, "only voter"),
+        (report(), NEW_3.directory_id, "has another directory id"),
+        (report(among=(3,)), None, "only voter"),
     ],
 )
-def test_who_is_not_removed(seen, directory_id, said) -> None:
-    with pytest.raises(Refused, match=said):
+def test_who_is_not_removed(seen, directory_id, message) -> None:
+    with pytest.raises(Refused, match=message):
         voters.plan_to_remove(seen, 3, directory_id)
 
 
 def test_a_lost_disk_is_removed_before_the_new_one_is_added() -> None:
-    steps = to_replace(look(NEW_3), 3)
+    steps = to_replace(report(NEW_3), 3)
     assert [(step.adds, step.key) for step in steps] == [(False, KEYS[3]), (True, NEW_3)]
 
 
 def test_a_replacement_that_was_interrupted_goes_on_where_it_was() -> None:
-    steps = to_replace(look(NEW_3, among=(1, 2)), 3)
+    steps = to_replace(report(NEW_3, among=(1, 2)), 3)
     assert [(step.adds, step.key) for step in steps] == [(True, NEW_3)]
 
 
 def test_the_voters_as_they_would_be() -> None:
-    assert voters.after(look(), voters.plan_to_remove(look(), 3, None)) == {n: KEYS[n] for n in (1, 2)}
-    assert voters.after(look(KEYS[4]), to_add(look(KEYS[4]), 4)) == KEYS
-    assert voters.after(look(NEW_3), to_replace(look(NEW_3), 3)) == {1: KEYS[1], 2: KEYS[2], 3: NEW_3}
-    assert voters.after(look(), ()) == look().voters
+    assert voters.after(report(), voters.plan_to_remove(report(), 3, None)) == {n: KEYS[n] for n in (1, 2)}
+    assert voters.after(report(KEYS[4]), to_add(report(KEYS[4]), 4)) == KEYS
+    assert voters.after(report(NEW_3), to_replace(report(NEW_3), 3)) == {1: KEYS[1], 2: KEYS[2], 3: NEW_3}
+    assert voters.after(report(), ()) == report().voters
 
 
 def test_nothing_is_replaced_by_nothing() -> None:
     with pytest.raises(Refused, match="knows no new directory"):
-        to_replace(look(), 3)
+        to_replace(report(), 3)
 
 
 def test_a_step_knows_when_it_is_done_and_how_to_ask_for_it() -> None:
     add = voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE)
     remove = voters.Step(adds=False, key=KEYS[3])
-    assert (add.done_in(look()), remove.done_in(look())) == (False, False)
-    assert (add.done_in(look(among=(1, 2, 4))), remove.done_in(look(among=(1, 2, 4)))) == (True, True)
+    assert (add.done_in(report()), remove.done_in(report())) == (False, False)
+    assert (add.done_in(report(among=(1, 2, 4))), remove.done_in(report(among=(1, 2, 4)))) == (True, True)
     added, removed = add.request(700), remove.request(700)
     assert isinstance(added, AddRaftVoterRequest)
     assert (added.timeout_ms, added.listeners[0].name) == (700, "CONTROLLER")

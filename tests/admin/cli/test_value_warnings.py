@@ -9,7 +9,7 @@ LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
 
 
 @pytest.mark.parametrize(
-    ("text", "meant"),
+    ("text", "suggestion"),
     [
         ("User:x,User:y", "--p User:x --p User:y"),
         ("User:x, user:y", "--p User:x --p user:y"),
@@ -24,12 +24,12 @@ LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
         ("User:bob@example.org", None),
     ],
 )
-def test_principals(text, meant):
-    _check(value_warnings.for_principal("--p", text), meant)
+def test_principals(text, suggestion):
+    _check(value_warnings.for_principal("--p", text), suggestion)
 
 
 @pytest.mark.parametrize(
-    ("text", "meant"),
+    ("text", "suggestion"),
     [
         ("client.example.org", "--h ADDRESS"),
         ("10.0.0.0/99", "--h 10.0.0.0/8"),
@@ -43,12 +43,12 @@ def test_principals(text, meant):
         ("0:0:0:0:0:0:0:1", None),
     ],
 )
-def test_hosts(text, meant):
-    _check(value_warnings.for_host("--h", text), meant)
+def test_hosts(text, suggestion):
+    _check(value_warnings.for_host("--h", text), suggestion)
 
 
 @pytest.mark.parametrize(
-    ("resource", "name", "pattern", "meant"),
+    ("resource", "name", "pattern", "suggestion"),
     [
         (Resource.TOPIC, "pa*", LITERAL, "--topic 'pa' --resource-pattern-type prefixed"),
         (Resource.GROUP, "pa*", LITERAL, "--group 'pa' --resource-pattern-type prefixed"),
@@ -64,8 +64,8 @@ def test_hosts(text, meant):
         (Resource.TRANSACTIONAL_ID, "a/b", LITERAL, None),
     ],
 )
-def test_resources(resource, name, pattern, meant):
-    _check(value_warnings.for_resource(resource, name, pattern), meant)
+def test_resources(resource, name, pattern, suggestion):
+    _check(value_warnings.for_resource(resource, name, pattern), suggestion)
 
 
 def test_operations():
@@ -78,7 +78,7 @@ def test_operations():
 
 
 @pytest.mark.parametrize(
-    ("name", "meant"),
+    ("name", "suggestion"),
     [
         ("User:bob", "--user 'bob'"),
         ("*", "--user-defaults"),
@@ -89,8 +89,8 @@ def test_operations():
         ("CN=app, OU=x/y @z%40", None),
     ],
 )
-def test_users(name, meant):
-    _check(value_warnings.for_user("--user", name, defaults=True), meant)
+def test_users(name, suggestion):
+    _check(value_warnings.for_user("--user", name, defaults=True), suggestion)
 
 
 def test_client_ids_may_have_commas():
@@ -104,10 +104,10 @@ def test_quotation_marks_that_the_shell_left():
     assert "secret" not in "".join(value_warnings.for_value("password", '"secret"'))
 
 
-def _check(found, meant):
+def _check(found, suggestion):
     texts = list(found)
-    if meant is None:
+    if suggestion is None:
         assert texts == []
     else:
         (text,) = texts
-        assert meant in text
+        assert suggestion in text

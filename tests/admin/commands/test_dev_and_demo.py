@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from quorate.admin.cli.errors import TimedOut
-from quorate.admin.commands.demo import unexpected
+from quorate.admin.commands.demo import demo_failure
 from tests.admin.command import Ran, environment, quorate
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
@@ -245,7 +245,7 @@ def test_what_was_acknowledged_is_on_every_disk_and_the_disks_are_whole(tmp_path
     [TimedOut("Silence."), ValueError("x"), trio.TooSlowError(), ExceptionGroup("g", [OSError(5, "I/O")])],
 )
 def test_a_demo_that_goes_wrong_ends_with_exit_code_1(failure):
-    told = unexpected(failure)
+    told = demo_failure(failure)
 
     assert told.exit_code == 1
     assert told.text().startswith(("The demo failed.", "The demo timed out."))

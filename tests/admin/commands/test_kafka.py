@@ -30,10 +30,10 @@ class Controllers:
 
 
 async def test_a_broker_with_the_id_of_a_voter_is_refused_before_it_starts(tmp_path: pathlib.Path) -> None:
-    quorum = await kafka._look_at_quorum(Controllers())  # type: ignore[arg-type]
+    quorum = await kafka._describe_quorum(Controllers())  # type: ignore[arg-type]
     with HeldPorts() as ports:
-        kafka._laid_out(tmp_path / "kafka-4", 4, quorum, ports, random.Random(1), 1, 1)
+        kafka._broker_files(tmp_path / "kafka-4", 4, quorum, ports, random.Random(1), 1, 1)
         with pytest.raises(Refused, match=r"node\.id of a controller"):
-            kafka._laid_out(tmp_path / "kafka-3", 3, quorum, ports, random.Random(1), 1, 1)
+            kafka._broker_files(tmp_path / "kafka-3", 3, quorum, ports, random.Random(1), 1, 1)
     assert await trio.Path(tmp_path / "kafka-4").exists()
     assert not await trio.Path(tmp_path / "kafka-3").exists()

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.commands.partitions import dead_that_stay, fewer_replicas
+from quorate.admin.commands.partitions import dropped_replica_warnings, offline_replica_warnings
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from tests.e2e.conftest import started
@@ -22,7 +22,7 @@ def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():
     )
     wanted = {("t", 0): (4,), ("t", 1): (4, 5, 6), ("t", 2): (5, 6)}
 
-    (warning,) = fewer_replicas(wanted, current, {("t", 2): adding})
+    (warning,) = dropped_replica_warnings(wanted, current, {("t", 2): adding})
 
     assert warning.startswith("this drops replicas of t-0: 1 of 3 will remain")
 
@@ -34,10 +34,10 @@ def test_a_warning_for_each_dead_broker_names_its_partitions():
         )
         for number in range(30)
     }
-    assert dead_that_stay({("t", 0): (1, 4)}, found) == []
-    (one,) = dead_that_stay({("t", 0): (1, 2), ("t", 1): (4, 2)}, found)
+    assert offline_replica_warnings({("t", 0): (1, 4)}, found) == []
+    (one,) = offline_replica_warnings({("t", 0): (1, 2), ("t", 1): (4, 2)}, found)
     assert one.startswith("broker 2 keeps its replica of t-0, t-1, which is offline")
-    of_2, of_3 = dead_that_stay(dict.fromkeys(found, (3, 2)), found)
+    of_2, of_3 = offline_replica_warnings(dict.fromkeys(found, (3, 2)), found)
     assert (of_2[:8], of_3[:8]) == ("broker 2", "broker 3")
     assert "t-19 and 10 more, which" in of_2
 

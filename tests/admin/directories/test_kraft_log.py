@@ -16,8 +16,8 @@ from crc32c import crc32c
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_log, recover
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.kraft_directory import NotKrafts, read_kraft_directory
-from quorate.admin.directories.kraft_import import look
+from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
+from quorate.admin.directories.kraft_import import read_source
 from quorate.admin.directories.kraft_log import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.restore import write_backup
@@ -115,7 +115,7 @@ def test_damage_before_intact_batches_is_not_a_torn_tail(run, data, index, at, w
         file.write(written)
     ran = run("log", "verify", str(data))
     assert (ran.code, ran.err.splitlines()[0]) == (1, "This metadata log of Apache Kafka is damaged")
-    with pytest.raises(NotKrafts, match="cannot be imported"):
+    with pytest.raises(KraftDirectoryRefused, match="cannot be imported"):
         read_kraft_directory(data)
 
 
@@ -152,7 +152,7 @@ def test_a_running_node_is_named_and_its_unfinished_batch_is_ignored(run, data):
     ) as node:
         node.stdout.readline()
         found = json.loads(run("log", "verify", str(data), "--output", "json").out)
-        with pytest.raises(NotKrafts, match="A process is using"):
+        with pytest.raises(KraftDirectoryRefused, match="A process is using"):
             read_kraft_directory(data)
     assert (found["process"], found["findings"]) == (str(node.pid), [])
 
@@ -168,7 +168,7 @@ def test_following_continues_after_the_last_batch(data, rolled):
 
 
 def test_diff_compares_both_formats(run, data, tmp_path):
-    ours = imported(look([data]), tmp_path / "ours").directory
+    ours = imported(read_source([data]), tmp_path / "ours").directory
     assert "Equal from offset 255 to 305" in run("log", "diff", str(data), str(ours)).out
     *whole, last = _batches(data / SEGMENT)
     _write(data / SEGMENT, whole, encode_batch(attrs.evolve(decoded(last), epoch=5)))
@@ -180,7 +180,7 @@ def test_diff_compares_both_formats(run, data, tmp_path):
 @pytest.mark.parametrize("inside", ["", PARTITION])
 def test_recovery_refuses_kafkas_directory(data, inside):
     with pytest.raises(Refused, match="import-kraft"):
-        recover._look(data / inside)
+        recover._read_directory(data / inside)
 
 
 def _replayed(path):

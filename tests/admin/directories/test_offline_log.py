@@ -8,7 +8,7 @@ import pytest
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import offline_log, quorate_log
-from quorate.admin.directories.offline_log import Ends, LogFiles, Piece
+from quorate.admin.directories.offline_log import LogFiles, Piece, UnreadableTail
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -91,7 +91,7 @@ def test_where_the_intact_batches_end_is_reported(disk):
     *kept, end = LogFiles.at(disk.path).pieces()
 
     assert [piece.batch.base_offset for piece in kept] == [0, 1, 2, 4]
-    assert isinstance(end, Ends)
+    assert isinstance(end, UnreadableTail)
     assert end.position == last.position
     assert "crc" in end.why
 
@@ -208,10 +208,10 @@ def test_beside_a_running_node_only_what_is_wrong_twice_is_wrong(disk, runs, wro
 
     with disk.opened() if runs else contextlib.nullcontext():
         if reads > len(wrong):
-            assert offline_log.steady(disk.path, read) == "read"
+            assert offline_log.read_consistently(disk.path, read) == "read"
         else:
             with pytest.raises(FileNotFoundError, match=wrong[-1]):
-                offline_log.steady(disk.path, read)
+                offline_log.read_consistently(disk.path, read)
 
     assert len(done) == reads
 

@@ -97,7 +97,7 @@ def test_a_log_that_begins_behind_the_others_end_cannot_be_compared(disks, tmp_p
 
 def test_the_last_epoch_counts_more_than_the_length(disks):
     one, other = disks
-    shown = recover.look_at([other.path, one.path])
+    shown = recover.read_directories([other.path, one.path])
 
     assert other.path != one.path
     assert recover.longest(shown).directory == one.path
@@ -106,10 +106,10 @@ def test_the_last_epoch_counts_more_than_the_length(disks):
 def test_what_a_choice_loses(disks, tmp_path):
     one, other = disks
     broker = _broker(other, tmp_path / "broker")
-    shown = recover.look_at([one.path, other.path, broker.path])
+    shown = recover.read_directories([one.path, other.path, broker.path])
     choice = recover.choose(shown, None, epoch_above=0)
 
-    assert [each.acknowledged for each in choice.against] == [False, True]
+    assert [each.acknowledged for each in choice.comparisons] == [False, True]
     assert set(choice.stray.values()) == {"gone", "gone too"}
     assert choice.epoch == 3 + EPOCHS_SKIPPED
     assert recover.choose(shown, None, epoch_above=70).epoch == 70 + EPOCHS_SKIPPED
@@ -122,11 +122,11 @@ def test_a_brokers_log_is_evidence_and_no_choice(disks, tmp_path):
     one, other = disks
     broker = _broker(other, tmp_path / "broker")
     with pytest.raises(Refused, match="cannot be chosen"):
-        recover.choose(recover.look_at([one.path, broker.path]), broker.path, 0)
+        recover.choose(recover.read_directories([one.path, broker.path]), broker.path, 0)
     with pytest.raises(Refused, match="no controller's log"):
-        recover.look_at([broker.path])
+        recover.read_directories([broker.path])
     with pytest.raises(WrongUsage, match="not an argument"):
-        recover.choose(recover.look_at([one.path]), other.path, 0)
+        recover.choose(recover.read_directories([one.path]), other.path, 0)
 
 
 def test_a_damaged_directory_is_reported_and_not_chosen(disks):
@@ -135,7 +135,7 @@ def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     content = bytearray(one.segment.read_bytes())
     content[60] ^= 0x40
     one.segment.write_bytes(content)
-    shown = recover.look_at([one.path, other.path])
+    shown = recover.read_directories([one.path, other.path])
 
     assert [each.problem is None for each in shown] == [False, True]
     assert recover.longest(shown).directory == other.path
@@ -146,14 +146,14 @@ def test_a_running_controller_is_a_refusal(disks):
     lock = DirectoryLock.take(RealFiles(), other.path)
     try:
         with pytest.raises(Refused, match="A controller is using"):
-            recover.check_all_stopped(recover.look_at([one.path, other.path]))
+            recover.check_all_stopped(recover.read_directories([one.path, other.path]))
     finally:
         lock.release()
-    recover.check_all_stopped(recover.look_at([one.path, other.path]))
+    recover.check_all_stopped(recover.read_directories([one.path, other.path]))
 
 
 def _recover(disk, *others, into=None):
-    shown = recover.look_at([disk.path, *(other.path for other in others)])
+    shown = recover.read_directories([disk.path, *(other.path for other in others)])
     choice = recover.choose(shown, disk.path, 0)
     return choice, recover.recover(choice, into, random.Random(2))
 
@@ -218,7 +218,7 @@ def test_a_transaction_that_nobody_will_end_does_not_hide_the_audit_record(disks
 def test_a_second_recovery_names_the_first(disks):
     one, _ = disks
     _, first = _recover(one)
-    again = recover.choose(recover.look_at([one.path]), None, 0)
+    again = recover.choose(recover.read_directories([one.path]), None, 0)
     second = recover.recover(again, None, random.Random(3))
 
     assert second.record.previous_recovery_id == first.record.recovery_id
@@ -417,7 +417,7 @@ def test_who_takes_the_connection_and_cannot_be_asked_is_not_taken_for_dead(kind
     answers = {NodeId(1): Failure(kind=kind, written=False, text="it wants TLS")}
 
     with pytest.raises(Refused, match="could not be identified") as refusal:
-        recover.check_who_cannot_be_asked(answers, {NodeId(1): Address("h", 1)})
+        recover.check_no_unidentified_process(answers, {NodeId(1): Address("h", 1)})
     assert "it wants TLS" in str(refusal.value)
     assert "--command-config" in str(refusal.value)
 
@@ -426,4 +426,4 @@ def test_who_takes_the_connection_and_cannot_be_asked_is_not_taken_for_dead(kind
 def test_who_does_not_take_it_does_not_stop_a_recovery(kind: FailureKind) -> None:
     answers = {NodeId(1): Failure(kind=kind, written=False, text="nothing listens")}
 
-    recover.check_who_cannot_be_asked(answers, {NodeId(1): Address("h", 1)})
+    recover.check_no_unidentified_process(answers, {NodeId(1): Address("h", 1)})

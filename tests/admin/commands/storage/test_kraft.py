@@ -13,7 +13,7 @@ import pytest
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_export, kraft_import
-from quorate.admin.directories.kraft_directory import NotKrafts, read_kraft_directory
+from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.metadata.ids import Endpoint, NodeId, random_uuid
 from quorate.metadata.image.writer import digest
@@ -79,7 +79,7 @@ def batches(directory):
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
 def test_everything_is_kept(kraft, tmp_path, release, end, epoch, level, whole):
     directory = kraft(release, without_snapshot=whole)
-    source = kraft_import.look([directory])
+    source = kraft_import.read_source([directory])
     done = imported(source, tmp_path / "ours")
 
     theirs = [*decode_batches(next((directory / "__cluster_metadata-0").glob("*.log")).read_bytes())]
@@ -97,7 +97,7 @@ def test_everything_is_kept(kraft, tmp_path, release, end, epoch, level, whole):
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
 def test_the_log_goes_on_in_an_epoch_that_nobody_has_led(kraft, tmp_path, release, end, epoch, level):
-    source = kraft_import.look([kraft(release)])
+    source = kraft_import.read_source([kraft(release)])
     done = imported(source, tmp_path / "ours", node_id=12)
 
     last = batches(tmp_path / "ours")[-1]
@@ -121,7 +121,7 @@ def test_the_log_goes_on_in_an_epoch_that_nobody_has_led(kraft, tmp_path, releas
 
 
 def test_every_voter_makes_the_same_log(kraft, tmp_path):
-    source = kraft_import.look([kraft("3.9.2")])
+    source = kraft_import.read_source([kraft("3.9.2")])
     for id in IDS:
         imported(source, tmp_path / f"c{id}", node_id=id)
     logs = [[b.data for b in batches(tmp_path / f"c{id}")] for id in IDS]
@@ -143,10 +143,10 @@ def cut(directory, batches_less):
 
 def test_the_longest_log_is_taken(kraft):
     short, long = cut(kraft("3.9.2", "a"), 3), kraft("3.9.2", "b")
-    assert kraft_import.look([short, long]).chosen.path.parent == long
-    assert kraft_import.look([long, short]).chosen.path.parent == long
-    assert not kraft_import.look([long, short]).warnings()
-    assert "only one directory" in kraft_import.look([short]).warnings()[0]
+    assert kraft_import.read_source([short, long]).chosen.path.parent == long
+    assert kraft_import.read_source([long, short]).chosen.path.parent == long
+    assert not kraft_import.read_source([long, short]).warnings()
+    assert "only one directory" in kraft_import.read_source([short]).warnings()[0]
 
 
 def test_a_later_epoch_counts_more_than_a_longer_log(kraft):
@@ -156,7 +156,7 @@ def test_a_later_epoch_counts_more_than_a_longer_log(kraft):
     found = [*decode_batches(segment.read_bytes())][:20]
     found[-1] = attrs.evolve(found[-1], epoch=9)
     segment.write_bytes(b"".join(map(encode_batch, found)))
-    source = kraft_import.look([long, later])
+    source = kraft_import.read_source([long, later])
     assert source.chosen.path.parent == later
     assert source.chosen.end.epoch == 9
 
@@ -165,14 +165,14 @@ def test_the_epoch_is_above_all_that_any_of_them_has_heard_of(kraft, tmp_path):
     one, other = kraft("3.9.2", "a"), kraft("3.9.2", "b")
     state = other / "__cluster_metadata-0" / "quorum-state"
     state.write_text(json.dumps({**json.loads(state.read_text()), "leaderEpoch": 5_000}))
-    assert imported(kraft_import.look([one, other]), tmp_path / "ours").epoch > 5_000
+    assert imported(kraft_import.read_source([one, other]), tmp_path / "ours").epoch > 5_000
 
 
 def test_what_is_torn_at_the_end_is_left_out_and_reported(kraft, tmp_path):
     directory = kraft("3.9.2")
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     segment.write_bytes(segment.read_bytes()[:-5])
-    source = kraft_import.look([directory])
+    source = kraft_import.read_source([directory])
     assert any("a torn end" in text for text in source.warnings())
     assert source.chosen.end.offset == 304
     imported(source, tmp_path / "ours")
@@ -191,7 +191,7 @@ def test_an_open_transaction_is_aborted(kraft, tmp_path):
         ),
     )
     segment.write_bytes(segment.read_bytes() + encode_batch(begun))
-    source = kraft_import.look([directory])
+    source = kraft_import.read_source([directory])
     assert source.transaction_open
     imported(source, tmp_path / "ours")
     builder = LogFiles.at(tmp_path / "ours").built()
@@ -203,18 +203,18 @@ def test_an_open_transaction_is_aborted(kraft, tmp_path):
 
 
 def test_what_is_refused(kraft, tmp_path):
-    with pytest.raises(NotKrafts, match="Not a metadata directory"):
-        kraft_import.look([tmp_path])
+    with pytest.raises(KraftDirectoryRefused, match="Not a metadata directory"):
+        kraft_import.read_source([tmp_path])
     one, other = kraft("3.9.2", "a"), kraft("3.9.2", "b")
     meta = other / "meta.properties"
     meta.write_text(meta.read_text().replace("MkU3OEVBNTcwNTJENDM2Qg", "IcRMzbN5rduY1wqmhU07KQ"))
     with pytest.raises(Refused, match="several clusters"):
-        kraft_import.look([one, other])
-    source = kraft_import.look([one])
+        kraft_import.read_source([one, other])
+    source = kraft_import.read_source([one])
     imported(source, tmp_path / "ours")
     with pytest.raises(AlreadyFormatted):
         imported(source, tmp_path / "ours")
-    with pytest.raises(NotKrafts, match="already a directory of a Quorate controller"):
+    with pytest.raises(KraftDirectoryRefused, match="already a directory of a Quorate controller"):
         read_kraft_directory(tmp_path / "ours")
 
 
@@ -222,7 +222,7 @@ def test_new_controllers_have_no_ids_of_brokers(kraft, tmp_path):
     """Whoever ran Kafka's nodes in combined mode would like to keep them."""
     voters = [attrs.evolve(VOTERS[0], id=NodeId(2), port=9092), VOTERS[1]]
     with pytest.raises(Refused, match=r"node ids of brokers: 2\.") as refusal:
-        imported(kraft_import.look([kraft("3.9.2")]), tmp_path / "ours", 2, voters)
+        imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours", 2, voters)
     assert "use other ids" in refusal.value.text()
     assert not (tmp_path / "ours").exists()
 
@@ -232,11 +232,11 @@ def test_a_hole_and_damage_in_the_middle_are_refused(kraft):
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     found = [*decode_batches(segment.read_bytes())]
     segment.write_bytes(b"".join(encode_batch(b) for b in found[:10] + found[11:]))
-    with pytest.raises(NotKrafts, match="follows"):
+    with pytest.raises(KraftDirectoryRefused, match="follows"):
         read_kraft_directory(directory)
     snapshot = next((kraft("3.9.2", "b") / "__cluster_metadata-0").glob("*255*.checkpoint"))
     snapshot.write_bytes(snapshot.read_bytes()[:200] + b"x" + snapshot.read_bytes()[201:])
-    with pytest.raises(NotKrafts, match="cannot be imported"):
+    with pytest.raises(KraftDirectoryRefused, match="cannot be imported"):
         read_kraft_directory(snapshot.parent)
 
 
@@ -252,7 +252,7 @@ def test_a_hole_and_damage_in_the_middle_are_refused(kraft):
 def test_levels_that_are_not_offered_are_refused_with_what_to_do(kraft, feature, level, why):
     directory = finalized(kraft("3.9.2"), {feature: level})
     with pytest.raises(Refused) as refusal:
-        kraft_import.look([directory])
+        kraft_import.read_source([directory])
     assert why in refusal.value.text()
 
 
@@ -270,7 +270,9 @@ def finalized(directory, levels):
 
 
 def test_a_cluster_with_the_default_levels_of_4_4_0_is_imported(kraft, tmp_path):
-    source = kraft_import.look([finalized(kraft("4.3.1"), {"metadata.version": 33, "share.version": 2})])
+    source = kraft_import.read_source(
+        [finalized(kraft("4.3.1"), {"metadata.version": 33, "share.version": 2})]
+    )
     imported(source, tmp_path / "ours")
     levels = LogFiles.at(tmp_path / "ours").image().features.levels
     assert (levels["metadata.version"], levels["share.version"]) == (33, 2)
@@ -283,7 +285,7 @@ def test_a_cluster_with_the_default_levels_of_4_4_0_is_imported(kraft, tmp_path)
 def test_what_is_exported_is_what_brokers_have(kraft, tmp_path, release, end, epoch, level):
     """Batch for batch the bytes that Kafka wrote; then, in a later epoch, who votes."""
     original = kraft(release)
-    imported(kraft_import.look([original]), tmp_path / "ours")
+    imported(kraft_import.read_source([original]), tmp_path / "ours")
     done = kraft_export.export_dynamic(
         tmp_path / "ours",
         tmp_path / "back",
@@ -307,12 +309,12 @@ def test_what_is_exported_is_what_brokers_have(kraft, tmp_path, release, end, ep
     lines = (partition / "leader-epoch-checkpoint").read_text().split()
     assert lines[0] == "0"
     assert lines[-2:] == [str(done.epoch), str(second.base_offset)]
-    again = kraft_import.look([tmp_path / "back"])
+    again = kraft_import.read_source([tmp_path / "back"])
     assert digest(again.image) == digest(load(next((original / "__cluster_metadata-0").glob("*.log")), 10**9))
 
 
 def test_an_export_for_static_voters_holds_no_voters(kraft, tmp_path):
-    imported(kraft_import.look([kraft("3.9.2")]), tmp_path / "ours")
+    imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours")
     done = kraft_export.export_static(
         tmp_path / "ours",
         tmp_path / "back",
@@ -332,11 +334,11 @@ def test_an_export_for_static_voters_holds_no_voters(kraft, tmp_path):
 
 
 def test_an_export_never_writes_over_anything(kraft, tmp_path):
-    imported(kraft_import.look([kraft("3.9.2")]), tmp_path / "ours")
+    imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours")
     occupied = tmp_path / "occupied"
     occupied.mkdir()
     (occupied / "something").touch()
-    with pytest.raises(NotKrafts, match="The directory is not empty"):
+    with pytest.raises(KraftDirectoryRefused, match="The directory is not empty"):
         kraft_export.export_static(
             tmp_path / "ours", occupied, node_id=NodeId(1), voter_ids=[NodeId(1)], rng=random.Random(1)
         )
