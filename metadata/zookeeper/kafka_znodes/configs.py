@@ -24,7 +24,6 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import (
     submap,
     version_of,
 )
-from quorate.metadata.zookeeper.kafka_znodes.java_order import as_java_properties
 
 MECHANISM_NUMBERS: Final = {name: number for number, name in SCRAM_MECHANISMS.items()}
 
@@ -67,8 +66,8 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
 
 
 def encode_config(settings: Mapping[str, str]) -> bytes:
-    # Sorted first: an image gives its keys in another order in every process, and buckets keep the order given.
-    return encoded({"version": 1, "config": as_java_properties(dict(sorted(settings.items())))})
+    # Sorted: an image has its keys in another order in every process.
+    return encoded({"version": 1, "config": dict(sorted(settings.items()))})
 
 
 def encode_config_change(entity_path: str) -> bytes:

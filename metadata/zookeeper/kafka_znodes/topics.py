@@ -22,7 +22,6 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import (
     version_of,
     wrong,
 )
-from quorate.metadata.zookeeper.kafka_znodes.java_order import as_scala_map
 
 Replicas = Mapping[int, tuple[int, ...]]
 
@@ -134,4 +133,4 @@ def _replicas(members: Mapping[str, Any], name: str) -> Replicas:
 
 
 def _replicas_map(replicas: Replicas) -> dict[str, tuple[int, ...]]:
-    return as_scala_map({str(index): value for index, value in replicas.items()})
+    return {str(index): replicas[index] for index in sorted(replicas)}

@@ -7,7 +7,6 @@ import pytest
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.zookeeper.kafka_znodes import admin_nodes, configs, nodes, security, topics
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.java_order import as_scala_map, string_hash
 
 PLAIN = nodes.BrokerListener(name="PLAINTEXT", host="h", port=9092, security_protocol="PLAINTEXT")
 
@@ -277,8 +276,9 @@ def test_words_of_acls_in_any_case_and_unknown_ones() -> None:
     assert b'"operation":"Unknown"' in security.encode_acls([second.acl])
 
 
-def test_the_hash_of_a_text_is_javas() -> None:
-    assert string_hash("orders") == (lambda h: h ^ (h >> 16))(
-        sum(ord(c) * 31**i for i, c in enumerate("sredro")) & 0xFFFFFFFF
-    )
-    assert list(as_scala_map({str(i): i for i in range(12)})) == ["11", *map(str, range(10)), "10"]
+def test_key_order_changes_neither_what_is_decoded_nor_what_is_encoded() -> None:
+    assignments = ['{"partitions":{"11":[1],"2":[2]}}', '{"partitions":{"2":[2],"11":[1]}}']
+    first, second = (topics.decode_topic(text.encode()) for text in assignments)
+
+    assert list(first.partitions.items()) == list(second.partitions.items()) == [(2, (2,)), (11, (1,))]
+    assert configs.encode_config({"b": "1", "a": "2"}) == configs.encode_config({"a": "2", "b": "1"})

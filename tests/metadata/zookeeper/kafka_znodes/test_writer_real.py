@@ -21,7 +21,6 @@ from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS
 from quorate.metadata.zookeeper.znodes import Tree
 from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
-from tests.metadata.zookeeper.kafka_znodes.test_real_bytes import OTHER_ORDER
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, SECRET, real
 from tests.sizes import size
@@ -91,7 +90,7 @@ def _shown(path: str, data: bytes | None) -> object:
         text = json.loads(data)
         return sorted(map(str, text.pop("acls"))), text
     text = re.sub(r'"initializationVector:[^"]*"', '"encrypted"', data.decode())
-    return json.loads(text) if path in OTHER_ORDER else text
+    return json.loads(text)
 
 
 _METADATA = re.compile(

@@ -1,4 +1,4 @@
-"""Every znode of the real trees, decoded and encoded again, is the same bytes."""
+"""Every znode of the real trees, decoded and encoded again, has the same JSON."""
 
 import json
 import re
@@ -12,8 +12,9 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.zookeeper.kafka_znodes import configs, nodes, security, topics
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, real
 
-OTHER_ORDER = {"/config/brokers/0", "/config/brokers/10"}
-"""Of the rich trees: their settings were more once, and Java's map keeps the order of the larger table."""
+
+def parsed(data: bytes | None) -> object:
+    return None if data is None else json.loads(data)
 
 
 def _client(kind: str) -> Callable[[bytes | None], bytes | None]:
@@ -73,11 +74,7 @@ def test_every_form_of_the_real_trees(name: str) -> None:
         for pattern, again in _FORMS.items():
             if re.fullmatch(pattern, path):
                 checked[pattern] += 1
-                encoded = again(node.data)
-                if path in OTHER_ORDER and name != "small":
-                    assert json.loads(encoded or b"") == json.loads(node.data or b"")
-                else:
-                    assert encoded == node.data, path
+                assert parsed(again(node.data)) == parsed(node.data), path
                 break
 
     assert checked["acls"] >= 4
