@@ -22,11 +22,13 @@ from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import SegmentedLog
-from quorate.metadata.raft.snapshot_writer import SnapshotSource, write_snapshot
+from quorate.metadata.raft.node import write_in_slices
+from quorate.metadata.raft.snapshot_writer import SnapshotWrite, snapshot_batches
+from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import FeatureLevelRecord, PartitionRecord, TopicRecord
+from quorate.metadata.server.image_cache import Cached, ImageCache
 
 _PARTITIONS_PER_TOPIC = 100
 _BROKERS = 100
@@ -151,6 +153,7 @@ async def _write(log: SegmentedLog, image: MetadataImage, snapshot_id: OffsetAnd
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch)
         source = SnapshotSource(snapshot_id, 0, snapshot_records(image))
-        await write_snapshot(core, log, source, FreeSpace(log.free_bytes, 0))
+        batches = snapshot_batches(core.log.voters, source)
+        await write_in_slices(SnapshotWrite(source, batches, log, FreeSpace(log.free_bytes, 0)))
         nursery.cancel_scope.cancel()
     return max(stalls, default=0.0), time.perf_counter() - began

@@ -26,10 +26,10 @@ from quorate.admin.directories.kafka_broker_files import (
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import MetadataRequest
-from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.raft.log.directory import first_snapshot
 from quorate.metadata.records import features
 from quorate.metadata.records.batch import decode_batches
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 
 LEVEL: Final = 25
 """metadata.version of both."""

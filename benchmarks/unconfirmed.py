@@ -12,7 +12,7 @@ from quorate.metadata.raft.node import RaftNode
 
 
 def _at_once(node: RaftNode, tell: Callable[[bool], None]) -> None:
-    tell(node.core.leads)
+    tell(node.leads)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ from quorate.metadata.server.startup import (
     Running,
     assemble,
     bound_sockets,
+    cached_start,
     make_listeners,
     open_node_directory,
     registered_features,
@@ -142,7 +143,13 @@ class _Broker:
         )
         self._machine = BrokerMachine(publish=publishers.publish, leader_changed=self._leader_changed)
         self._parts: NodeParts = assemble(
-            config.quorum, directory, self._machine, is_controller=False, rng=rng, login=login
+            config.quorum,
+            directory,
+            self._machine,
+            is_controller=False,
+            rng=rng,
+            warm_start=cached_start(config.quorum, directory, self._machine),
+            login=login,
         )
         self._server = BrokerServer(
             config=config,

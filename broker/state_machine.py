@@ -3,20 +3,19 @@
 A broker is an observer: it never becomes leader and never appends.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from quorate.broker.loader import MetadataLoader, Publication
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.image_machine import ImageMachine
 
 
-class BrokerMachine:
-    """Implements `applier.StateMachine`."""
+class BrokerMachine(ImageMachine):
+    """See the module's docstring."""
 
     def __init__(
         self, *, publish: Callable[[Publication], None], leader_changed: Callable[[LeaderAndEpoch], None]
@@ -36,18 +35,13 @@ class BrokerMachine:
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         self._hand_on(self.loader.take(batches, high_watermark))
 
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        load = SnapshotLoad(snapshot_id)
-        yield from load.steps(batches)
-        self.load_image(snapshot_id, load.image())
-
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         self._hand_on(self.loader.load(image, end.offset))
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self._leader_changed(leader)
 
-    def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         raise InvariantViolated(f"a broker was made the leader of epoch {epoch}")
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
@@ -56,8 +50,8 @@ class BrokerMachine:
     def next_deadline(self) -> int | None:
         return None
 
-    def snapshot_source(self) -> SnapshotSource | None:
-        return None if self.loader.transaction_open else SnapshotSource.of(self.loader.image)
+    def complete_image(self) -> MetadataImage | None:
+        return None if self.loader.transaction_open else self.loader.image
 
     def _hand_on(self, publication: Publication | None) -> None:
         if publication is not None:

@@ -28,11 +28,11 @@ from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
 from quorate.metadata.raft.fetch_codec import RequestReader
-from quorate.metadata.raft.kafka_brokers.service import KafkaServing
-from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
+from quorate.metadata.server.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -43,6 +43,7 @@ from quorate.metadata.server.startup import (
     Running,
     assemble,
     bound_sockets,
+    cached_start,
     make_listeners,
     open_node_directory,
     registered_features,
@@ -119,6 +120,7 @@ async def _run(
         directory,
         machine,
         is_controller=True,
+        warm_start=cached_start(config.quorum, directory, machine),
         rng=rng,
         endpoints=_voter_endpoints(config, bound),
         auto_join=config.auto_join,

@@ -21,10 +21,10 @@ from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
-from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.kafka_brokers.service import KafkaServing
 from quorate.metadata.server.log_levels import LOG_LEVELS
 from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.configs import DescribingNode
@@ -127,9 +127,7 @@ class ControllerServer:
             self._raft.handle(call)
         elif not call.forwarded and is_about_loggers(request):
             permits = self._authorizer.permits(call)
-            respond_to_read(
-                call, lambda _: alter_log_levels(LOG_LEVELS, self._node.core.id, request, permits)
-            )
+            respond_to_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.id, request, permits))
         elif type(request) in HANDLERS:
             self._to_active_controller(call)
         elif self._kafka.is_meant(request):
@@ -159,7 +157,7 @@ class ControllerServer:
         A former voter with a new disk is accepted: without it the quorum would have a voter less.
         """
         broker = self._machine.image.cluster.broker(node_id)
-        if broker is None or broker.fenced or not self._node.core.leads:
+        if broker is None or broker.fenced or not self._node.leads:
             return None
         has_voted = any(node_id in voters.voters for _, voters in self._node.voters.sets)
         return None if has_voted else describe_id_taken_by_broker(node_id, broker)
@@ -170,7 +168,7 @@ class ControllerServer:
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
         seen = self._quorum.observed_disk()
-        if self._node.core.leads:
+        if self._node.leads:
             seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
         return seen
@@ -181,7 +179,7 @@ class ControllerServer:
         if self._lacks_room() and not isinstance(call.request, _NEEDS_NO_ROOM):
             call.reject(
                 ErrorCode.kafka_storage_error,
-                f"the disk of controller {self._node.core.id} is almost full, so it takes no changes; nothing was "
+                f"the disk of controller {self._node.id} is almost full, so it takes no changes; nothing was "
                 "done. Make room there, or try again: another controller takes over if one has room",
             )
             return
@@ -211,7 +209,7 @@ class ControllerServer:
     def _lacks_room(self) -> bool:
         """Whether to reject writes because the disk is almost full. If another controller leads the response is
         NOT_CONTROLLER, so that the client retries there: with an error about this disk it would retry here for ever."""
-        return self._node.core.disk_low and self._node.leader.leader_id in (None, self._node.core.id)
+        return self._node.disk_low and self._node.leader.leader_id in (None, self._node.id)
 
     # ---- reads ---------------------------------------------------------------------------------------
 
@@ -220,7 +218,7 @@ class ControllerServer:
             # Brokers in ZooKeeper mode forward reads to the active controller, which may not have the copy yet.
             call.reject(ErrorCode.not_controller)
             return
-        if self._node.core.leads:
+        if self._node.leads:
             self._node.confirm_read(call.guard(partial(self._read_as, call)))
         else:
             self._read_now(call)

@@ -1,10 +1,10 @@
 """The state machine of a controller's Raft node (shell).
 
-It passes the node's events to `ActiveController.step` and executes the effects: answers go to the waiting calls,
+It passes the node's events to `ActiveController.step` and executes the effects: responses go to the waiting calls,
 publications to the followers of the committed image, a resignation to the node, a long request to a thread.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Protocol
 
@@ -22,22 +22,22 @@ from quorate.controller.engine.events import (
     Submitted,
     Turn,
 )
+from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.image_machine import ImageMachine
 
 _log = structlog.get_logger("controller")
 
 
 class Node(Protocol):
-    """The part of a RaftNode that a controller uses."""
+    """The part of a `Replica` that a controller uses."""
 
     @property
     def voters(self) -> VoterHistory: ...
@@ -51,23 +51,34 @@ class Node(Protocol):
 
     def resign(self, epoch: Epoch, reason: str) -> None: ...
 
-    def confirm_read(self, tell: Callable[[bool], None]) -> None: ...
+    def confirm_read(self, done: Callable[[bool], None]) -> None: ...
 
 
-class ControllerMachine:
+class Logger(Protocol):
+    """The part of a structlog logger that a controller uses."""
+
+    def info(self, event: str) -> object: ...
+
+    def warning(self, event: str) -> object: ...
+
+    def error(self, event: str, *, operation: str, exc_info: BaseException) -> object: ...
+
+
+class ControllerMachine(ImageMachine):
     """See the module's docstring. `node` must be set before the node runs; the two refer to each other."""
 
     node: Node
 
-    def __init__(self, active: ActiveController, *, wall_ms: Callable[[], int]) -> None:
+    def __init__(self, active: ActiveController, *, wall_ms: Callable[[], int], log: Logger = _log) -> None:
         self.active = active
+        self._log = log
         self._wall_ms = wall_ms
-        self._moved: Callable[[], None] = lambda: None
+        self._on_change: Callable[[], None] = lambda: None
         self._caught_up = False
 
-    def follow(self, moved: Callable[[], None]) -> None:
-        """`moved` is called when the committed image or the active controller changes."""
-        self._moved = moved
+    def follow(self, on_change: Callable[[], None]) -> None:
+        """`on_change` is called when the committed image or the active controller changes."""
+        self._on_change = on_change
 
     @property
     def image(self) -> MetadataImage:
@@ -85,7 +96,7 @@ class ControllerMachine:
         self._step(Submitted(pending), self.node.now_ms())
         self.node.request_turn()
 
-    # ---- applier.StateMachine ------------------------------------------------------------------------
+    # ---- StateMachine --------------------------------------------------------------------------------
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
         return self.active.prepare(batch)
@@ -96,23 +107,18 @@ class ControllerMachine:
             self._caught_up = self.image.offset >= 0 and self.active.committed_end >= high_watermark
             if self._caught_up:
                 for text in unmatched_host_warnings(self.image.acls.ids):
-                    _log.warning(text)
-
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        load = SnapshotLoad(snapshot_id)
-        yield from load.steps(batches)
-        self.load_image(snapshot_id, load.image())
+                    self._log.warning(text)
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         self._step(SnapshotLoaded(end, image), self.node.now_ms())
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self._step(LeaderChanged(leader), self.node.now_ms())
-        self._moved()
+        self._on_change()
 
-    def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self._step(BecameActive(epoch, next_offset), self.node.now_ms())
-        self._moved()
+        self._on_change()
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         return self._step(Turn(log_end, self._wall_ms(), self.node.voters), now_ms).append
@@ -120,34 +126,38 @@ class ControllerMachine:
     def next_deadline(self) -> int | None:
         return self.active.next_deadline()
 
-    def snapshot_source(self) -> SnapshotSource | None:
-        return None if self.active.transaction_open else SnapshotSource.of(self.image)
+    def complete_image(self) -> MetadataImage | None:
+        return None if self.active.transaction_open else self.image
 
     # ---- effects -------------------------------------------------------------------------------------
+
+    def run_in_worker(self, request: LongRequest) -> None:
+        """Runs the request outside the event loop; a turn follows its end."""
+        Worker.WRITES.submit(request.run, lambda _: self.node.request_turn())
 
     def _step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
         effects = self.active.step(event, now_ms)
         if effects is NOTHING:
             return effects
         for fault in effects.faults:
-            _log.error("unexpected error", operation=fault.what, exc_info=fault.error)
+            self._log.error("unexpected error", operation=fault.what, exc_info=fault.error)
         for note in effects.notes:
-            _log.info(note)
+            self._log.info(note)
         for warning in effects.warnings:
-            _log.warning(warning)
+            self._log.warning(warning)
         if effects.resign is not None:
             self.node.resign(self.node.leader.epoch, effects.resign)
         if effects.publications:
-            self._moved()
+            self._on_change()
         if effects.run is not None:
-            Worker.WRITES.submit(effects.run.run, lambda _: self.node.request_turn())
-        for answer in effects.responses:
-            if answer.unless_replaced is None:
-                answer.token.respond(answer.response)
+            self.run_in_worker(effects.run)
+        for outbound in effects.responses:
+            if outbound.unless_replaced is None:
+                outbound.token.respond(outbound.response)
             else:
-                self.node.confirm_read(partial(_tell, answer))
+                self.node.confirm_read(partial(_respond_if_confirmed, outbound))
         return effects
 
 
-def _tell(answer: OutboundResponse, leads: bool) -> None:
-    answer.token.respond(answer.response if leads else answer.unless_replaced)
+def _respond_if_confirmed(outbound: OutboundResponse, leads: bool) -> None:
+    outbound.token.respond(outbound.response if leads else outbound.unless_replaced)

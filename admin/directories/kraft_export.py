@@ -27,8 +27,6 @@ from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoc
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.recovery_ids import first_epoch
-from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.raft.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_snapshot, first_voters
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
@@ -39,6 +37,8 @@ from quorate.metadata.raft.log.snapshot_files import SnapshotReader
 from quorate.metadata.records import NoOpRecord, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch, decode_batches
 from quorate.metadata.records.features import describe_level
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
 
 _FILES: Final = RealFiles()
 

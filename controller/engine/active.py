@@ -38,6 +38,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
+from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
@@ -46,7 +47,6 @@ from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.cost import LONG
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.registration import has_address_of
 from quorate.controller.handlers.rejected_brokers import RejectedBrokers
@@ -64,9 +64,6 @@ from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, descr
 from quorate.metadata.server.shared_ids import first_address, shared_ids
 from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
 
-MAX_OPERATIONS_PER_TURN: Final = 128
-MAX_RECORDS_PER_TURN: Final = 2_500
-"""Beyond either limit the rest of the queue waits for the next turn, so that votes and heartbeats are not delayed."""
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
 _REFUSED_PER_UNIT: Final = 10
@@ -195,9 +192,11 @@ class ActiveController:
         rng: random.Random,
         policies: Policies = NO_POLICIES,
         has_worker: bool = False,
+        limits: EngineLimits = DEFAULT_LIMITS,
     ) -> None:
         """`has_worker`: whether the caller executes `ControllerEffects.run`; if not, all requests run in turns."""
         self._has_worker = has_worker
+        self._limits = limits
         self._policies = policies
         self.counters = Counters()
         self._config = config
@@ -426,9 +425,9 @@ class ActiveController:
         return batches
 
     def _run_requests(self, leadership: _Leadership, outcome: Outcome) -> None:
-        queue = leadership.queue
+        queue, limits = leadership.queue, self._limits
         for _ in range(len(queue)):
-            if not outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
+            if not outcome.has_room(limits.operations_per_turn, limits.records_per_turn):
                 return
             pending = queue.first
             if pending.deadline_ms <= outcome.now_ms:
@@ -436,7 +435,7 @@ class ActiveController:
                 outcome.cost += 1 + pending.elements // _REFUSED_PER_UNIT
                 continue
             cost = leadership.cost(pending)
-            if cost > LONG and self._has_worker:
+            if cost > limits.long_cost and self._has_worker:
                 if (
                     not leadership.tasks.is_failing_over
                     or outcome.now_ms >= leadership.long_requests_wait_until_ms
@@ -551,7 +550,7 @@ class ActiveController:
         if migration_guard.is_migrating(image) and not self._config.migration_enabled:
             return ControllerEffects(resign=migration_guard.FLAG_IS_MISSING)
         self._leadership = _Leadership(
-            UncommittedState(image, event.epoch, event.next_offset),
+            UncommittedState(image, event.epoch, event.next_offset, self._limits),
             BrokerSessions(self._config.broker_session_timeout_ms),
             epoch=event.epoch,
             config=self._config,

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import attrs
 
+from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Epoch, Offset
@@ -23,7 +24,6 @@ from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import (
-    LOG_BATCH,
     MAX_PAYLOAD,
     cut_into_batches,
     fits_one_batch,
@@ -59,7 +59,10 @@ class _OpenBatch:
 class UncommittedState:
     """The uncommitted batches of one leadership."""
 
-    def __init__(self, image: MetadataImage, epoch: Epoch, next_offset: Offset) -> None:
+    def __init__(
+        self, image: MetadataImage, epoch: Epoch, next_offset: Offset, limits: EngineLimits = DEFAULT_LIMITS
+    ) -> None:
+        self._limits = limits
         self.image = image
         """The latest image, with all records so far."""
         self.next_offset = next_offset
@@ -97,10 +100,9 @@ class UncommittedState:
         deltas = []
         for group in groups:
             batch = self._open
-            if batch.groups and not fits_one_batch(
-                batch.count + group.count,
-                batch.cbor_bytes + len(group.encoded),
-                batch.kafka_bytes + group.kafka_bytes,
+            count = batch.count + group.count
+            if count > self._limits.batch_records or not fits_one_batch(
+                count, batch.cbor_bytes + len(group.encoded), batch.kafka_bytes + group.kafka_bytes
             ):
                 self.seal(wall_ms)
                 batch = self._open
@@ -159,7 +161,7 @@ class UncommittedState:
             return [self._replay(records, encode_records(records), image, end, wall_ms)]
         groups: list[RecordGroup] = []
         start = 0
-        for count, encoded in cut_into_batches(records, LOG_BATCH):
+        for count, encoded in cut_into_batches(records, self._limits.record_group):
             groups.append(self._replay(records[start : start + count], encoded, image, end + start, wall_ms))
             image = groups[-1].image
             start += count

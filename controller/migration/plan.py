@@ -123,7 +123,7 @@ class Plan:
         return False
 
     @property
-    def claimed_epoch(self) -> int:
+    def active_epoch(self) -> int:
         """The next `/controller_epoch`. It is above the controller epoch of every partition state, so that after a
         rollback the brokers' own controller can change every partition."""
         known = (self.reading.controller_epoch, self.reading.highest_controller_epoch, self.quorum_epoch)
@@ -166,7 +166,7 @@ class Plan:
                 "zookeeper": self.reading.controller_epoch,
                 "highest_in_states": self.reading.highest_controller_epoch,
                 "quorum": self.quorum_epoch,
-                "claim": self.claimed_epoch,
+                "claim": self.active_epoch,
             },
             "records": dict(self.records),
             "total_records": self.total,

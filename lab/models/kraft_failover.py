@@ -47,9 +47,9 @@ class Controller(SimController):
 
     applied_bytes = 0
 
-    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         self.applied_bytes += sum(len(batch.data) for batch in batches)
-        super().committed(batches, high_watermark)
+        super().on_committed(batches, high_watermark)
 
 
 class _Trace(RaftTrace):

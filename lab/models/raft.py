@@ -13,8 +13,7 @@ from quorate.lab.sim.machine import Machine, Values
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.ids import Offset
-from quorate.metadata.raft.core.events import Proposed
+from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 
@@ -52,8 +51,8 @@ class _Register(Machine):
         super().__init__(values)
         self.history: list[str] = []
 
-    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        super().committed(batches, high_watermark)
+    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        super().on_committed(batches, high_watermark)
         self.history += [value_of(batch) for batch in batches if not batch.is_control]
 
 
@@ -180,12 +179,16 @@ class Raft(Model):
         if not node.core.leads:
             self._respond(request, "rejected: not the leader", "bad")
             return
-        epoch = node.core.election.epoch
         record = ConfigRecord(resource_type=2, resource_name="lab", name="value", value=value)
-        request.batch = RecordBatch.seal(
-            (record,), base_offset=node.core.log.end.offset, epoch=epoch, append_time_ms=node.clock_ms
-        )
-        node.handle(Proposed(epoch, (request.batch,)))
+
+        def seal(base: Offset, epoch: Epoch) -> list[RecordBatch]:
+            request.batch = RecordBatch.seal(
+                (record,), base_offset=base, epoch=epoch, append_time_ms=node.clock_ms
+            )
+            return [request.batch]
+
+        cast(Machine, node.machine).propose(seal)
+        node.when_running(node.replica.turn_soon)
 
     def _read(self, node: SimNode, *, confirmed: bool) -> None:
         request = self._request(node, "confirmed read" if confirmed else "local read")
@@ -220,8 +223,6 @@ class Raft(Model):
 
     def _settle(self, node: SimNode) -> None:
         """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""
-        if node.up:
-            node.answer_confirmed()
         for request in [one for one in self._waiting if one.node is node]:
             if not node.up:
                 self._respond(request, "no response: the node crashed", "bad")

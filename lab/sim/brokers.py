@@ -1,45 +1,40 @@
-"""A simulated broker: the real metadata loader, lifecycle and forwarder on a Raft observer.
+"""A simulated broker: the real state machine, lifecycle and forwarder on a Raft observer.
 
 This module replaces the tasks and sockets of `quorate.broker`.
 """
 
 import random
-from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from quorate.broker import forwarding, lifecycle
 from quorate.broker.forwarding import Controller, Forwarding, Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
-from quorate.broker.loader import Cause, MetadataLoader, Publication
-from quorate.lab.sim.controllers import snapshot_of
+from quorate.broker.loader import Cause, Publication
+from quorate.broker.state_machine import BrokerMachine
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.network import CLUSTER_ID
+from quorate.lab.sim.node import Exit, SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
 from quorate.lab.sim.wires import Connected, NoResponse, Reply, Wires
-from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch, random_uuid
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
-from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
 
-if TYPE_CHECKING:
-    from quorate.lab.sim.node import SimNode
 
-
-class SimBroker:
+class SimBroker(BrokerMachine):
     """The state machine of one incarnation of a broker."""
-
-    eager = False
 
     def __init__(
         self,
-        node: "SimNode",
+        node: SimNode,
         options: WorldOptions,
         images: ImageLaws,
         parcels: Parcels,
@@ -50,7 +45,7 @@ class SimBroker:
         self._incarnation_id = random_uuid(rng)
         directory_id = node.key.directory_id
         self._directories = () if directory_id is None else (directory_id,)
-        self.loader = MetadataLoader()
+        super().__init__(publish=self._published, leader_changed=self._on_leader)
         self.lifecycle = BrokerLifecycle(
             LifecycleSettings(
                 heartbeat_interval_ms=options.heartbeat_ms, session_timeout_ms=options.session_ms
@@ -67,31 +62,24 @@ class SimBroker:
         self._tickets = 0
 
     @property
-    def image(self) -> MetadataImage:
-        return self.loader.published or MetadataImage.EMPTY
-
-    @property
     def applied(self) -> Offset:
         return self.loader.end
 
     # ---- Raft callbacks ----------------------------------------------------------------------------------
 
-    def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None:
-        load = SnapshotLoad(snapshot_id)
-        for _ in load.steps(batches):
-            pass
-        self._published(self.loader.load(load.image(), snapshot_id.offset))
+    def attach(self, replica: Replica) -> None:
+        """A broker asks nothing of its replica."""
+
+    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
+        super().load_image(end, image)
         self._images.on_image(self._node.name, self.loader.image, self.loader.end)
 
-    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        if batches[0].base_offset % 2:  # nodes prepare large batches, which are rare here
-            for _ in self.loader.prepare(batches[0]):
-                pass
-        self._published(self.loader.take(batches, high_watermark))
+    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        super().on_committed(batches, high_watermark)
         if self.loader.published is None:
             self._images.on_image(self._node.name, self.loader.image, self.loader.end)
 
-    def leader_changed(self, leader: LeaderAndEpoch) -> None:
+    def _on_leader(self, leader: LeaderAndEpoch) -> None:
         known = leader.leader_id is not None and leader.endpoint is not None
         self._controller = leader.endpoint if known else None
         if leader.leader_id is not None and leader.endpoint is not None:
@@ -100,9 +88,6 @@ class SimBroker:
             self._step_lifecycle(lifecycle.ControllerChanged())
         else:
             self._forward(forwarding.ControllerChanged(None))
-
-    def claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        raise InvariantViolated(f"broker {self._node.name} was made the leader of epoch {epoch}")
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         """Runs the timers that are due. A broker proposes no records."""
@@ -122,18 +107,13 @@ class SimBroker:
         both = (self.lifecycle.next_deadline(), self._forwarder.next_deadline())
         return min((one for one in both if one is not None), default=None)
 
-    def snapshot(self, core: RaftCore, wall_ms: int) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
-        return None if self.loader.transaction_open else snapshot_of(core, self.loader.image)
-
     def stop(self) -> None:
         self._step_lifecycle(lifecycle.ShutdownRequested())
 
     # ---- publishing images -------------------------------------------------------------------------------
 
-    def _published(self, publication: Publication | None) -> None:
+    def _published(self, publication: Publication) -> None:
         """Notifies the invariant checks, the forwarder and, last, the lifecycle."""
-        if publication is None:
-            return
         self._images.on_published(self._node.name, self._node.incarnation, publication)
         self._forward(forwarding.ImagePublished(Offset(publication.image.offset)))
         seen = publication.image.cluster.brokers.get(self._node.id)
@@ -180,7 +160,7 @@ class SimBroker:
                 self._node.note(f"is {effect.state.name}: {effect.why.value}")
             case lifecycle.ShutDown():
                 self._node.note(f"ends: {effect.reason}")
-                self._node.end()
+                raise Exit
             case lifecycle.Note():
                 self._node.note(effect.text)
 

@@ -6,13 +6,14 @@ node crashes or loads a snapshot over it. `laws` checks each commit before a cli
 
 import random
 from collections import Counter
+from typing import cast
 
 import attrs
 
-from quorate.lab.sim.machine import Values
+from quorate.lab.sim.machine import Machine, Values
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.schedule import Schedule
-from quorate.metadata.raft.core.events import Proposed
+from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records.batch import RecordBatch
 
 
@@ -35,22 +36,22 @@ class Clients:
 
     def propose(self, node: SimNode, count: int | None = None) -> None:
         """Proposes a few records to `node`. `resolve` reports the result."""
-        core = node.core
-        batches: list[RecordBatch] = []
-        base, epoch = core.log.end.offset, core.election.epoch
-        for _ in range(self._rng.choice([1, 1, 1, 2, 3]) if count is None else 1):
-            batch = self._values.batch(
-                self._rng.choice([1, 1, 2, 4]) if count is None else count,
-                base=base,
-                epoch=epoch,
-                now_ms=self._schedule.now_ms,
+
+        def seal(base: Offset, epoch: Epoch) -> list[RecordBatch]:
+            batches = []
+            for _ in range(self._rng.choice([1, 1, 1, 2, 3]) if count is None else 1):
+                records = self._rng.choice([1, 1, 2, 4]) if count is None else count
+                batches.append(
+                    self._values.batch(records, base=base, epoch=epoch, now_ms=self._schedule.now_ms)
+                )
+                base = batches[-1].end_offset
+            self._waiting.setdefault(node, []).extend(
+                Proposal(node, node.incarnation, one) for one in batches
             )
-            batches.append(batch)
-            base = batch.end_offset
-        waiting = self._waiting.setdefault(node, [])
-        waiting.extend(Proposal(node, node.incarnation, batch) for batch in batches)
-        if not node.handle(Proposed(epoch, tuple(batches))) and node.up:
-            del waiting[-len(batches) :]  # rejected, so not appended
+            return batches
+
+        cast(Machine, node.machine).propose(seal)
+        node.when_running(node.replica.turn_soon)
 
     def resolve(self, node: SimNode) -> None:
         """Completes the proposals below the node's new high watermark."""

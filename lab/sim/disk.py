@@ -5,14 +5,21 @@ batch with a copy and affects one node only.
 """
 
 import random
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Final, Self
 
 import attrs
 
-from quorate.metadata.ids import Offset
+from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.core.log_interface import (
+    LogPart,
+    LogUse,
+    SnapshotWriter,
+    StorageFailed,
+    nothing_more,
+)
+from quorate.metadata.raft.log.history import LogHistory
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 
@@ -22,14 +29,72 @@ NO_SPACE: Final = "no space left on the disk"
 class SimLog(MemoryLog):
     """The log of a simulated node."""
 
-    def __init__(self) -> None:
+    def __init__(self, segment_bytes: int = 1) -> None:
         super().__init__()
         self.full = False
+        self.segment_bytes = segment_bytes
+        self.before_append: Callable[[], None] = nothing_more
+        self.before_snapshot_batch: Callable[[RecordBatch], None] = lambda batch: None
+        self._before_start: list[RecordBatch] = []
+        """Batches below the log start that share a segment with later ones, and so are still on disk."""
+
+    def copy(self) -> Self:
+        clone = super().copy()
+        clone.segment_bytes, clone._before_start = self.segment_bytes, list(self._before_start)
+        return clone
 
     def append(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
+        self.before_append()
         if self.full:
             raise StorageFailed(NO_SPACE)
         super().append(batches, flushed_to)
+
+    def new_snapshot(self, snapshot_id: OffsetAndEpoch) -> SnapshotWriter:
+        return _SnapshotWriter(self, super().new_snapshot(snapshot_id))
+
+    # ---- segments ----------------------------------------------------------------------------------------
+
+    def _segments(self) -> list[list[RecordBatch]]:
+        segments: list[list[RecordBatch]] = []
+        size = self.segment_bytes
+        for batch in (*self._before_start, *self._batches.batches):
+            if size >= self.segment_bytes:
+                segments.append([])
+                size = 0
+            segments[-1].append(batch)
+            size += len(batch.data)
+        return segments
+
+    def use(self) -> LogUse:
+        parts = [
+            LogPart(one[-1].end_offset, sum(len(batch.data) for batch in one)) for one in self._segments()
+        ]
+        return attrs.evolve(super().use(), parts=tuple(parts))
+
+    def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
+        """Only whole segments are deleted."""
+        first = next((one for one in self._segments() if one[-1].end_offset > start), [])
+        super().drop_prefix(start, snapshots)
+        self._before_start = [batch for batch in first if batch.end_offset <= self.start]
+
+    def _restart_at(self, offset: Offset) -> None:
+        self._before_start = []
+        super()._restart_at(offset)
+
+    def reopen(self) -> None:
+        """As after recovery, the log starts at its oldest segment."""
+        if not self._before_start:
+            return
+        batches, flushed_end = [*self._before_start, *self._batches.batches], self.flushed_end
+        snapshots = self._history.held_snapshots
+        self._history = LogHistory()
+        self._restart_at(batches[0].base_offset)
+        MemoryLog.append(self, batches, batches[0].base_offset)
+        self.flush_to(flushed_end)
+        for held in snapshots:
+            self._history.add_snapshot(held)
+
+    # ---- corruption --------------------------------------------------------------------------------------
 
     def rot(self, rng: random.Random, *, misdirected: bool) -> bool:
         """Corrupts one flushed batch: flips a bit, or substitutes the bytes of another batch."""
@@ -56,6 +121,29 @@ class SimLog(MemoryLog):
             if (found.base_offset, found.epoch) != (batch.base_offset, batch.epoch):
                 return f"a batch of offset {found.base_offset} lies where {batch.base_offset} belongs"
         return None
+
+
+@attrs.frozen
+class _SnapshotWriter:
+    """Fails on a full disk."""
+
+    log: SimLog
+    writer: SnapshotWriter
+
+    def append(self, batch: RecordBatch) -> None:
+        self.log.before_snapshot_batch(batch)
+        if self.log.full:
+            raise StorageFailed(NO_SPACE)
+        self.writer.append(batch)
+
+    def flush(self) -> None:
+        self.writer.flush()
+
+    def finish(self) -> None:
+        self.writer.finish()
+
+    def abort(self) -> None:
+        self.writer.abort()
 
 
 def flip_a_bit(data: bytes, rng: random.Random) -> bytes:

@@ -74,7 +74,7 @@ class Laws:
                 committed_end, newest = effects.committed, epoch  # a leader commits only in its own epoch
             self.members.on_append(node, effects.append, committed_end, newest)
 
-    def on_claim(self, node: "SimNode", epoch: Epoch) -> None:
+    def on_elected(self, node: "SimNode", epoch: Epoch) -> None:
         """Checks election safety and leader completeness (Raft paper, 5.2 and 5.4).
 
         Leadership counts once it is on disk. A leader that crashes earlier has sent nothing and may win the
@@ -174,11 +174,14 @@ class Laws:
             disk = next(node.disk for node in self._nodes() if node.key == key)
         return batch.end_offset <= disk.log.flushed_end and self._in_log(disk, batch)
 
-    def on_applied(self, node: "SimNode", high_watermark: Offset) -> None:
-        """Checks that equal offsets give equal states. `images` does this for metadata images."""
+    def on_applied(self, node: "SimNode", high_watermark: Offset | None) -> None:
+        """Checks that equal offsets give equal states. `images` does this for metadata images.
+
+        `high_watermark`: what the state machine must have reached; None while the replica has work left.
+        """
         machine = node.machine
         check(
-            machine.applied == high_watermark,
+            high_watermark in (None, machine.applied),
             f"{node.name} applied all below {machine.applied}, not up to {high_watermark}",
         )
         if not isinstance(machine, Machine):
@@ -187,6 +190,13 @@ class Laws:
         self.is_committed_point(applied)
         known = self._digests.setdefault(applied.offset, digest)
         check(known == digest, f"{node.name} has another state at {applied} than another node had")
+
+    def on_snapshot_batch(self, node: "SimNode", batch: RecordBatch, max_bytes: int) -> None:
+        """Only a single record may exceed the limit of a batch."""
+        check(
+            batch.is_control or batch.record_count == 1 or len(batch.payload) <= max_bytes,
+            f"{node.name} writes a snapshot batch of {len(batch.payload)} bytes, above the limit of {max_bytes}",
+        )
 
     def is_committed_point(self, point: OffsetAndEpoch) -> None:
         check(self._epoch_at.get(point.offset) == point.epoch, f"{point} is not the end of a committed batch")

@@ -5,14 +5,14 @@ values as real ones do.
 """
 
 import itertools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol
 
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import AnyRecord, ConfigRecord, KRaftVersionRecord
+from quorate.metadata.raft.replica import Replica
+from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
+from quorate.metadata.records import AnyRecord, ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 
 KEYS = 6
@@ -20,38 +20,25 @@ State = dict[str, str]
 Digest = tuple[tuple[str, str], ...]
 
 
-class StateMachine(Protocol):
-    """The synchronous counterpart of the state machine that `RaftNode` drives."""
-
-    eager: bool
-    """If set, commits are applied during the step and the machine gets no turns."""
+class SimMachine(StateMachine, Protocol):
+    """What the simulator needs of a state machine, besides what a replica needs."""
 
     @property
     def applied(self) -> Offset:
-        """The offset after the last applied record."""
+        """The offset after the last applied record, by the state machine's own count."""
         ...
 
-    def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None: ...
-
-    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None: ...
-
-    def leader_changed(self, leader: LeaderAndEpoch) -> None: ...
-
-    def claimed(self, epoch: Epoch, next_offset: Offset) -> None: ...
-
-    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]: ...
-
-    def next_deadline(self) -> int | None: ...
-
-    def snapshot(self, core: RaftCore, wall_ms: int) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
-        """Returns a snapshot's id and batches, or None if no snapshot can be taken now."""
-        ...
+    def attach(self, replica: Replica) -> None: ...
 
     def stop(self) -> None:
         """Begins a graceful shutdown."""
         ...
 
     def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None: ...
+
+
+Proposal = Callable[[Offset, Epoch], Sequence[RecordBatch]]
+"""Seals batches for this offset and epoch."""
 
 
 class Values:
@@ -79,43 +66,71 @@ class Values:
 
 
 class Machine:
-    """The state of one node: committed records, applied in order."""
-
-    eager = True
+    """The state of one node: committed records, applied in order. A leader proposes even before it is active."""
 
     def __init__(self, values: Values) -> None:
         self._values = values
         self.at = OffsetAndEpoch(FIRST_OFFSET, Epoch(0))
         self.state: State = {}
+        self._append_time_ms = 0
+        self._leads: Epoch | None = None
+        self._proposals: list[Proposal] = []
+
+    def attach(self, replica: Replica) -> None:
+        self._id = replica.id
 
     @property
     def applied(self) -> Offset:
         return self.at.offset
 
-    def committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+    @property
+    def digest(self) -> Digest:
+        return tuple(sorted(self.state.items()))
+
+    def propose(self, proposal: Proposal) -> None:
+        """The next turn calls it, if this node leads then."""
+        self._proposals.append(proposal)
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        yield
+
+    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         for batch in batches:
             if not batch.is_control:
-                self._take(self._values.records(batch))
-            self.at = batch.end
+                self.state.update(_values_in(self._values.records(batch)))
+            self.at, self._append_time_ms = batch.end, batch.append_time_ms
 
-    def load(self, snapshot_id: OffsetAndEpoch, batches: Iterator[RecordBatch]) -> None:
-        self.state = {}
+    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
+        state: State = {}
         for batch in batches:
             if not batch.is_control:
-                self._take(batch.records())
-        self.at = snapshot_id
+                state.update(_values_in(batch.records()))
+            yield
+        self.state, self.at = state, snapshot_id
 
-    def leader_changed(self, leader: LeaderAndEpoch) -> None:
-        """Ignores leader changes."""
+    def on_leader_change(self, leader: LeaderAndEpoch) -> None:
+        self._leads = leader.epoch if leader.leader_id == self._id else None
 
-    def claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        """Ignores its own election."""
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
+        """Its proposals do not depend on its state."""
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        return ()
+        batches: list[RecordBatch] = []
+        proposals, self._proposals = self._proposals, []
+        if self._leads is not None:
+            for proposal in proposals:
+                batches += proposal(batches[-1].end_offset if batches else log_end, self._leads)
+        return batches
 
     def next_deadline(self) -> int | None:
         return None
+
+    def snapshot_source(self) -> SnapshotSource | None:
+        records = [
+            ConfigRecord(resource_type=2, resource_name="sim", name=name, value=value)
+            for name, value in self.digest
+        ]
+        return SnapshotSource(self.at, self._append_time_ms, iter(records)) if self.at.offset else None
 
     def stop(self) -> None:
         """Needs no shutdown work."""
@@ -123,29 +138,6 @@ class Machine:
     def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None:
         raise AssertionError(f"a bare quorum serves no requests: {request}")
 
-    def _take(self, records: tuple[AnyRecord, ...]) -> None:
-        for record in records:
-            if isinstance(record, ConfigRecord) and record.value is not None:
-                self.state[record.name] = record.value
 
-    @property
-    def digest(self) -> Digest:
-        return tuple(sorted(self.state.items()))
-
-    def snapshot(self, core: RaftCore, wall_ms: int) -> tuple[OffsetAndEpoch, Iterator[RecordBatch]] | None:
-        return self.at, iter(self._snapshot(core, wall_ms))
-
-    def _snapshot(self, core: RaftCore, wall_ms: int) -> list[RecordBatch]:
-        composer = SnapshotComposer(self.at, wall_ms=wall_ms)
-        version, voters = core.log.voters.at(self.at.offset)
-        header = composer.header(
-            last_contained_log_timestamp=wall_ms,
-            kraft_version=KRaftVersionRecord(k_raft_version=version),
-            voters=voters.record(),
-        )
-        records = [
-            ConfigRecord(resource_type=2, resource_name="sim", name=name, value=value)
-            for name, value in self.digest
-        ]
-        data = [batch for record in records for batch in composer.data([record])]
-        return [header, *data, composer.footer()]
+def _values_in(records: Iterable[object]) -> State:
+    return {one.name: one.value for one in records if isinstance(one, ConfigRecord) and one.value is not None}

@@ -18,15 +18,11 @@ from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.lab.sim.voter_changes import VoterChanges
-from quorate.metadata.ids import LOG_START, NodeId
-from quorate.metadata.raft.core import snapshots
+from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.effects import Effects, SendResponse
 from quorate.metadata.raft.core.events import (
     ResignRequested,
-    RetentionReached,
     ShutdownRequested,
-    SnapshotCreated,
-    SpaceChanged,
 )
 from quorate.metadata.raft.core.messages import VoteResponse
 
@@ -93,7 +89,6 @@ class Nemesis:
         self._every(options.stop_every_ms, self.stop)
         self._every(options.resign_every_ms, self.resign)
         self._every(options.space_every_ms, self.space)
-        self._every(options.snapshot_every_ms, self.snapshot)
         self._every(options.wipe_every_ms, self.wipe)
         self._every(options.full_disk_every_ms, self.fill_disk)
         self._every(options.rot_every_ms, self.rot)
@@ -223,7 +218,7 @@ class Nemesis:
         incarnation = node.incarnation
         if node.is_broker:
             return  # a broker exits by itself after its controlled shutdown
-        node.handle(ShutdownRequested())
+        node.deliver(ShutdownRequested())
 
         def give_up() -> None:  # a real node also exits if no successor is elected in time
             if node.up and node.incarnation == incarnation:
@@ -237,40 +232,12 @@ class Nemesis:
         leaders = [node for node in self._up() if node.core.leads and not node.paused]
         if leaders:
             node = self._rng.choice(leaders)
-            node.handle(ResignRequested(node.core.election.epoch, "the simulation wants it"))
+            node.deliver(ResignRequested(node.core.election.epoch, "the simulation wants it"))
 
     def space(self) -> None:
         node = self._pick([one for one in self._up() if not one.paused])
         if node is not None:
-            node.handle(SpaceChanged(low=not node.core.disk_low))
-
-    def snapshot(self) -> None:
-        """Starts a snapshot on a node. It completes after a delay unless the node crashes."""
-        node = self._pick([one for one in self._up() if not one.paused])
-        if node is None:
-            return
-        source = node.machine.snapshot(node.core, self._schedule.now_ms)
-        if source is None:
-            return
-        point, batches = source
-        newest = node.core.log.newest_snapshot
-        if point.offset > snapshots.max_snapshot_end(node.core) or point in (LOG_START, newest):
-            return
-        writer = node.disk.log.new_snapshot(point)
-        for batch in batches:
-            writer.append(batch)
-        incarnation = node.incarnation
-
-        def finish() -> None:
-            if node.incarnation == incarnation:
-                writer.finish()
-                self._marks["snapshot created"] += 1
-                self._trace.line(node.name, f"has a snapshot of all below {point.offset}")
-                node.deliver(SnapshotCreated(point))
-                if node.incarnation == incarnation:  # retention keeps the newest two
-                    node.deliver(RetentionReached(node.disk.log.summary().snapshots[-2:][0]))
-
-        self._schedule.after(self._rng.randint(0, 200), finish)
+            node.set_disk_low(is_low=not node.replica.disk_low)
 
     def wipe(self) -> None:
         expendable = self._expendable()
@@ -352,10 +319,9 @@ class Nemesis:
             node.bad_disk = node.disk.log.full = False
             node.flush_ms = (1, 5)
             node.resume()
+            node.set_disk_low(is_low=False)
             if not node.up:
                 self._start(node)
-            elif node.core.disk_low:
-                node.handle(SpaceChanged(low=False))
         self._moves.correct()
 
 

@@ -10,6 +10,11 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.raft.limits import ReplicaLimits
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
+
+_NEVER: Final = 1 << 40
+
 
 @attrs.frozen(kw_only=True)
 class WorldOptions:
@@ -45,10 +50,33 @@ class WorldOptions:
     resign_every_ms: int | None = None
     space_every_ms: int | None = None
     snapshot_every_ms: int | None = None
+    """Of all nodes together, by time; see also `snapshot_bytes`."""
     wipe_every_ms: int | None = None
     """A voter loses its disk and restarts with a new directory id. A majority always stays intact."""
     fetch_max_bytes: int = 8 * 1024 * 1024
     snapshot_max_bytes: int = 1024 * 1024
+
+    # ---- limits: small values make a short run meet their edges ------------------------------------------
+    small_slices: bool = False
+    """A turn takes one event, applies one group of records, and serves one read."""
+    slice_pause_ms: int = 0
+    """The longest pause between two turns of a node that has work left."""
+    records_at_once: int = ReplicaLimits().records_at_once
+    bytes_per_read: int = ReplicaLimits().bytes_per_read
+    far_behind_records: int = ReplicaLimits().far_behind_records
+    snapshot_batch_records: int = SNAPSHOT_BATCH.max_records
+    snapshot_batch_bytes: int = SNAPSHOT_BATCH.max_bytes
+    snapshot_bytes: int = _NEVER
+    """The size of the log after which a snapshot is due."""
+    segment_bytes: int = 1
+    retention_bytes: int = 3_000
+    retention_ms: int = _NEVER
+    flushes_inline: bool = False
+    """A flush of 0 ms ends within its turn."""
+    small_batches: bool = False
+    """A controller's turn runs two operations at most, and its batches have two records unless they are atomic."""
+    long_request_cost: int = _NEVER
+    """With `small_batches`: a request that costs more runs in a worker."""
 
     # ---- whole clusters: real controllers and brokers, with clients --------------------------------------
     brokers: int = 0
@@ -100,6 +128,8 @@ class WorldOptions:
     """The fraction of flushes that fail. The node must exit."""
     fsync_stalls: float = 0.0
     """The fraction of flushes that take seconds."""
+    disk_call_stalls: float = 0.0
+    """The fraction of votes, truncations, snapshot chunks and deletions that suspend the node."""
     full_disk_every_ms: int | None = None
     """A disk fills up temporarily. The node must exit at its next append."""
     rot_every_ms: int | None = None
@@ -110,6 +140,20 @@ class WorldOptions:
     @property
     def is_whole(self) -> bool:
         return self.brokers > 0
+
+    @property
+    def snapshot_interval_ms(self) -> int:
+        """Of each node; 0: none."""
+        return (self.snapshot_every_ms or 0) * (self.voters + self.observers + self.brokers + self.spares)
+
+    def replica_limits(self) -> ReplicaLimits:
+        limits = ReplicaLimits(
+            bytes_per_read=self.bytes_per_read,
+            records_at_once=self.records_at_once,
+            far_behind_records=self.far_behind_records,
+            snapshot_batch=BatchLimit(self.snapshot_batch_records, self.snapshot_batch_bytes),
+        )
+        return attrs.evolve(limits, events_ms=0, apply_ms=0, reads_ms=0) if self.small_slices else limits
 
     @property
     def steps(self) -> int:
@@ -134,7 +178,7 @@ def draw(seed: int) -> WorldOptions:
 
 def draw_bare(seed: int) -> WorldOptions:
     """A bare quorum. Half have disk and clock faults, and some have voter changes."""
-    return _with_changes(_with_disks(draw_plain(seed), seed), seed)
+    return with_small_limits(_with_changes(_with_disks(draw_plain(seed), seed), seed), seed)
 
 
 def draw_plain(seed: int) -> WorldOptions:
@@ -190,7 +234,7 @@ def draw_whole(seed: int) -> WorldOptions:
         fetch_max_bytes=rng.choice([300, 8 * 1024 * 1024]),
         snapshot_max_bytes=rng.choice([300, 1024 * 1024]),
     )
-    return _with_changes(_with_disks(options, seed), seed)
+    return with_small_limits(_with_changes(_with_disks(options, seed), seed), seed)
 
 
 def draw_changing(seed: int) -> WorldOptions:
@@ -297,6 +341,29 @@ def _with_disks(options: WorldOptions, seed: int) -> WorldOptions:
         full_disk_every_ms=_maybe(rng, 0.2, 1000, 8000),
         rot_every_ms=_maybe(rng, 0.3, 1000, 8000),
         damage=rng.choice([0.0, 0.0, 0.1]),
+        disk_call_stalls=rng.choice([0.0, 0.02, 0.1]),
+    )
+
+
+def with_small_limits(options: WorldOptions, seed: int) -> WorldOptions:
+    """Draws slices, batches, segments and retention. A separate generator keeps the other options stable."""
+    rng = random.Random(f"limits {seed}")
+    return attrs.evolve(
+        options,
+        small_slices=rng.random() < 0.6,
+        slice_pause_ms=rng.choice([0, 2, 10]),
+        records_at_once=rng.choice([1, 3, 64]),
+        bytes_per_read=rng.choice([1, 400, 1 << 18]),
+        far_behind_records=rng.choice([5, 50_000]),
+        snapshot_batch_records=rng.choice([1, 3, 320]),
+        snapshot_batch_bytes=rng.choice([100, 600, 1 << 19]),
+        snapshot_bytes=rng.choice([500, 3_000, _NEVER, _NEVER]),
+        segment_bytes=rng.choice([1, 400, 2_000]),
+        retention_bytes=rng.choice([0, 3_000, 10_000, _NEVER]),
+        retention_ms=rng.choice([1_000, _NEVER]),
+        flushes_inline=rng.random() < 0.5,
+        small_batches=rng.random() < 0.5,
+        long_request_cost=rng.choice([0, 3, _NEVER]),
     )
 
 
@@ -433,7 +500,10 @@ WITHOUT: Final[Mapping[str, Mapping[str, Any]]] = {
     "stop": {"stop_every_ms": None},
     "resign": {"resign_every_ms": None},
     "space": {"space_every_ms": None},
-    "snapshot": {"snapshot_every_ms": None},
+    "snapshot": {"snapshot_every_ms": None, "snapshot_bytes": _NEVER},
+    "small-slices": {"small_slices": False},
+    "small-batches": {"small_batches": False},
+    "disk-call-stalls": {"disk_call_stalls": 0.0},
     "wipe": {"wipe_every_ms": None},
     "restore": {"restore_every_ms": None},
     "members": {"members_every_ms": None},

@@ -43,4 +43,4 @@ class Rivals:
 
 
 def _resign(node: SimNode) -> None:
-    node.handle(ResignRequested(node.core.election.epoch, "the simulation wants it"))
+    node.deliver(ResignRequested(node.core.election.epoch, "the simulation wants it"))

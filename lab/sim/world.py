@@ -18,7 +18,7 @@ from quorate.lab.sim.clients import Clients
 from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.laws import Laws
-from quorate.lab.sim.machine import Machine, StateMachine, Values
+from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.nemesis import Nemesis
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
@@ -177,7 +177,7 @@ class World:
         record = _voters_record(keys, FIRST_RIVAL_PORT)
         nodes = []
         for key in keys:
-            log = SimLog()
+            log = SimLog(self.options.segment_bytes)
             log.format(KRaftVersionRecord(k_raft_version=1), record)
             disk = Disk(ElectionState.primordial(), log)
             config = self._config(key, durable=True)
@@ -226,7 +226,7 @@ class World:
         key = ReplicaKey(NodeId(FIRST_BROKER + index), random_uuid(self.rng))
         return self._node(key, durable=False, formatted=False)
 
-    def _machine(self, node: SimNode) -> StateMachine:
+    def _machine(self, node: SimNode) -> SimMachine:
         if not self.options.is_whole:
             return Machine(self.values)
         from quorate.controller.engine.events import BootstrapRead
@@ -262,7 +262,7 @@ class World:
         config: QuorumConfig,
         disk: Disk,
         laws: Laws,
-        make_machine: Callable[[SimNode], StateMachine],
+        make_machine: Callable[[SimNode], SimMachine],
         marks: Counter[str],
         rng: random.Random,
     ) -> SimNode:
@@ -281,7 +281,7 @@ class World:
 
     def _disk(self, formatted: bool) -> Disk:
         """Builds a disk as `storage format` does. A voter's bootstrap snapshot lists the voters."""
-        log = SimLog()
+        log = SimLog(self.options.segment_bytes)
         if formatted:
             log.format(KRaftVersionRecord(k_raft_version=1), self._voters)
         return Disk(attrs.evolve(ElectionState.primordial(), origin=FIRST_OFFSET if formatted else None), log)

@@ -1,6 +1,6 @@
 """An image as blocks of bytes, with its chunks and its index as they are in memory (pure).
 
-This is the content of the image cache (`raft.image_cache`). No partition is decoded, and nothing is validated: the
+This is the content of the image cache (`server.image_cache`). No partition is decoded, and nothing is validated: the
 reader must know that the blocks are intact and of this `FORM`. The first byte of a block is its kind:
 
     T  the next topics by name, in CBOR: their names, their ids, their numbers of partitions, their chunks

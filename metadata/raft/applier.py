@@ -1,75 +1,18 @@
-"""Brings a node's state machine up to the high watermark: the image cache or a snapshot first, then the log (shell).
+"""Brings a state machine up to the high watermark: its cache or a snapshot first, then the log (pure).
 
-The work is done in slices of a few milliseconds, whatever the size of the image or of a batch.
+The work is done in slices of a few milliseconds, whatever the size of the state or of a batch.
 """
 
-import gc
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, Protocol
-
-import structlog
+from collections.abc import Callable, Iterator, Sequence
 
 from quorate.metadata.errors import check
-from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.image_cache import ImageCache
-from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotSource
+from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Offset, OffsetAndEpoch
+from quorate.metadata.raft.core.log_interface import Log
+from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.raft.limits import ReplicaLimits
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
+from quorate.metadata.raft.state_machine import StateCache, StateMachine
 from quorate.metadata.records.batch import RecordBatch
-
-_BYTES_PER_READ: Final = 256 * 1024
-_RECORDS_AT_ONCE: Final = 64
-"""The state machine gets this many in one call, or one larger batch that it has prepared in steps."""
-_SLICE_MS: Final = 2
-"""How long a turn may apply committed records before the inbox is checked again."""
-
-_log = structlog.get_logger("raft")
-
-
-class StateMachine(Protocol):
-    """The user of the log. The node's task calls all methods; they must not block."""
-
-    def prepare(self, batch: RecordBatch) -> Iterator[None]:
-        """Does the work of `on_committed` for the next batch ahead, without a visible change; yields between steps."""
-        ...
-
-    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        """These batches, contiguous with the previous ones, are committed.
-
-        `high_watermark`: the highest that a leader has reported. It may lie beyond this node's log.
-        """
-        ...
-
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Replaces the whole state; yields between slices. Until it is exhausted, `on_committed` and `on_claimed` are
-        not called; all other methods may be."""
-        ...
-
-    def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
-        """Replaces the whole state by a committed image that ends there."""
-        ...
-
-    def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """The leader or epoch changed. Only `on_claimed` announces this node's own leadership."""
-        ...
-
-    def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
-        """This node is the leader, a record of its epoch is committed, and all committed records are applied."""
-        ...
-
-    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        """Batches to append, sealed for `log_end`. Called at the end of each turn; only the leader returns any."""
-        ...
-
-    def next_deadline(self) -> int | None:
-        """When it needs a turn, even without events."""
-        ...
-
-    def snapshot_source(self) -> SnapshotSource | None:
-        """The current state; None if there is none yet, or inside a transaction."""
-        ...
 
 
 class Applier:
@@ -77,29 +20,35 @@ class Applier:
 
     def __init__(
         self,
-        core: RaftCore,
+        core: CoreState,
         log: Log,
         machine: StateMachine,
         schedule: SnapshotSchedule,
-        cache: ImageCache | None,
+        limits: ReplicaLimits,
         now_ms: Callable[[], int],
+        *,
+        cache: StateCache | None = None,
+        on_loaded_slice: Callable[[], None] = lambda: None,
     ) -> None:
+        """`on_loaded_slice` is called after each slice of loading."""
         self.applied = FIRST_OFFSET
         """The offset after the last applied record."""
         self.committed: Offset | None = None
-        """The high watermark; the node sets it."""
+        """The high watermark; the replica sets it."""
         self._core = core
         self._log = log
         self._machine = machine
         self._schedule = schedule
+        self._limits = limits
         self._now_ms = now_ms
+        self._on_loaded_slice = on_loaded_slice
         self._loading: Iterator[None] | None = self._load_at_start(cache)
         self._loading_end = self.snapshot_end
         self._applying: Iterator[None] | None = None
 
     @property
     def is_loading(self) -> bool:
-        """Whether the image cache or a snapshot is not loaded completely yet."""
+        """Whether the cache or a snapshot is not loaded completely yet."""
         return self._loading is not None
 
     @property
@@ -115,7 +64,8 @@ class Applier:
         """True if more is left."""
         if self.applied == self.committed and self._loading is None:
             return False
-        until = self._now_ms() + _SLICE_MS
+        limits = self._limits
+        until = self._now_ms() + limits.apply_ms
         start = self._core.log.start
         if self.applied < start and self._loading_end < start:
             newest = self._core.log.newest_snapshot
@@ -125,16 +75,16 @@ class Applier:
         if self._loading is not None:
             for _ in self._loading:
                 if self._now_ms() >= until:
-                    gc.freeze()
+                    self._on_loaded_slice()
                     return True
             self._loading = None
             self.applied = self._loading_end
-            if self.applied:  # the loaded state is permanent: full garbage collections must not traverse it
-                gc.freeze()
+            if self.applied:
+                self._on_loaded_slice()
         target = self.committed
         while target is not None and self.applied < target:
             if self._applying is None:
-                batches = self._log.read(self.applied, target, _BYTES_PER_READ, MAX_BATCHES_PER_READ)
+                batches = self._log.read(self.applied, target, limits.bytes_per_read, limits.batches_per_read)
                 self._applying = self._apply(batches)
             for _ in self._applying:
                 if self.applied < target and self._now_ms() >= until:
@@ -142,14 +92,11 @@ class Applier:
             self._applying = None
         return False
 
-    def _load_at_start(self, cache: ImageCache | None) -> Iterator[None]:
-        cached = None if cache is None else (yield from cache.load(self._core.log))
-        if cached is not None:
-            self._loading_end = Offset(cached.image.offset + 1)
-            end = OffsetAndEpoch(self._loading_end, Epoch(cached.image.provenance.epoch))
-            self._machine.load_image(end, cached.image)
-            self._schedule.applied(cached.bytes_since(self.snapshot_end))
-            _log.info(f"has loaded its image cache, which ends at {end}", node=self._core.id)
+    def _load_at_start(self, cache: StateCache | None) -> Iterator[None]:
+        resumed = None if cache is None else (yield from cache.load(self._core.log))
+        if resumed is not None:
+            self._loading_end = resumed.applied
+            self._schedule.applied(resumed.bytes_since_snapshot)
         elif (newest := self._core.log.newest_snapshot) is not None:
             yield from self._load(newest)
 
@@ -158,8 +105,9 @@ class Applier:
         return self._machine.load_snapshot(snapshot_id, self._log.snapshot_records(snapshot_id))
 
     def _apply(self, batches: Sequence[RecordBatch]) -> Iterator[None]:
-        for group in _in_groups(batches):
-            if group[0].record_count > _RECORDS_AT_ONCE:
+        at_once = self._limits.records_at_once
+        for group in _in_groups(batches, at_once):
+            if group[0].record_count > at_once:
                 yield from self._machine.prepare(group[0])
             self.applied = group[-1].end_offset
             high_watermark = max(self.committed or self.applied, self._core.leader_high_watermark)
@@ -168,11 +116,11 @@ class Applier:
             yield
 
 
-def _in_groups(batches: Sequence[RecordBatch]) -> Iterator[Sequence[RecordBatch]]:
-    """Consecutive batches with at most `_RECORDS_AT_ONCE` records; a larger batch is alone."""
+def _in_groups(batches: Sequence[RecordBatch], max_records: int) -> Iterator[Sequence[RecordBatch]]:
+    """Consecutive batches with at most so many records; a larger batch is alone."""
     first = 0
     for at in range(1, len(batches)):
-        if batches[at].end_offset - batches[first].base_offset > _RECORDS_AT_ONCE:
+        if batches[at].end_offset - batches[first].base_offset > max_records:
             yield batches[first:at]
             first = at
     yield batches[first:]

@@ -1,4 +1,4 @@
-"""Executes effects: the synchronous part that the node and the simulator share.
+"""Executes effects: one after the other, on the log and through an `EffectHandler` (pure).
 
 Safety depends on the order, that of the fields of `Effects`. Any exception here ends the process: the core has already
 changed its state, and a core that is ahead of its disk must never send again.
@@ -55,8 +55,8 @@ class EffectHandler(Protocol):
         """Everything below is committed. It may be applied later."""
         ...
 
-    def finish_read(self, answer: ReadResult) -> None:
-        """The read may be answered once its index is applied; or this node is not the leader."""
+    def finish_read(self, result: ReadResult) -> None:
+        """The read may be served once its index is applied; or this node is not the leader."""
         ...
 
     def superseded(self, recovery_id: uuid.UUID) -> None:
@@ -108,8 +108,8 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
         handler.start_flush(effects.flush)
     if effects.committed is not None:
         handler.committed(effects.committed)
-    for answer in effects.reads:
-        handler.finish_read(answer)
+    for result in effects.reads:
+        handler.finish_read(result)
     if effects.drop_prefix is not None:
         yield partial(handler.log.drop_prefix, effects.drop_prefix.start, effects.drop_prefix.snapshots)
     if effects.superseded_by is not None:

@@ -24,8 +24,8 @@ class RaftService:
 
     def __init__(self, node: RaftNode) -> None:
         self._node = node
-        self._config = node.core.config
-        self._quorum_name = node.core.quorum_name
+        self._config = node.config
+        self._quorum_name = node.quorum_name
         self._fetch_responses = _FetchResponses()
         self.serves = frozenset(kind.api_key for kind in RAFT_REQUESTS)
 

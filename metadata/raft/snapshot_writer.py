@@ -1,64 +1,29 @@
-"""Writes a node's own snapshots from its image (shell).
+"""A replica's own snapshots: when one is due, its batches, and what follows a failure (pure).
 
-The log has everything that a snapshot would have. So a snapshot that cannot be written is reported and tried again, and
-the node goes on.
+The log has everything that a snapshot would have. So a snapshot that cannot be written is tried again, and the replica
+goes on.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
-from typing import Final, Self
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import attrs
-import structlog
-import trio
 
-from quorate.metadata.clock import now_ms
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.writer import snapshot_records
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.log_interface import Log, StorageFailed
+from quorate.metadata.raft.core.log_interface import Log, SnapshotWriter
 from quorate.metadata.raft.core.snapshots import max_snapshot_end
-from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
+from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import EncodedRecords
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
 from quorate.metadata.records.control import KRaftVersionRecord
-from quorate.metadata.records.declare import Record
-from quorate.metadata.slices import Slices
 
-_REST: Final = 24
-_REST_IF_LATE: Final = 9
-"""After each slice, writing a snapshot pauses this many times as long: it takes 4 % of the event loop, or 10 %."""
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 """The wait doubles with each failure, up to this."""
-
-_log = structlog.get_logger("raft")
-
-
-@attrs.frozen
-class SnapshotSource:
-    """An image as records, at an offset of the log."""
-
-    snapshot_id: OffsetAndEpoch
-    append_time_ms: int
-    """Wall clock, of the last batch in the image."""
-    records: Iterator[Record | EncodedRecords]
-    image: MetadataImage | None = None
-
-    @classmethod
-    def of(cls, image: MetadataImage) -> Self | None:
-        """None for the empty image."""
-        at = image.provenance
-        if at.offset < 0:
-            return None
-        return cls(
-            OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch)),
-            at.append_time_ms,
-            snapshot_records(image),
-            image,
-        )
 
 
 @attrs.define(eq=False)
@@ -99,129 +64,113 @@ class SnapshotSchedule:
         self.last_ms = now_ms
 
 
-class Snapshotter:
-    """Writes a snapshot whenever the schedule says so, one at a time."""
+class SnapshotWrite:
+    """One snapshot that is being written. The shell takes its `steps`, then calls `finish` and `close`."""
 
     def __init__(
-        self,
-        core: RaftCore,
-        log: Log,
-        schedule: SnapshotSchedule,
-        space: FreeSpace,
-        *,
-        source: Callable[[], SnapshotSource | None],
-        before_finish: Callable[[SnapshotSource], Callable[[], Awaitable[None]] | None],
-        on_created: Callable[[OffsetAndEpoch], None],
+        self, source: SnapshotSource, batches: Iterator[RecordBatch], log: Log, space: FreeSpace
     ) -> None:
-        """`before_finish` is called when a snapshot begins; its result, before that snapshot gets its name."""
+        self.snapshot_id = source.snapshot_id
+        self._source = source
+        self._batches = batches
+        self._log = log
+        self._space = space
+        self._writer: SnapshotWriter | None = None
+
+    def steps(self) -> Iterator[Callable[[], None] | None]:
+        """Writes one batch in each step. A step that is not None is a flush, for a worker thread.
+
+        Raises:
+            NoRoom, StorageFailed: `close` leaves nothing of the snapshot.
+        """
+        writer = self._writer = self._log.new_snapshot(self.snapshot_id)
+        unflushed = 0
+        for batch in self._batches:
+            self._space.require(len(batch.data))
+            writer.append(batch)
+            yield None
+            unflushed += len(batch.data)
+            if unflushed >= MAX_UNFLUSHED_BYTES:
+                yield writer.flush
+                unflushed = 0
+
+    def finish(self) -> None:
+        """Makes the snapshot durable under its name. Worker thread."""
+        if self._writer is not None:
+            self._writer.finish()
+            self._writer = None
+
+    def close(self) -> None:
+        """Releases the source, and removes an unfinished file."""
+        self._source.close()
+        if self._writer is not None:
+            self._writer.abort()
+
+
+class Snapshotter:
+    """Begins a snapshot whenever the schedule says so, one at a time."""
+
+    def __init__(
+        self, core: CoreState, log: Log, schedule: SnapshotSchedule, space: FreeSpace, limit: BatchLimit
+    ) -> None:
         self.schedule = schedule
         self.failures = 0
         """Since the process started."""
         self._core = core
         self._log = log
         self._space = space
-        self._source = source
-        self._before_finish = before_finish
-        self._on_created = on_created
-        self._wanted = trio.Event()
+        self._limit = limit
+        self._covered_bytes: int | None = None
+        """Of the log since the last snapshot, while the next one is written."""
         self._not_before_ms = 0
         self._backoff_ms = _RETRY_MS
 
-    def start_if_due(self, now_ms: int) -> None:
-        if now_ms >= self._not_before_ms and self.schedule.due(now_ms):
-            self._wanted.set()
+    def is_due(self, now_ms: int) -> bool:
+        return self._covered_bytes is None and now_ms >= self._not_before_ms and self.schedule.due(now_ms)
 
-    async def run(self) -> None:
-        """Runs until cancelled."""
-        while True:
-            await self._wanted.wait()
-            await self._attempt()
-            self._wanted = trio.Event()
+    @property
+    def is_late(self) -> bool:
+        """Whether the log has grown so much during this snapshot that the next one is due."""
+        return self.schedule.bytes_since >= (self._covered_bytes or 0) + self.schedule.max_bytes
 
-    async def _attempt(self) -> None:
-        source, covered_bytes = self._source(), self.schedule.bytes_since
-        if source is None or source.snapshot_id.offset > max_snapshot_end(self._core):
-            self._not_before_ms = now_ms() + _RETRY_MS  # it stays due
-            return
-        if source.snapshot_id not in self._core.log.snapshots:
-            try:
-                await self._write(source)
-            except Exception as error:  # noqa: BLE001  a failure of the log itself is raised by its next call
-                self._report(source.snapshot_id, error)
-                return
-            self._on_created(source.snapshot_id)
-        self._backoff_ms = _RETRY_MS
-        self.schedule.taken(now_ms(), bytes_after=self.schedule.bytes_since - covered_bytes)
+    def begin(self, source: SnapshotSource | None, now_ms: int) -> SnapshotWrite | None:
+        """None: the state cannot be written now, and the snapshot stays due; or it exists already."""
+        core = self._core
+        if source is None or source.snapshot_id.offset > max_snapshot_end(core):
+            self._not_before_ms = now_ms + _RETRY_MS
+        elif source.snapshot_id in core.log.snapshots:
+            self.schedule.taken(now_ms)
+        else:
+            self._covered_bytes = self.schedule.bytes_since
+            batches = snapshot_batches(core.log.voters, source, self._limit)
+            return SnapshotWrite(source, batches, self._log, self._space)
+        if source is not None:
+            source.close()
+        return None
 
-    def _report(self, snapshot_id: OffsetAndEpoch, error: Exception) -> None:
+    def on_written(self, now_ms: int) -> None:
+        self.schedule.taken(now_ms, bytes_after=self.schedule.bytes_since - (self._covered_bytes or 0))
+        self._covered_bytes, self._backoff_ms = None, _RETRY_MS
+
+    def on_failed(self, now_ms: int) -> int:
+        """Returns the wait before the next attempt."""
         self.failures += 1
-        _log.error(
-            f"snapshot {snapshot_id} could not be written; the log is kept, and the node tries again",
-            node=self._core.id,
-            why=str(error.__cause__ or error),
-            retry_ms=self._backoff_ms,
-            exc_info=None if isinstance(error, StorageFailed | NoRoom) else error,
-        )
-        self._not_before_ms = now_ms() + self._backoff_ms
-        self._backoff_ms = min(2 * self._backoff_ms, _MAX_RETRY_MS)
-
-    async def _write(self, source: SnapshotSource) -> None:
-        schedule = self.schedule
-        late_bytes = schedule.bytes_since + schedule.max_bytes
-        await write_snapshot(
-            self._core,
-            self._log,
-            source,
-            self._space,
-            self._before_finish(source),
-            lambda: schedule.bytes_since >= late_bytes,
-        )
+        wait_ms, self._backoff_ms = self._backoff_ms, min(2 * self._backoff_ms, _MAX_RETRY_MS)
+        self._covered_bytes, self._not_before_ms = None, now_ms + wait_ms
+        return wait_ms
 
 
-async def write_snapshot(
-    core: RaftCore,
-    log: Log,
-    source: SnapshotSource,
-    space: FreeSpace,
-    before_finish: Callable[[], Awaitable[None]] | None = None,
-    is_late: Callable[[], bool] = lambda: False,
-) -> None:
-    """Writes a snapshot in slices, without delaying elections and heartbeats; flushes it in a worker thread.
-
-    `is_late`: whether the log has grown so much meanwhile that the next snapshot is due.
-
-    Raises:
-        NoRoom, StorageFailed: nothing of the snapshot is left.
-    """
-    writer = log.new_snapshot(source.snapshot_id)
-    try:
-        slices, unflushed = Slices(), 0
-        for batch in snapshot_batches(core, source):
-            space.require(len(batch.data))
-            writer.append(batch)
-            await slices.pause_if_due(_REST_IF_LATE if is_late() else _REST)
-            unflushed += len(batch.data)
-            if unflushed >= MAX_UNFLUSHED_BYTES:
-                await trio.to_thread.run_sync(writer.flush)
-                slices.restart()
-                unflushed = 0
-        if before_finish is not None:
-            await before_finish()
-        await trio.to_thread.run_sync(writer.finish)
-    except BaseException:
-        writer.abort()
-        raise
-
-
-def snapshot_batches(core: RaftCore, source: SnapshotSource) -> Iterator[RecordBatch]:
-    """The batches of a snapshot: header and voters, the image's records, the footer (KIP-630)."""
+def snapshot_batches(
+    history: VoterHistory, source: SnapshotSource, limit: BatchLimit = SNAPSHOT_BATCH
+) -> Iterator[RecordBatch]:
+    """The batches of a snapshot: header and voters, the state's records, the footer (KIP-630)."""
     composer = SnapshotComposer(source.snapshot_id, wall_ms=source.append_time_ms)
-    version, voters = core.log.voters.at(source.snapshot_id.offset)
+    version, voters = history.at(source.snapshot_id.offset)
     dynamic = version > 0
     yield composer.header(
         last_contained_log_timestamp=source.append_time_ms,
         kraft_version=KRaftVersionRecord(k_raft_version=version) if dynamic else None,
         voters=voters.record() if dynamic else None,
     )
-    yield from composer.data(source.records)
+    yield from composer.data(source.records, limit)
     yield composer.footer()

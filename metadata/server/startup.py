@@ -29,24 +29,26 @@ from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.server_login import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings
 from quorate.metadata.protocol import brokers
-from quorate.metadata.raft.applier import StateMachine
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
-from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig
-from quorate.metadata.raft.node import RaftNode, Superseded
+from quorate.metadata.raft.node import RaftNode, WarmStart
 from quorate.metadata.raft.peers import PeerLinks
+from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
+from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.records import FeatureRange
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
+from quorate.metadata.server.image_cache import CachedStart, ImageCache
+from quorate.metadata.server.image_machine import ImageMachine
 from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
@@ -141,7 +143,7 @@ async def restart_after_recovery(
             recovery=uuid_to_text(recovery_id),
         )
         await trio.to_thread.run_sync(partial(discard_copy, config.metadata_log_dir, recovery_id))
-        gc.unfreeze()  # the former node is cyclic garbage with its image, and `applier` has frozen it
+        gc.unfreeze()  # the former node is cyclic garbage with its image, and the node has frozen it
         gc.collect()
 
 
@@ -173,6 +175,7 @@ def assemble(
     rng: random.Random,
     endpoints: tuple[Endpoint, ...] = (),
     auto_join: bool = False,
+    warm_start: WarmStart | None = None,
     login: ClientLogin,
 ) -> NodeParts:
     """Core, node and links over an open directory. `endpoints`: where other controllers reach this one."""
@@ -217,16 +220,18 @@ def assemble(
         free_space_floor_bytes=config.free_space_floor_bytes,
         disk_speed=DiskSpeed(config.slow_flush_ms),
         retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
-        cache=_image_cache(config, directory),
+        warm_start=warm_start,
         check_files=directory.check_files,
     )
     return NodeParts(directory=directory, node=node, links=links, login=login)
 
 
-def _image_cache(config: QuorumSettings, directory: OpenDirectory) -> ImageCache:
+def cached_start(config: QuorumSettings, directory: OpenDirectory, machine: ImageMachine) -> WarmStart:
+    """The image cache in this directory."""
     meta = directory.meta
     owner = f"{quorum_name(meta.cluster_id, meta.recovery_id)} in {uuid_to_text(meta.directory_id)}"
-    return ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)
+    cache = ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)
+    return CachedStart(cache, machine)
 
 
 def make_listeners(

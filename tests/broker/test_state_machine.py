@@ -79,4 +79,4 @@ def test_it_follows_and_never_leads() -> None:
     assert heard.machine.take_turn(Offset(5), 0) == ()
     assert heard.machine.next_deadline() is None
     with pytest.raises(InvariantViolated, match="a broker was made the leader"):
-        heard.machine.on_claimed(Epoch(1), Offset(1))
+        heard.machine.on_active(Epoch(1), Offset(1))

@@ -64,8 +64,8 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         "controller.main.keep_registered",
         "controller.main.warn_of_other_quorums",
         "controller.partition_health.PartitionHealth.run",
-        "metadata.raft.kafka_brokers.snapshots.KafkaSnapshots.run",
-        "metadata.raft.image_cache.ImageCache.keep_current",
+        "metadata.server.kafka_brokers.snapshots.KafkaSnapshots.run",
+        "metadata.server.image_cache.ImageCache.keep_current",
         "metadata.raft.node.freeze_as_topics_change",
     ]
     planted = [plant(monkeypatch, name) for name in names]

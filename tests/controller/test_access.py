@@ -19,7 +19,7 @@ from quorate.metadata.protocol import cluster, topics
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
-from quorate.metadata.raft.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.service import KafkaServing
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.test_server import CLUSTER, Behind, Sent
 from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case

@@ -24,14 +24,13 @@ from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, encode_response
 from quorate.metadata.raft.core import messages
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.kafka_brokers.service import KafkaServing
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
-from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.kafka_brokers.service import KafkaServing
 from tests.controller.cluster_state import config
 from tests.metadata.protocol.messages import values
+from tests.metadata.raft.node_rig import ReplicaQueries
 from tests.paper.rig import KEYS, CoreRig
 from tests.sizes import size
 
@@ -54,12 +53,12 @@ DESCRIBE_CONFIGS = configs.DescribeConfigsRequest(
 )
 
 
-class Behind:
+class Behind(ReplicaQueries):
     """What stands behind the server: the node, and the active controller's machine."""
 
     def __init__(self) -> None:
         self.core = CoreRig().core
-        self.claimed_epoch: Epoch | None = None
+        self.active_epoch: Epoch | None = None
         self.is_stalled = False
         self.flush_overdue_ms: int | None = None
         self.image = MetadataImage.EMPTY
@@ -68,12 +67,6 @@ class Behind:
         self.received: list[tuple[messages.Request, str | None, Callable[[Any], None]]] = []
         self.submitted: list[PendingRequest] = []
         self.reads: list[Callable[[bool], None]] = []
-
-    active_controller = vars(RaftNode)["active_controller"]
-
-    @property
-    def voters(self) -> VoterHistory:
-        return self.core.log.voters
 
     def receive(
         self, request: messages.Request, cluster_id: str | None, reply: Callable[[Any], None]
@@ -276,7 +269,7 @@ def leads(behind: Behind) -> CoreRig:
     rig.become_leader()
     behind.core = rig.core
     behind.leader = LeaderAndEpoch(rig.epoch, rig.core.id, Endpoint("CONTROLLER", "host-1", 9001))
-    behind.claimed_epoch = rig.epoch
+    behind.active_epoch = rig.epoch
     return rig
 
 
@@ -325,9 +318,9 @@ def test_who_learns_in_this_very_turn_that_it_is_replaced_names_itself_no_more(
 def test_a_leader_names_itself_only_once_it_is_active(server: ControllerServer, behind: Behind) -> None:
     """Before that its image may lack what former leaders acknowledged."""
     leads(behind)
-    epoch = behind.claimed_epoch
+    epoch = behind.active_epoch
     answers = []
-    for behind.claimed_epoch in (None, epoch):
+    for behind.active_epoch in (None, epoch):
         sent = Sent(METADATA)
         server.handle(sent.call)
         behind.reads.pop()(True)

@@ -14,13 +14,14 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import pack_image, unpack_image
 from quorate.metadata.image.steps import at_once
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.raft.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.raft.log.initial_voters import InitialVoter
-from quorate.metadata.raft.snapshot_writer import SnapshotSource, snapshot_batches
+from quorate.metadata.raft.snapshot_writer import snapshot_batches
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
+from quorate.metadata.server.image_machine import snapshot_source_of
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from tests.admin.disks import CLUSTER
 from tests.metadata.raft.node_rig import core_over
 
@@ -63,9 +64,9 @@ def restart_from_snapshot(directory, image):
     opened = open_directory(directory, node_id=NODE, is_controller=True)
     try:
         core = core_over(opened.log)
-        source = SnapshotSource.of(image)
+        source = snapshot_source_of(image)
         writer = opened.log.new_snapshot(source.snapshot_id)
-        for batch in snapshot_batches(core, source):
+        for batch in snapshot_batches(core.log.voters, source):
             writer.append(batch)
         writer.finish()
     finally:

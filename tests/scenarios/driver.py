@@ -65,7 +65,7 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.raft.node import Superseded
+from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.records import (
     KRaftVersionRecord,
     NoOpRecord,

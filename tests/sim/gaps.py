@@ -25,7 +25,7 @@ def paused(leader: SimNode) -> None:
 
 
 def stopped(leader: SimNode) -> None:
-    leader.handle(ShutdownRequested())
+    leader.deliver(ShutdownRequested())
 
 
 def reset_for_ever(leader: SimNode) -> None:

@@ -17,10 +17,11 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim import node as sim_node
 from quorate.lab.sim import options
+from quorate.lab.sim.replica import SimReplica
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
+from quorate.metadata.raft import replica as replica_module
 from quorate.metadata.raft.core import elections, fetching, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, Peer
@@ -186,6 +187,24 @@ def planted(
     return register
 
 
+def executing(carry: Callable[[Effects, Machine], SnapshotInstalled | None]) -> Any:
+    """Replicas execute their effects by this function instead, with a chance to crash before each call to the disk."""
+
+    def effect_steps(effects: Effects, replica: SimReplica) -> Iterator[SnapshotInstalled]:
+        real = replica.write_election
+
+        def write_election(election: ElectionState) -> None:
+            replica._process.count_effect()
+            real(election)
+
+        with patch.object(replica, "write_election", write_election):
+            installed = carry(effects, replica)
+        if installed is not None:
+            yield installed
+
+    return patch.object(replica_module, "effect_steps", effect_steps)
+
+
 # ---- what must be on disk before it is said ------------------------------------------------------------
 
 
@@ -201,7 +220,7 @@ def vote_not_persisted() -> Iterator[None]:
             effects = attrs.evolve(effects, election=None)
         return carry_out(effects, machine)
 
-    with patch.object(sim_node, "carry_out", forgetful):
+    with executing(forgetful):
         yield
 
 
@@ -218,7 +237,7 @@ def answer_sent_before_vote_is_written() -> Iterator[None]:
         carry_out(Effects(send=effects.send), machine)
         return carry_out(attrs.evolve(effects, send=()), machine)
 
-    with patch.object(sim_node, "carry_out", hasty):
+    with executing(hasty):
         yield
 
 
@@ -235,7 +254,7 @@ def epoch_written_after_its_first_record() -> Iterator[None]:
             effects = attrs.evolve(effects, append=[], election=None)
         return carry_out(effects, machine)
 
-    with patch.object(sim_node, "carry_out", late):
+    with executing(late):
         yield
 
 

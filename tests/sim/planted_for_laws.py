@@ -12,10 +12,9 @@ import attrs
 
 from quorate.broker.loader import Cause, MetadataLoader, Publication
 from quorate.controller.handlers import partition_change
-from quorate.lab.sim import node as sim_node
 from quorate.lab.sim import options
 from quorate.lab.sim.machine import Machine
-from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.replica import SimReplica
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
@@ -41,7 +40,7 @@ from quorate.metadata.raft.effects_executor import EffectHandler as Shell
 from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.planted_bugs import half_is_enough, planted
+from tests.sim.planted_bugs import executing, half_is_enough, planted
 from tests.sim.planted_in_services import busy_failovers
 
 
@@ -425,18 +424,18 @@ def snapshot_installed_without_a_leader() -> Iterator[None]:
     only="… is not the end of a committed batch",
 )
 def snapshot_named_by_the_wrong_epoch() -> Iterator[None]:
-    real = Machine.snapshot
+    real = Machine.snapshot_source
 
-    def snapshot(machine: Machine, core: RaftCore, wall_ms: int) -> Any:
+    def snapshot(machine: Machine) -> Any:
         truth = machine.at
-        if core.config.durable:
+        if machine._id < 100:  # a voter
             machine.at = OffsetAndEpoch(truth.offset, Epoch(max(0, truth.epoch - 1)))
         try:
-            return real(machine, core, wall_ms)
+            return real(machine)
         finally:
             machine.at = truth
 
-    with patch.object(Machine, "snapshot", snapshot):
+    with patch.object(Machine, "snapshot_source", snapshot):
         yield
 
 
@@ -535,7 +534,7 @@ def followed_leader_not_written() -> Iterator[None]:
             effects = attrs.evolve(effects, election=None)
         return carry_out(effects, machine)
 
-    with patch.object(sim_node, "carry_out", forgetful):
+    with executing(forgetful):
         yield
 
 
@@ -546,13 +545,13 @@ def followed_leader_not_written() -> Iterator[None]:
     only="… believes all below",
 )
 def flush_that_does_nothing() -> Iterator[None]:
-    real = SimNode._flushed
+    real = SimReplica.end_flush
 
-    def flushed(node: SimNode, life: int) -> None:
-        node._flush_on_disk = node._flush_on_disk or not node.is_voter
-        real(node, life)
+    def end_flush(replica: SimReplica, flush: Any) -> None:
+        replica.flush_on_disk = replica.flush_on_disk or not replica._process.is_voter
+        real(replica, flush)
 
-    with patch.object(SimNode, "_flushed", flushed):
+    with patch.object(SimReplica, "end_flush", end_flush):
         yield
 
 

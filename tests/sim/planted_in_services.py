@@ -23,6 +23,7 @@ from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.lab.sim import options
 from quorate.lab.sim.disk import SimLog
 from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.replica import SimReplica
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
@@ -31,11 +32,12 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core import read_index, replication
 from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.effects import Flush, ReadResult
-from quorate.metadata.raft.core.events import LogFlushed, ReadId
+from quorate.metadata.raft.core.effects import ReadResult
+from quorate.metadata.raft.core.events import ReadId
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
+from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records import batch as batch_module
 from quorate.metadata.records.batch import RecordBatch
 from tests.sim.planted_bugs import planted
@@ -191,7 +193,7 @@ def lost_write_sent_again() -> Iterator[None]:
     worlds=busy_failovers,
 )
 def reads_not_confirmed() -> Iterator[None]:
-    with patch.object(SimNode, "confirm_read", lambda node, tell: tell(True)):
+    with patch.object(Replica, "confirm_read", lambda replica, done: done(True)):
         yield
 
 
@@ -455,11 +457,7 @@ def heartbeat_not_counted_on_arrival() -> Iterator[None]:
     worlds=bad_disks,
 )
 def fsync_failure_retried() -> Iterator[None]:
-    def fsync_failed(node: SimNode, flush: Flush) -> None:
-        node._flush = None
-        node.deliver(LogFlushed(flush.end_offset, flush.generation))
-
-    with patch.object(SimNode, "fsync_failed", fsync_failed):
+    with patch.object(SimReplica, "fsync_failed", SimReplica.report_flush):
         yield
 
 

@@ -108,7 +108,7 @@ def _epochs(made: Plan) -> str:
     quorum = "" if made.quorum_epoch is None else f", the quorum's {made.quorum_epoch}"
     return (
         f"The controller epoch is {made.reading.controller_epoch}, the highest in a partition "
-        f"{made.reading.highest_controller_epoch}{quorum}: it is claimed with {made.claimed_epoch}."
+        f"{made.reading.highest_controller_epoch}{quorum}: it is claimed with {made.active_epoch}."
     )
 
 

@@ -7,15 +7,10 @@ it resigns once a voter that is ready has the whole log. Voters report their sta
 Writes: `role`.
 """
 
-from typing import Final
-
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.core.state import CoreState
-
-FAR_BEHIND_RECORDS: Final = 50_000
-"""Replaying this many takes longer than an election."""
 
 
 def head_start_ms(core: CoreState) -> int:

@@ -80,6 +80,10 @@ class LogHistory:
         newest = self.newest_snapshot
         return newest.epoch if newest else Epoch(0)
 
+    @property
+    def held_snapshots(self) -> tuple[HeldSnapshot, ...]:
+        return self._snapshots
+
     def snapshot_use(self) -> tuple[SnapshotUse, ...]:
         return tuple(SnapshotUse(held.id, held.byte_count, held.time_ms) for held in self._snapshots)
 

@@ -18,7 +18,7 @@ import attrs
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit, cut_into_batches
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
 from quorate.metadata.records.control import (
     KRaftVersionRecord,
@@ -61,10 +61,12 @@ class SnapshotComposer:
         records.extend(record for record in (kraft_version, voters) if record is not None)
         return self._seal(len(records), encode_payload(records), is_control=True)
 
-    def data(self, records: Iterable[Record | EncodedRecords]) -> Iterator[RecordBatch]:
+    def data(
+        self, records: Iterable[Record | EncodedRecords], limit: BatchLimit = SNAPSHOT_BATCH
+    ) -> Iterator[RecordBatch]:
         """Cuts the records into batches, and seals each when it is taken."""
         check(self._next > 0, "a snapshot begins with its header")
-        for part in cut_into_batches(records, SNAPSHOT_BATCH):
+        for part in cut_into_batches(records, limit):
             self._data_records += part.record_count
             yield self._seal(part.record_count, part.payload, is_control=False)
 

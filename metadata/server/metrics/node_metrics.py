@@ -109,7 +109,7 @@ def node_samples(node: RaftNode) -> Iterator[Sample]:
     yield SNAPSHOT_FAILURES.of(node.snapshots.failures)
     if node.space.free_bytes is not None:
         yield DISK_FREE.of(node.space.free_bytes)
-    yield DISK_LOW.of(node.core.disk_low)
+    yield DISK_LOW.of(node.disk_low)
 
 
 def listener_samples(listeners: Sequence[CountedListener]) -> Iterator[Sample]:

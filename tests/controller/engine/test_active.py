@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.controller.engine import active
+from quorate.controller.engine.limits import EngineLimits
 from quorate.controller.handlers import isr
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerHeartbeatResponse, UnregisterBrokerRequest
@@ -294,7 +294,7 @@ def test_too_large_an_operation_is_refused_and_nothing_is_appended(node: Stepped
 def test_a_turn_leaves_the_rest_of_a_long_queue_for_the_next(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(active, "MAX_OPERATIONS_PER_TURN", 3)
+    monkeypatch.setattr(node.controller, "_limits", EngineLimits(operations_per_turn=3))
     tokens = [node.submit(create(f"t{number}")) for number in range(5)]
 
     assert node.turn().append[0].record_count == 6
@@ -308,7 +308,7 @@ def test_a_turn_leaves_the_rest_of_a_long_queue_for_the_next(
 def test_a_turn_ends_early_when_it_has_written_much(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(active, "MAX_RECORDS_PER_TURN", 10)
+    monkeypatch.setattr(node.controller, "_limits", EngineLimits(records_per_turn=10))
     node.submit(create("a", partitions=20))
     node.submit(create("b"))
 

@@ -42,7 +42,7 @@ def test_plan_of_a_real_tree_has_no_blockers_or_warnings(name: str) -> None:
     assert found.can_run
     assert found.of(Severity.WARNING) == ()
     assert found.sync_writes == {}
-    assert found.claimed_epoch == (found.reading.controller_epoch or 0) + 1
+    assert found.active_epoch == (found.reading.controller_epoch or 0) + 1
 
 
 def test_plan_counts_match_kafkas_own_copy() -> None:
@@ -117,7 +117,7 @@ def test_plan_lists_every_blocker_warning_and_note() -> None:
     assert "Broker 9 holds 1 replica and is not registered. A migration does not wait for it" in missing.words
     assert missing.words.endswith("Topics: dead")
     assert not found.can_run
-    assert found.claimed_epoch == 61
+    assert found.active_epoch == 61
 
 
 def test_lenient_category_does_not_block_the_plan() -> None:
@@ -170,8 +170,8 @@ def test_planned_epoch_is_above_partition_and_quorum_epochs() -> None:
     later = STATE.replace('"controller_epoch":57', '"controller_epoch":99')
     tree = healthy_and({"/brokers/topics/orders/partitions/0/state": later})
 
-    assert plan(tree, OPTIONS).claimed_epoch == 100
-    assert plan(tree, attrs.evolve(OPTIONS, quorum_epoch=500)).claimed_epoch == 501
+    assert plan(tree, OPTIONS).active_epoch == 100
+    assert plan(tree, attrs.evolve(OPTIONS, quorum_epoch=500)).active_epoch == 501
     assert ("warning", "future-controller-epoch") in _codes(tree)
 
 

@@ -2,7 +2,7 @@
 
 It replays what it fetches, and notes the digest of its image now and then, for the verdict. Sometimes it forgets its
 log and starts again from offset 0. A response that would end a real broker is a problem; the docstring of
-`quorate.metadata.raft.kafka_brokers` lists them.
+`quorate.metadata.server.kafka_brokers` lists them.
 """
 
 import random

@@ -23,7 +23,6 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.steps import at_once
 from quorate.metadata.raft.core.core import LogState
 from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
-from quorate.metadata.raft.image_cache import ImageCache
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
@@ -34,6 +33,7 @@ from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import SnapshotFooterRecord
 from quorate.metadata.records.batch import HEADER_BYTES, CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
+from quorate.metadata.server.image_cache import ImageCache
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.cbor_mutation import mutated_rows
 from tests.fuzz.targets.samples import released_files, with_checksums, without_checksums
@@ -221,7 +221,7 @@ TARGET: Final = Target(
     (
         "metadata/raft/log/",
         "metadata/raft/core/voters.py",
-        "metadata/raft/image_cache.py",
+        "metadata/server/image_cache.py",
         "metadata/records/batch.py",
         *(f"metadata/image/{name}.py" for name in ("packed", "loading", "committed", "transactions")),
         *(f"admin/directories/{name}.py" for name in ("restore", "verify", "offline_log", "quorate_log")),

@@ -26,12 +26,15 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk import disk_calls
-from quorate.metadata.raft.image_cache import ImageCache
+from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotSource, snapshot_batches
+from quorate.metadata.raft.replica import Replica
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, snapshot_batches
+from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import AnyRecord, ConfigRecord, KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.image_cache import CachedStart, ImageCache
 from tests.metadata.raft.log.building import point
 from tests.metadata.raft.log.building import voters as members_of
 from tests.paper.rig import KEYS, endpoint
@@ -116,6 +119,7 @@ class Machine:
         self.when_shown: Callable[[Sequence[RecordBatch]], None] = lambda batches: None
         self.source: SnapshotSource | None = None
         self.when_preparing: Callable[[], None] = lambda: None
+        self.image = None
         self.load_slices = 0
         self.when_loading: Callable[[], None] = lambda: None
 
@@ -143,9 +147,9 @@ class Machine:
         self.leads = None
         self._hear(f"leader {leader}")
 
-    def on_claimed(self, epoch: Epoch, next_offset: Offset) -> None:
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self.leads = epoch
-        self._hear(f"claimed epoch {epoch} at {next_offset}")
+        self._hear(f"active in epoch {epoch} at {next_offset}")
 
     def _hear(self, what: str) -> None:
         self.told.append(what)
@@ -163,8 +167,25 @@ class Machine:
     def next_deadline(self) -> int | None:
         return self.deadline
 
+    def complete_image(self):
+        return self.image
+
     def snapshot_source(self) -> SnapshotSource | None:
         return self.source
+
+
+class ReplicaQueries:
+    """The queries of a `Replica` over `core`, for tests that play the replica."""
+
+    core: RaftCore
+    _core = property(lambda self: self.core)
+    id = property(lambda self: self.core.id)
+    config = property(lambda self: self.core.config)
+    quorum_name = property(lambda self: self.core.quorum_name)
+    active_controller = Replica.active_controller
+    disk_low = Replica.disk_low
+    leads = Replica.leads
+    voters = Replica.voters
 
 
 @contextmanager
@@ -187,6 +208,7 @@ class NodeRig:
 
     clock: Clock
     node: RaftNode
+    core: RaftCore
     log: Disk
     elections: Elections
     peers: Peers
@@ -234,8 +256,8 @@ class NodeRig:
 
     async def until_leader(self) -> None:
         """A voter that is alone elects itself as soon as its chance delay is over."""
-        await self.passes_until(lambda: self.node.core.leads)
-        await self.hears(f"claimed epoch {self.epoch} at {self.log.end_offset}")
+        await self.passes_until(lambda: self.core.leads)
+        await self.hears(f"active in epoch {self.epoch} at {self.log.end_offset}")
 
     async def be_elected(self) -> None:
         """By voter 2, of three: first the pre-vote, then the vote."""
@@ -243,7 +265,7 @@ class NodeRig:
             asked = await self.asks_for_votes()
             answer = VoteResponse(leader=LeaderAndEpoch(asked[0][1].epoch), granted=True)
             self.answer(asked[0][0], answer)
-        assert self.node.core.leads
+        assert self.core.leads
 
     async def is_fetched_from(self) -> None:
         """Voter 2 has on its disk what we have."""
@@ -262,7 +284,7 @@ class NodeRig:
 
     @property
     def epoch(self) -> Epoch:
-        return self.node.core.election.epoch
+        return self.core.election.epoch
 
     def asked(self, kind: type[Asked]) -> list[tuple[SendRequest, Asked]]:
         return [(one, one.request) for one in self.peers.sent if isinstance(one.request, kind)]
@@ -303,6 +325,7 @@ async def running(
     prepare: Callable[[NodeRig], None] = lambda rig: None,
     snapshot_bytes: int = 1 << 40,
     floor_bytes: int = 0,
+    limits: ReplicaLimits | None = None,
     cache: ImageCache | None = None,
     check_files: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[NodeRig]:
@@ -321,7 +344,7 @@ async def running(
     core = core_over(log)
     if snapshot_id is not None:
         writer = log.new_snapshot(snapshot_id)
-        for one in snapshot_batches(core, SnapshotSource(snapshot_id, 0, iter([NoOpRecord()]))):
+        for one in snapshot_batches(core.log.voters, SnapshotSource(snapshot_id, 0, iter([NoOpRecord()]))):
             writer.append(one)
         writer.finish()
         core = core_over(log)
@@ -333,10 +356,11 @@ async def running(
         machine=machine,
         schedule=SnapshotSchedule(snapshot_bytes, 0),
         free_space_floor_bytes=floor_bytes,
-        cache=cache,
+        limits=limits,
+        warm_start=None if cache is None else CachedStart(cache, machine),
         check_files=check_files,
     )
-    rig = NodeRig(clock, node, log, elections, peers, machine)
+    rig = NodeRig(clock, node, core, log, elections, peers, machine)
     prepare(rig)
     with patch.object(disk_calls, "PATIENCE_S", LONGEST_S):  # a busy machine must not suspend the node
         async with trio.open_nursery() as nursery:

@@ -11,6 +11,7 @@ from quorate.metadata.raft.core.events import ResponseReceived
 from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
 from quorate.metadata.raft.core.state import QuorumConfig
+from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import NoOpRecord
@@ -31,7 +32,7 @@ def test_a_fetched_snapshot_ends_the_replay_of_the_log_that_it_replaces() -> Non
     log.append([no_ops(0, 100)], Offset(0))
     config = QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="c")
     core = RaftCore(config, ElectionState.primordial(), log.summary(), Random(1))
-    applier = Applier(core, log, machine, SnapshotSchedule(1, 0), None, count(step=100).__next__)
+    applier = Applier(core, log, machine, SnapshotSchedule(1, 0), ReplicaLimits(), count(step=100).__next__)
     applier.committed = Offset(100)
     assert applier.run_slice()
 
@@ -50,7 +51,7 @@ def test_the_state_machine_is_told_the_leaders_high_watermark_beyond_the_own_log
     rig, log, told = CoreRig(election=ElectionState(Epoch(1), NodeId(2)), log=point(0, 0)), MemoryLog(), []
     machine = Machine()
     machine.on_committed = lambda batches, high_watermark: told.append(high_watermark)
-    applier = Applier(rig.core, log, machine, SnapshotSchedule(1, 0), None, lambda: 0)
+    applier = Applier(rig.core, log, machine, SnapshotSchedule(1, 0), ReplicaLimits(), lambda: 0)
     ((sent, _),) = rig.sent(FetchRequest)
     leader = LeaderAndEpoch(Epoch(1), NodeId(2))
     response = FetchResponse(leader=leader, high_watermark=Offset(500), batches=(no_ops(0, 10),))

@@ -10,7 +10,6 @@ import trio.testing
 
 from quorate.metadata.clock import now_ms
 from quorate.metadata.ids import Epoch, NodeId, Offset
-from quorate.metadata.raft.core import takeover
 from quorate.metadata.raft.core.events import SpaceChanged
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.core.messages import (
@@ -20,6 +19,7 @@ from quorate.metadata.raft.core.messages import (
     Response,
     VoteResponse,
 )
+from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.records import ConfigRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -94,7 +94,7 @@ async def test_writes_are_batched_while_a_single_write_is_not_replicated(mock_cl
     async with running(mock_clock, voters=(1, 2, 3)) as rig:
         await rig.be_elected()
         await rig.is_fetched_from()
-        await rig.hears(f"claimed epoch {rig.epoch} at {rig.log.end_offset}")
+        await rig.hears(f"active in epoch {rig.epoch} at {rig.log.end_offset}")
         base = rig.log.end_offset
         rig.write("a")
         await trio.testing.wait_all_tasks_blocked()
@@ -178,7 +178,7 @@ async def test_a_cancelled_node_runs_no_more_turns(mock_clock: Clock) -> None:
         await rig.until_leader()
     rig.node.submit(SpaceChanged(low=True))
 
-    assert not rig.node.core.disk_low
+    assert not rig.core.disk_low
 
 
 # --- applying -------------------------------------------------------------------------------------------
@@ -198,20 +198,19 @@ def slow_to_apply(rig: NodeRig) -> None:
     rig.machine.when_shown = lambda batches: rig.clock.jump(0.03)
 
 
-async def test_the_core_is_told_while_the_replay_is_far_behind(
-    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(takeover, "FAR_BEHIND_RECORDS", 30)
+async def test_the_core_is_told_while_the_replay_is_far_behind(mock_clock: Clock) -> None:
     replaying = []
 
     def watch(rig: NodeRig) -> None:
         def shown(batches: Sequence[RecordBatch]) -> None:
             rig.clock.jump(0.03)
-            replaying.append(rig.node.core.replaying)
+            replaying.append(rig.core.replaying)
 
         rig.machine.when_shown = shown
 
-    async with running(mock_clock, written=LONG_LOG, prepare=watch) as rig:
+    async with running(
+        mock_clock, written=LONG_LOG, prepare=watch, limits=ReplicaLimits(far_behind_records=30)
+    ) as rig:
         await rig.until_leader()
 
     assert replaying == [True, True, True, False, False]
@@ -240,7 +239,7 @@ async def test_leadership_is_announced_after_all_committed_records_are_applied(m
             "committed 40..60",
             "committed 60..80",
             f"committed 80..{rig.log.end_offset}",
-            f"claimed epoch 2 at {rig.log.end_offset}",
+            f"active in epoch 2 at {rig.log.end_offset}",
         ]
 
 
@@ -303,7 +302,7 @@ async def test_a_snapshot_is_loaded_before_later_records_are_applied(mock_clock:
         assert told == [
             "loaded 4@1",
             f"committed 4..{rig.log.end_offset}",
-            f"claimed epoch 2 at {rig.log.end_offset}",
+            f"active in epoch 2 at {rig.log.end_offset}",
         ]
 
 
@@ -439,7 +438,7 @@ async def test_a_handover_without_a_successor_times_out(mock_clock: Clock) -> No
             while nursery.child_tasks:
                 await rig.pass_ms(50)
 
-        longest_ms = 2 * rig.node.core.config.election_timeout_ms
+        longest_ms = 2 * rig.core.config.election_timeout_ms
         assert (trio.current_time() - began) * 1000 <= longest_ms + 100
 
 
@@ -449,8 +448,8 @@ async def test_a_sole_voter_hands_over_at_once(mock_clock: Clock) -> None:
         with in_real_time():
             await rig.node.hand_over()
 
-        assert not rig.node.core.leads
-        assert rig.node.claimed_epoch is None
+        assert not rig.core.leads
+        assert rig.node.active_epoch is None
 
 
 # --- time -----------------------------------------------------------------------------------------------
@@ -500,6 +499,6 @@ async def test_a_low_disk_is_detected_and_clears_only_with_a_margin(
         for room in (99, 100, 124, 125, 100, 99):
             rig.log.room = room
             await rig.pass_ms(1_000)
-            seen.append(rig.node.core.disk_low)
+            seen.append(rig.core.disk_low)
 
         assert seen == [True, True, True, False, False, True]

@@ -6,10 +6,10 @@ import attrs
 import pytest
 import trio.testing
 
-from quorate.metadata.raft import node
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.core.messages import VoteResponse
 from quorate.metadata.raft.disk import disk_calls
+from quorate.metadata.raft.limits import ReplicaLimits
 from tests.metadata.raft.log.building import point
 from tests.metadata.raft.node_rig import Clock, NodeRig, running, vote_request
 
@@ -70,9 +70,8 @@ async def test_a_vote_write_that_fails_late_stops_the_node_without_a_response(mo
         assert (str(await rig.died_of()), replies) == ("EIO", [])
 
 
-async def test_a_suspended_node_keeps_a_limited_number_of_requests(mock_clock: Clock, monkeypatch) -> None:
-    monkeypatch.setattr(node, "_SUSPENDED_INBOX", 3)
-    async with running(mock_clock, voters=(1, 2, 3)) as rig:
+async def test_a_suspended_node_keeps_a_limited_number_of_requests(mock_clock: Clock) -> None:
+    async with running(mock_clock, voters=(1, 2, 3), limits=ReplicaLimits(suspended_inbox=3)) as rig:
         replies = await stall_in_a_vote(rig)
         for _ in range(10):
             rig.node.receive(vote_request(3, epoch=5), "c", replies.append)

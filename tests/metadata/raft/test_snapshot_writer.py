@@ -12,7 +12,7 @@ from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
+from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from tests.metadata.raft.log.building import point
@@ -42,14 +42,14 @@ async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
     async with running(mock_clock, snapshot_bytes=1) as rig:
         await rig.until_leader()
         monkeypatch.setattr(rig.node, "_report_replay", lambda: None)
-        rig.node.core.replaying, records = True, iter([NoOpRecord()])
+        rig.core.replaying, records = True, iter([NoOpRecord()])
         snapshot_id = snapshot_of(rig, rig.log.end_offset, records=records)
         for _ in range(3):
             rig.node.request_turn()
             await rig.pass_ms(1_000)
         assert next(records, None) is not None
 
-        rig.node.core.replaying = False
+        rig.core.replaying = False
         await until_held(rig, snapshot_id)
 
 
@@ -149,6 +149,6 @@ async def test_a_snapshot_waits_for_room_above_the_free_space_floor(mock_clock: 
             await until_failed(rig, 1)
 
         assert "quorate.free.space.floor.bytes" in lines[0]["why"]
-        assert not rig.node.core.disk_low
+        assert not rig.core.disk_low
         rig.log.room = 20_000
         await until_held(rig, snapshot_id)

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, DataRecord, PartitionRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.batching import (
@@ -19,6 +18,7 @@ from quorate.metadata.records.batching import (
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_format import encode_record
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from tests.controller.cluster_state import directory
 from tests.properties.strategies import records
 

@@ -10,7 +10,7 @@ import trio
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.raft.node import Superseded
+from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.server.startup import restart_after_recovery
 
 

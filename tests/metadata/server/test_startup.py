@@ -158,4 +158,4 @@ async def test_an_idle_leader_answers_a_fetch_before_it_times_out(
     with contextlib.closing(open_node_directory(made, is_controller=True)) as directory:
         node = assemble(made.quorum, directory, None, is_controller=True, rng=rng, login=None).node
 
-        assert node.core.config.fetch_max_wait_ms == wait_ms
+        assert node.config.fetch_max_wait_ms == wait_ms

@@ -10,7 +10,7 @@ from immutables import Map
 
 from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.image.topics import TopicsImage
-from quorate.metadata.raft import old_objects
+from quorate.metadata.server import old_objects
 
 
 def topics(count: int) -> TopicsImage:

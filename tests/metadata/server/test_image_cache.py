@@ -16,13 +16,13 @@ from hypothesis import given, settings
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.packed import FORM, pack_image, unpack_image
-from quorate.metadata.raft import image_cache
 from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
 from quorate.metadata.raft.core.log_state import LogState
-from quorate.metadata.raft.image_cache import Cached, ImageCache
 from quorate.metadata.raft.log.files import RealFile, RealFiles
-from quorate.metadata.raft.snapshot_writer import SnapshotSource
 from quorate.metadata.records import AnyDataRecord, FeatureLevelRecord
+from quorate.metadata.server import image_cache
+from quorate.metadata.server.image_cache import Cached, ImageCache
+from quorate.metadata.server.image_machine import snapshot_source_of
 from tests.metadata.image.test_row_codec import TOPIC, change, varied
 from tests.metadata.raft.log.building import point, row
 from tests.metadata.raft.node_rig import Clock, running
@@ -215,7 +215,8 @@ async def test_an_older_cache_is_replaced_before_a_snapshot_outdates_it(
         await trio.to_thread.run_sync(trio.run, ImageCache.write, cache, Cached(image_at(cached, 1), 0))
     async with running(mock_clock, written=row(8), snapshot_bytes=1, cache=cache) as rig:
         await rig.until_leader()
-        rig.machine.source = SnapshotSource.of(image_at(8, 1))
+        rig.machine.image = image_at(8, 1)
+        rig.machine.source = snapshot_source_of(rig.machine.image)
         await rig.pass_ms(1_000)
         rig.node.request_turn()
         await rig.passes_until(is_finished)

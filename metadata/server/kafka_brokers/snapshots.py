@@ -24,9 +24,9 @@ import trio
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
-from quorate.metadata.raft.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import cut_snapshot_batch
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.slices import Slices
 
 _SHARE: Final = 4

@@ -30,7 +30,8 @@ from quorate.metadata.raft.core.messages import (
     LeaderAndEpoch,
     Response,
 )
-from quorate.metadata.raft.kafka_brokers.fetch import (
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.server.kafka_brokers.fetch import (
     KafkaBatches,
     asks_in_kafkas_form,
     fetch_from_kafka,
@@ -38,8 +39,7 @@ from quorate.metadata.raft.kafka_brokers.fetch import (
     fetched_to_kafka,
     snapshot_to_kafka,
 )
-from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
-from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.slices import in_slices
 
 _KINDS: Final = (raft.FetchRequest, raft.FetchSnapshotRequest)
@@ -157,7 +157,7 @@ class KafkaServing:
             self._send_chunk(call, asked, response)
         else:
             on_chunk = call.guard(partial(self._read, call, asked, response))
-            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.core.config.observer_response_max_bytes)
+            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.config.observer_response_max_bytes)
             self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk, call.connected)
 
     def _read(
@@ -184,7 +184,7 @@ class KafkaServing:
     def _quorum_meant(self, call: Call) -> str | None:
         """The quorum name: Kafka's brokers send the cluster id only, without the recovery id."""
         said: str | None = call.request.cluster_id
-        return self._node.core.quorum_name if said == self._cluster_id else said
+        return self._node.quorum_name if said == self._cluster_id else said
 
     def _check_replica(self, replica: ReplicaKey) -> None:
         """Rejects voters: a voter's Fetch acknowledges batches, and those must be in Quorate's format.
@@ -197,7 +197,7 @@ class KafkaServing:
                 ErrorCode.unknown_topic_id,
                 f"controller {replica.id} votes here; voters do not fetch the log in Kafka's form",
             )
-        if len(self.brokers) >= self._node.core.config.replicas_max:
+        if len(self.brokers) >= self._node.config.replicas_max:
             self.brokers.clear()  # live brokers return with their next Fetch
         self.brokers.add(replica)
 

@@ -13,7 +13,8 @@ is damaged or older than the newest snapshot, the node loads that snapshot.
 
 import contextlib
 import struct
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -26,9 +27,14 @@ from crc32c import crc32c
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.packed import FORM, pack_image, unpack_image
+from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES, File, Files, read_fully, write_fully
 from quorate.metadata.raft.log.layout import IMAGE_CACHE, PART_SUFFIX
+from quorate.metadata.raft.replica import Replica
+from quorate.metadata.raft.state_machine import Resumed
+from quorate.metadata.server.image_machine import ImageMachine
+from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.slices import Slices
 
 MIN_PARTITIONS: Final = 50_000
@@ -172,6 +178,44 @@ class ImageCache:
     def _remove(self, path: Path) -> None:
         with contextlib.suppress(OSError):
             self._files.remove(path)
+
+
+class CachedStart:
+    """The `node.WarmStart` of a state machine with an image cache."""
+
+    def __init__(self, cache: ImageCache, machine: ImageMachine) -> None:
+        self._cache = cache
+        self._machine = machine
+
+    def give_way(self) -> None:
+        self._cache.give_way()
+
+    def load(self, log: LogState) -> Generator[None, None, Resumed | None]:
+        cached = yield from self._cache.load(log)
+        if cached is None:
+            return None
+        end = OffsetAndEpoch(Offset(cached.image.offset + 1), Epoch(cached.image.provenance.epoch))
+        self._machine.load_image(end, cached.image)
+        _log.info(f"has loaded its image cache, which ends at {end}")
+        return Resumed(end.offset, cached.bytes_since((log.newest_snapshot or LOG_START).offset))
+
+    async def run(self, replica: Replica) -> None:
+        keep = partial(self._cache.keep_current, partial(self._current, replica))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(keep_running, "writing the image cache", keep)
+            nursery.start_soon(
+                keep_running, "collecting garbage", freeze_as_topics_change, self._machine.complete_image
+            )
+
+    def before_snapshot(self, replica: Replica) -> Callable[[], Awaitable[None]] | None:
+        cached = self._current(replica)
+        return None if cached is None else partial(self._cache.catch_up, cached)
+
+    def _current(self, replica: Replica) -> Cached | None:
+        image = None if replica.is_catching_up else self._machine.complete_image()
+        if image is None or image.offset < 0:
+            return None
+        return Cached(image, replica.snapshots.schedule.bytes_since, replica.snapshot_end)
 
 
 def _write_and_flush(file: File, buffers: list[bytes], position: int) -> int:

@@ -13,7 +13,6 @@ import trio.testing
 
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import (
     ConfigRecord,
@@ -24,6 +23,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import decode_batches
+from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.metadata.raft.log.building import point, snapshot_batches
 
 ID = point(8, 3)

@@ -20,15 +20,6 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.kafka_brokers.fetch import (
-    KafkaBatches,
-    asks_in_kafkas_form,
-    fetch_from_kafka,
-    fetch_snapshot_from_kafka,
-    fetched_to_kafka,
-    in_kafkas_form,
-    snapshot_to_kafka,
-)
 from quorate.metadata.records import (
     AbortTransactionRecord,
     FeatureLevelRecord,
@@ -39,6 +30,15 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import decode_batches
+from quorate.metadata.server.kafka_brokers.fetch import (
+    KafkaBatches,
+    asks_in_kafkas_form,
+    fetch_from_kafka,
+    fetch_snapshot_from_kafka,
+    fetched_to_kafka,
+    in_kafkas_form,
+    snapshot_to_kafka,
+)
 from tests.metadata.raft.log.building import batch, control, point
 from tests.paper.rig import KEYS
 

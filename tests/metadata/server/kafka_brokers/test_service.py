@@ -17,29 +17,26 @@ from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.raft.kafka_brokers import fetch
-from quorate.metadata.raft.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaServing
-from quorate.metadata.raft.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.records.kafka_format import decode_batches
-from tests.metadata.raft.kafka_brokers.test_fetch import BROKER, LEADER, asking, asking_for_snapshot
-from tests.metadata.raft.kafka_brokers.test_snapshots import CountingLog, holding
+from quorate.metadata.server.kafka_brokers import fetch
+from quorate.metadata.server.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaServing
+from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.metadata.raft.log.building import batch, point, snapshot_batches
+from tests.metadata.raft.node_rig import ReplicaQueries
+from tests.metadata.server.kafka_brokers.test_fetch import BROKER, LEADER, asking, asking_for_snapshot
+from tests.metadata.server.kafka_brokers.test_snapshots import CountingLog, holding
 from tests.paper.rig import KEYS, CoreRig
 
 CLUSTER = "c"
 ID = point(8, 3)
 
 
-class Node:
+class Node(ReplicaQueries):
     """Notes what reaches the core."""
 
     def __init__(self, rig: CoreRig) -> None:
         self.core = rig.core
         self.received: list[tuple[Any, str | None, Callable[[Any], None]]] = []
-
-    @property
-    def voters(self) -> Any:
-        return self.core.log.voters
 
     def receive(self, request: Any, cluster_id: str | None, reply: Callable[[Any], None]) -> None:
         self.received.append((request, cluster_id, reply))

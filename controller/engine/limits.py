@@ -1,0 +1,23 @@
+"""How much work the active controller does at a time. Nodes use the defaults; the simulator draws small values."""
+
+import attrs
+
+from quorate.controller.handlers.cost import LONG
+from quorate.metadata.records.batch import MAX_BATCH_RECORDS
+from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
+
+
+@attrs.frozen(kw_only=True)
+class EngineLimits:
+    operations_per_turn: int = 128
+    records_per_turn: int = 2_500
+    """Beyond either limit the rest of the queue waits for the next turn, so that Raft's requests are not delayed."""
+    long_cost: int = LONG
+    """A request that costs more runs in a worker thread."""
+    record_group: BatchLimit = LOG_BATCH
+    """The records of an operation that is not atomic are replayed in groups of this size."""
+    batch_records: int = MAX_BATCH_RECORDS
+    """Groups share a batch up to this many records."""
+
+
+DEFAULT_LIMITS = EngineLimits()

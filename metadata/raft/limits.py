@@ -1,0 +1,28 @@
+"""How much work a replica does at a time (pure). Nodes use the defaults; the simulator draws small values."""
+
+import attrs
+
+from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
+
+
+@attrs.frozen(kw_only=True)
+class ReplicaLimits:
+    """A turn makes at least one step of each kind of work, even with a time limit of 0."""
+
+    events_ms: int = 50
+    """How long a turn takes events from the inbox."""
+    apply_ms: int = 2
+    """How long it applies committed records, or loads a snapshot."""
+    reads_ms: int = 5
+    """How long it serves confirmed reads."""
+    bytes_per_read: int = 256 * 1024
+    batches_per_read: int = MAX_BATCHES_PER_READ
+    """Of one read of the log by the applier."""
+    records_at_once: int = 64
+    """The state machine gets this many records in one call, or one larger batch that it has prepared in steps."""
+    far_behind_records: int = 50_000
+    """Replaying this many takes longer than an election (`core.takeover`)."""
+    suspended_inbox: int = 1_000
+    """A suspended replica drops the requests beyond this many: their senders have timed out long ago."""
+    snapshot_batch: BatchLimit = SNAPSHOT_BATCH

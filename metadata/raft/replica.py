@@ -1,0 +1,495 @@
+"""Replica: one core, its log and its state machine, and every decision between them (pure).
+
+A turn handles the events of the inbox, applies what is committed, serves confirmed reads, and lets the state machine
+propose. So requests that arrive together are appended together and flushed once (group commit, without a linger timer).
+Each kind of work has a limit (`limits`); what is left waits for the next turn.
+
+While a step waits for a stalled disk, the replica is suspended: it takes no turns, like a paused process.
+
+A subclass supplies time, threads and the network, and decides only when a turn runs: `node.RaftNode` on trio, and
+`lab.sim.replica.SimReplica` in the simulator.
+"""
+
+import uuid
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Protocol
+
+from quorate.metadata.errors import check
+from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.raft import retention
+from quorate.metadata.raft.applier import Applier
+from quorate.metadata.raft.core import pacing, replication
+from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.events import (
+    CommitAwaited,
+    Event,
+    LogFlushed,
+    Proposed,
+    ReadId,
+    ReadRequested,
+    ReplayChanged,
+    RequestReceived,
+    ResignRequested,
+    RetentionReached,
+    SnapshotCreated,
+    SnapshotInstalled,
+    SpaceChanged,
+    Started,
+    TimePassed,
+    Token,
+)
+from quorate.metadata.raft.core.log_interface import Log, StorageFailed
+from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch, Request, Response
+from quorate.metadata.raft.core.roles import Leader
+from quorate.metadata.raft.core.state import QuorumConfig
+from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.effects_executor import effect_steps
+from quorate.metadata.raft.limits import ReplicaLimits
+from quorate.metadata.raft.retention import RetentionLimits
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, Snapshotter, SnapshotWrite
+from quorate.metadata.raft.state_machine import StateCache, StateMachine
+
+Respond = Callable[[Response | None], None]
+"""Takes the response to a received request; None: the request has another cluster id."""
+Steps = Iterator[Callable[[], None] | SnapshotInstalled]
+
+
+class Superseded(Exception):
+    """Another recovery of the quorum replaced this node's log; the node must restart without its copy."""
+
+    def __init__(self, recovery_id: uuid.UUID) -> None:
+        self.recovery_id = recovery_id
+        super().__init__(f"the log was replaced by recovery {uuid_to_text(recovery_id)}")
+
+
+class RunningCall(Protocol):
+    """A call that waits for the disk: a vote, a truncation, a snapshot chunk, a deletion."""
+
+    began_ms: int
+
+    def has_ended(self) -> bool:
+        """Raises what the call has raised."""
+        ...
+
+
+class Replica(ABC):
+    """See the module's docstring. It is its core's `EffectHandler`. An exception from a turn must end the process."""
+
+    def __init__(
+        self,
+        *,
+        core: RaftCore,
+        log: Log,
+        machine: StateMachine,
+        schedule: SnapshotSchedule,
+        free_space_floor_bytes: int = 0,
+        retention_limits: RetentionLimits | None = None,
+        limits: ReplicaLimits | None = None,
+        cache: StateCache | None = None,
+    ) -> None:
+        self.id: NodeId = core.id
+        self.config: QuorumConfig = core.config
+        self.quorum_name: str = core.quorum_name
+        self.log = log
+        self._core = core
+        self._machine = machine
+        self._limits = limits = limits or ReplicaLimits()
+        self._retention_limits = retention_limits or RetentionLimits()
+        self.space = FreeSpace(
+            log.free_bytes, free_space_floor_bytes, None if cache is None else cache.give_way
+        )
+        self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
+        self._applier = Applier(
+            core,
+            log,
+            machine,
+            schedule,
+            limits,
+            self.now_ms,
+            cache=cache,
+            on_loaded_slice=self.on_loaded_slice,
+        )
+        self._inbox: deque[Event] = deque()
+        self._core_due_ms: int | None = None  # cached until the next step
+        self._core_asked = False
+        self._wanted = 0
+        """How often the state machine requested a turn since the last one."""
+        self._single_client = False
+        """Whether the last proposal came from a single request: then there is nothing to batch."""
+        self._suspended: tuple[RunningCall, Steps] | None = None
+        """The call that the replica waits for, and the effects after it."""
+        self._responders: dict[Token, Respond] = {}
+        self._last_token = 0
+        self._reads: dict[ReadId, Callable[[bool], None]] = {}
+        self._last_read_id = 0
+        self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
+        self._reported_leader = LeaderAndEpoch(Epoch(-1))
+        self.active_epoch: Epoch | None = None
+        """The epoch in which this replica leads and its state machine is active; None if it is not."""
+
+    # ---- what a subclass supplies, besides the rest of EffectHandler ---------------------------------
+
+    @abstractmethod
+    def now_ms(self) -> int: ...
+
+    @abstractmethod
+    def wall_ms(self) -> int: ...
+
+    @abstractmethod
+    def turn_soon(self) -> None:
+        """Sees to it that `turn` runs; possibly before this returns, but never inside another turn."""
+
+    @abstractmethod
+    def turn_later(self) -> None:
+        """Sees to it that `turn` runs, after other events that are ready now."""
+
+    @abstractmethod
+    def call_disk(self, call: Callable[[], None]) -> RunningCall:
+        """Starts the call. If it has not ended when this returns, a turn follows its end."""
+
+    @abstractmethod
+    def write_snapshot(self, write: SnapshotWrite) -> None:
+        """Starts writing in the background; `on_snapshot_ended` reports the result."""
+
+    @abstractmethod
+    def on_loaded_slice(self) -> None:
+        """A part of the state was loaded; its objects will live long."""
+
+    @abstractmethod
+    def write_election(self, election: ElectionState) -> None: ...
+
+    @abstractmethod
+    def join_flush(self) -> None:
+        """Returns when no flush is running."""
+
+    @abstractmethod
+    def begin_flush(self, flush: Flush, *, wait_inline: bool) -> bool:
+        """True: the flush has ended already. Otherwise LogFlushed is submitted later."""
+
+    @abstractmethod
+    def send_request(self, request: SendRequest) -> None: ...
+
+    @abstractmethod
+    def note(self, text: str) -> None: ...
+
+    @abstractmethod
+    def warn(self, text: str) -> None: ...
+
+    @abstractmethod
+    def report_error(self, text: str, **details: object) -> None: ...
+
+    # ---- events --------------------------------------------------------------------------------------
+
+    def submit(self, event: Event) -> None:
+        """Queues an event for the core, which may handle it before this returns."""
+        self._inbox.append(event)
+        self.turn_soon()
+
+    def receive(self, request: Request, cluster_id: str | None, respond: Respond) -> None:
+        """Handles a peer's request. `respond` is called once, unless the replica stops first or stays suspended."""
+        if self._suspended is not None and len(self._inbox) >= self._limits.suspended_inbox:
+            return
+        self._last_token += 1
+        token = Token(self._last_token)
+        self._responders[token] = respond
+        self._inbox.append(RequestReceived(token, request, cluster_id))
+        if isinstance(request, FetchRequest) and replication.is_paced(self._core, request):
+            self.turn_later()  # observers fetch at the same time, so one turn takes them all
+        else:
+            self.turn_soon()
+
+    def request_turn(self) -> None:
+        """The state machine has something to propose. The turn is delayed to batch other requests, unless this one
+        would be alone in its batch anyway."""
+        self._wanted += 1
+        if self._single_client and self._wanted == 1 and self._applier.committed == self._core.log.end.offset:
+            self.turn_soon()
+        else:
+            self.turn_later()
+
+    def confirm_read(self, done: Callable[[bool], None]) -> None:
+        """Calls `done(True)` once the state has everything that was acknowledged before this call, on any node;
+        `done(False)` if this node is not the leader, or was deposed meanwhile."""
+        if self.is_stalled:
+            done(False)
+            return
+        self._last_read_id += 1
+        read_id = ReadId(self._last_read_id)
+        self._reads[read_id] = done
+        self.submit(ReadRequested(read_id))
+
+    def await_commit(self) -> None:
+        """A client of this observer waits to read its own write: the leader must not pace its Fetches."""
+        if self._core.prompt_until_ms - self.now_ms() < pacing.PROMPT_FOR_MS // 2:
+            self.submit(CommitAwaited())
+
+    def resign(self, epoch: Epoch, reason: str) -> None:
+        self.submit(ResignRequested(epoch, reason))
+
+    # ---- queries -------------------------------------------------------------------------------------
+
+    @property
+    def applied(self) -> Offset:
+        """The offset after the last applied record."""
+        return self._applier.applied
+
+    @property
+    def high_watermark(self) -> Offset | None:
+        return self._core.high_watermark
+
+    @property
+    def voters(self) -> VoterHistory:
+        """The voters and the kraft.version, including uncommitted records."""
+        return self._core.log.voters
+
+    @property
+    def leader(self) -> LeaderAndEpoch:
+        return self._core.leader_and_epoch
+
+    @property
+    def active_controller(self) -> LeaderAndEpoch:
+        """The leader, as clients may know it. This node names itself only once it is active: before that its state may
+        lack the last records that former leaders acknowledged."""
+        leader = self.leader
+        if self._core.leads and (self.active_epoch != leader.epoch or self.is_stalled):
+            return LeaderAndEpoch(leader.epoch)
+        return leader
+
+    @property
+    def flush_overdue_ms(self) -> int | None:
+        """How long the node has waited for its disk; None unless that is too long."""
+        now, log = self.now_ms(), self._core.log
+        began = log.flush_began_ms if log.flush_running else now
+        if self._suspended is not None:
+            began = min(began, self._suspended[0].began_ms)
+        return now - began if now - began >= self._core.flush_timeout_ms else None
+
+    @property
+    def is_stalled(self) -> bool:
+        """Suspended for so long that the quorum has gone on without it."""
+        return self._suspended is not None and self.flush_overdue_ms is not None
+
+    @property
+    def leads(self) -> bool:
+        return self._core.leads
+
+    @property
+    def disk_low(self) -> bool:
+        """Below the free-space floor."""
+        return self._core.disk_low
+
+    @property
+    def is_catching_up(self) -> bool:
+        """A snapshot or a cache of the state would be old before it is written."""
+        return self._applier.is_loading or self._core.replaying
+
+    @property
+    def snapshot_end(self) -> Offset:
+        """Of the newest snapshot."""
+        return self._applier.snapshot_end
+
+    @property
+    def core(self) -> RaftCore:
+        return self._core
+
+    def next_deadline(self) -> int | None:
+        """When the next turn is due without an event."""
+        if self._suspended is not None:
+            return None
+        core_ms, machine_ms = self._core_deadline(), self._machine.next_deadline()
+        return machine_ms if core_ms is None or (machine_ms is not None and machine_ms < core_ms) else core_ms
+
+    # ---- a turn --------------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Must be called once, before the first turn."""
+        self.snapshots.schedule.begin(self.now_ms())
+        self.step(Started())
+        self.check_space()
+
+    def turn(self) -> bool:
+        """True: work is left for another turn."""
+        if self._suspended is not None and self._suspended[0].has_ended():
+            (_, steps), self._suspended = self._suspended, None
+            self._execute(steps)
+        busy = self._suspended is None and self._work()
+        return self._suspended is None and (busy or bool(self._inbox))
+
+    def _work(self) -> bool:
+        if self._inbox:
+            self._take_events()  # each step also checks the timers
+            now = self.now_ms()
+        else:
+            now = self.now_ms()
+            deadline = self._core_deadline()
+            if deadline is not None and deadline <= now:
+                self.step(TimePassed())
+        if self._suspended is not None:
+            return False
+        busy = self._applier.run_slice()
+        if self._confirmed:
+            busy |= self._serve_confirmed_reads()
+        self._report_leader()
+        if self.active_epoch is None or self._core.replaying:
+            self._become_active_if_current()
+            self._report_replay()
+        wanted, self._wanted = self._wanted, 0
+        batches = self._machine.take_turn(self._core.log.end.offset, now)
+        if batches:
+            self._single_client = wanted <= 1
+            self.step(Proposed(batches[0].epoch, tuple(batches)))
+            self._take_events()  # its flush may have ended
+            if self._is_suspended():
+                return False
+            busy = self._applier.run_slice()
+            if self._confirmed:
+                busy |= self._serve_confirmed_reads()
+        if self.snapshots.is_due(now):
+            self._begin_snapshot(now)
+        return busy
+
+    def _is_suspended(self) -> bool:
+        return self._suspended is not None
+
+    def _take_events(self) -> None:
+        inbox, until = self._inbox, self.now_ms() + self._limits.events_ms
+        while inbox and self._suspended is None:
+            self.step(inbox.popleft())
+            if inbox and self.now_ms() >= until:
+                return
+
+    def _core_deadline(self) -> int | None:
+        if not self._core_asked:
+            self._core_due_ms, self._core_asked = self._core.next_deadline(), True
+        return self._core_due_ms
+
+    def step(self, event: Event) -> None:
+        """Steps the core and executes its effects. Only `start` and a turn call it."""
+        self._core_asked = False
+        self._execute(effect_steps(self._core.step(event, self.now_ms()), self))
+
+    def _execute(self, steps: Steps) -> None:
+        for step in steps:
+            if isinstance(step, SnapshotInstalled):
+                self.step(step)
+                return
+            call = self.call_disk(step)
+            if not call.has_ended():
+                self._suspended = call, steps
+                return
+            self.check_space()  # a fetched snapshot fills a disk within a second
+
+    def _serve_confirmed_reads(self) -> bool:
+        """Serves the reads whose index is applied, in order. True: the time was up before the last one."""
+        until = self.now_ms() + self._limits.reads_ms
+        is_time_up = is_left = False
+        waiting = []
+        for index, done in self._confirmed:
+            if index > self.applied or is_time_up:
+                waiting.append((index, done))
+                is_left |= index <= self.applied
+            else:
+                done(True)
+                is_time_up = self.now_ms() >= until
+        self._confirmed = waiting
+        return is_left
+
+    def _report_leader(self) -> None:
+        leader, reported = self._core.leader_and_epoch, self._reported_leader
+        if leader is not reported and leader != reported:
+            self._reported_leader = leader
+            if (leader.epoch, leader.leader_id) != (reported.epoch, reported.leader_id):
+                self.active_epoch = None  # otherwise only the leader's endpoint has changed
+            self._machine.on_leader_change(leader)
+
+    def _become_active_if_current(self) -> None:
+        """Only with a committed record of its epoch has a leader applied all that earlier leaders committed."""
+        core = self._core
+        role = core.role
+        is_ready = isinstance(role, Leader) and role.high_watermark_known and self._applier.is_current
+        if is_ready and self.active_epoch is None:
+            self.active_epoch = core.election.epoch
+            self._machine.on_active(core.election.epoch, core.log.end.offset)
+
+    def _report_replay(self) -> None:
+        records = self._core.log.end.offset - self.applied
+        behind = self.active_epoch is None and (
+            self._applier.is_loading or records > self._limits.far_behind_records
+        )
+        if behind != self._core.replaying:
+            self._inbox.append(ReplayChanged(behind))
+
+    # ---- EffectHandler -------------------------------------------------------------------------------
+
+    def wait_for_flush(self) -> None:
+        check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
+        self.join_flush()
+
+    def send_response(self, token: Token, response: Response) -> None:
+        self._responders.pop(token)(response)
+
+    def reject_cluster_id(self, token: Token) -> None:
+        self._responders.pop(token)(None)
+
+    def start_flush(self, flush: Flush) -> None:
+        """A follower, or a leader with a single client, has nothing else to do meanwhile."""
+        if self.begin_flush(flush, wait_inline=self._single_client or not self._core.leads):
+            self._inbox.append(LogFlushed(flush.end_offset, flush.generation))
+
+    def committed(self, high_watermark: Offset) -> None:
+        self._applier.committed = high_watermark
+
+    def finish_read(self, result: ReadResult) -> None:
+        done = self._reads.pop(result.read_id)
+        if result.index is None:
+            done(False)
+        else:
+            self._confirmed.append((result.index, done))
+
+    def superseded(self, recovery_id: uuid.UUID) -> None:
+        raise Superseded(recovery_id)
+
+    # ---- snapshots, retention and space --------------------------------------------------------------
+
+    def _begin_snapshot(self, now_ms: int) -> None:
+        write = self.snapshots.begin(None if self.is_catching_up else self._machine.snapshot_source(), now_ms)
+        if write is not None:
+            self.write_snapshot(write)
+
+    def on_snapshot_ended(self, snapshot_id: OffsetAndEpoch, error: Exception | None) -> None:
+        """An error costs only this snapshot: a failure of the log itself is raised by its next call."""
+        if error is None:
+            self.snapshots.on_written(self.now_ms())
+            self.submit(SnapshotCreated(snapshot_id))
+            self.check_retention()
+            return
+        self.report_error(
+            f"snapshot {snapshot_id} could not be written; the log is kept, and the node tries again",
+            why=str(error.__cause__ or error),
+            retry_ms=self.snapshots.on_failed(self.now_ms()),
+            exc_info=None if isinstance(error, StorageFailed | NoRoom) else error,
+        )
+
+    def check_retention(self) -> None:
+        """Has the snapshots and the log deleted that exceed the limits. The subclass calls it every minute."""
+        oldest = retention.oldest_kept(self.log.use(), self._retention_limits, self.wall_ms())
+        if oldest is not None:
+            self.submit(RetentionReached(oldest))
+
+    def check_space(self) -> None:
+        """Tells the core when the free space crosses its floor. The subclass calls it every second."""
+        space = self.space
+        if not space.check():
+            return
+        if space.is_low:
+            self.report_error(
+                "the disk is almost full: this node rejects writes and does not stand for election",
+                free_bytes=space.free_bytes,
+                floor_bytes=space.floor_bytes,
+            )
+        self.submit(SpaceChanged(low=space.is_low))
