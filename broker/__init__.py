@@ -1,1 +1,1 @@
-"""A lightweight broker: registers, sends heartbeats, follows the log, answers clients from its image."""
+"""A lightweight broker: registers, sends heartbeats, follows the log, serves clients from its image."""

@@ -23,7 +23,7 @@ _TIMEOUT_MS: Final = 30_000
 _VERSION: Final = 5
 """Of CreateTopics: every controller that supports Envelope supports it."""
 _LENGTH_BYTES: Final = 4
-_AS_CONTROLLERS_SAY: Final = -1
+_CONTROLLER_DEFAULT: Final = -1
 _SUCCESS: Final = frozenset({ErrorCode.none, ErrorCode.topic_already_exists})
 
 _log = structlog.get_logger("broker")
@@ -33,55 +33,57 @@ class AutoTopicCreator:
     """Creates topics on demand, through the forwarder."""
 
     def __init__(self, config: BrokerConfig, forwarder: Forwarder) -> None:
-        said = config.static
-        self._partitions = config.num_partitions if "num.partitions" in said else _AS_CONTROLLERS_SAY
+        static = config.static
+        self._partitions = config.num_partitions if "num.partitions" in static else _CONTROLLER_DEFAULT
         self._replication_factor = (
-            config.default_replication_factor if "default.replication.factor" in said else _AS_CONTROLLERS_SAY
+            config.default_replication_factor
+            if "default.replication.factor" in static
+            else _CONTROLLER_DEFAULT
         )
         self._forwarder = forwarder
-        self._under_way: set[str] = set()
+        self._in_flight: set[str] = set()
 
-    def make(self, name: str, asked_by: Call) -> None:
+    def create(self, name: str, trigger: Call) -> None:
         """Sends CreateTopics for the topic, unless one is in flight."""
-        if name in self._under_way or len(self._under_way) >= MAX_IN_FLIGHT_TOPICS:
+        if name in self._in_flight or len(self._in_flight) >= MAX_IN_FLIGHT_TOPICS:
             return
-        self._under_way.add(name)
+        self._in_flight.add(name)
         topic = CreatableTopic(
             name=name, num_partitions=self._partitions, replication_factor=self._replication_factor
         )
         request = CreateTopicsRequest(topics=(topic,), timeout_ms=_TIMEOUT_MS)
-        frame = encode_request(request, _VERSION, 0, asked_by.client_id)[_LENGTH_BYTES:]
+        frame = encode_request(request, _VERSION, 0, trigger.client_id)[_LENGTH_BYTES:]
         self._forwarder.forward(
             Call(
-                _Outcome(name, self._under_way),
+                _ResultLogger(name, self._in_flight),
                 frame,
-                principal=asked_by.principal,
-                client_host=asked_by.client_host,
-                listener_name=asked_by.listener_name,
-                connection_id=asked_by.connection_id,
-                received_ms=asked_by.received_ms,
+                principal=trigger.principal,
+                client_host=trigger.client_host,
+                listener_name=trigger.listener_name,
+                connection_id=trigger.connection_id,
+                received_ms=trigger.received_ms,
             )
         )
 
 
-class _Outcome:
+class _ResultLogger:
     """Gets the response and logs errors."""
 
-    def __init__(self, name: str, under_way: set[str]) -> None:
+    def __init__(self, name: str, in_flight: set[str]) -> None:
         self._name = name
-        self._under_way = under_way
+        self._in_flight = in_flight
 
     def abandon(self, call: Call) -> None:
-        self._under_way.discard(self._name)
+        self._in_flight.discard(self._name)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self._under_way.discard(self._name)
+        self._in_flight.discard(self._name)
         try:
-            answer = response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:])
+            decoded = response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:])
         except RemoteProtocolError as error:
             _log.warning("auto-creation of a topic failed", topic=self._name, why=str(error))
             return
-        for topic in answer.topics:
+        for topic in decoded.topics:
             if topic.error_code not in _SUCCESS:
                 _log.warning(
                     "auto-creation of a topic failed",

@@ -31,7 +31,7 @@ class BrokerConfig(NodeConfig):
         "controlled.shutdown.grace.ms",
         ConfigType.INT,
         "30000",
-        "How long a broker waits for the controller's leave to shut down before it goes anyway.",
+        "How long a broker waits for the controlled shutdown to complete before it stops anyway.",
         allowed=at_least(1),
         unit="ms",
     )

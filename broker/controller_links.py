@@ -3,7 +3,7 @@
 There is one link per address. It connects when a request is sent and none is open. A link never retries: the lifecycle
 and the forwarder decide about retries, because they need to know whether a request may have been received.
 
-Heartbeats and forwarded requests use separate links: a node answers the requests of a connection in order, and a
+Heartbeats and forwarded requests use separate links: a node responds to the requests of a connection in order, and a
 heartbeat must not wait for a client's slow write.
 """
 

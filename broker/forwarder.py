@@ -56,13 +56,13 @@ class Forwarder:
         await_commit: Callable[[], None] = lambda: None,
         max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
-        """`forwarded_by`: what the controller needs to answer reads for this broker, if this broker has no image.
+        """`forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
         `await_commit` is called for each write: its response will wait for this broker's image.
         `max_frame_bytes`: the controllers' limit, taken to be this broker's."""
         self._max_frame_bytes = max_frame_bytes
         self._await_commit = await_commit
         self._sender = sender
-        self._asked_at = forwarded_by
+        self._forwarded_by = forwarded_by
         forwarder = Forwarding()
         self._driver: StepDriver[Event, Effect] = StepDriver(
             step=forwarder.step,
@@ -85,8 +85,8 @@ class Forwarder:
     def forward(self, call: Call) -> None:
         """Forwards a client's request to the active controller."""
         is_read = APIS[call.api_key].reads
-        patience = unsent_timeout_ms(getattr(call.request, "timeout_ms", None))
-        envelope = envelope_of(call, self._asked_at(call))
+        unsent_ms = unsent_timeout_ms(getattr(call.request, "timeout_ms", None))
+        envelope = envelope_of(call, self._forwarded_by(call))
         size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
         if size + len(envelope.listener_name) + _ENVELOPE_BYTES > self._max_frame_bytes:
             # The controller would close the connection, which the requests of other clients share.
@@ -105,7 +105,7 @@ class Forwarder:
                 ticket=ticket,
                 envelope=envelope,
                 deadline_ms=now + FORWARD_TIMEOUT_MS,
-                unsent_deadline_ms=now + patience,
+                unsent_deadline_ms=now + unsent_ms,
                 is_read=is_read,
             )
         )
@@ -152,18 +152,18 @@ class Forwarder:
                 assert_never(effect)
 
     def _outcome_of(self, attempt: Attempt) -> Callable[[Any], None]:
-        def on_response(reply: Any) -> None:
-            if isinstance(reply, Failure):
-                self._driver.take(Failed(attempt, _failure(reply)))
+        def on_response(result: Any) -> None:
+            if isinstance(result, Failure):
+                self._driver.take(Failed(attempt, _failure(result)))
             else:
-                self._driver.take(ResponseReceived(attempt, reply))
+                self._driver.take(ResponseReceived(attempt, result))
 
         return on_response
 
 
-def _failure(reply: Failure) -> ForwardFailure:
-    if reply.kind is FailureKind.UNSUPPORTED_VERSION:
+def _failure(result: Failure) -> ForwardFailure:
+    if result.kind is FailureKind.UNSUPPORTED_VERSION:
         return ForwardFailure.UNSUPPORTED
-    if not reply.written:
+    if not result.written:
         return ForwardFailure.NOT_WRITTEN
-    return ForwardFailure.TIMED_OUT if reply.kind is FailureKind.TIMED_OUT else ForwardFailure.LOST
+    return ForwardFailure.TIMED_OUT if result.kind is FailureKind.TIMED_OUT else ForwardFailure.LOST

@@ -4,10 +4,10 @@ Pure: `Forwarding.step(event, now_ms) -> effects`, `next_deadline()`. An Envelop
 request with its principal and address (KIP-590); the response comes back unchanged. One connection has many envelopes
 in flight; the controller starts them in the order in which they arrive. The shell is `forwarder`.
 
-- A controller that answers NOT_CONTROLLER has not appended the request, or knows that its records were replaced. The
-  request is retried at the next controller. So is a request that was never written to a socket.
+- A controller that responds with NOT_CONTROLLER has not appended the request, or knows that its records were replaced.
+  The request is retried at the next controller. So is a request that was never written to a socket.
 - A write that was written to a connection which then broke may have been applied. It is never retried: a second
-  CreateTopics would answer TOPIC_ALREADY_EXISTS for a topic that the first one created. The client gets
+  CreateTopics would get TOPIC_ALREADY_EXISTS for a topic that the first one created. The client gets
   REQUEST_TIMED_OUT, and the text says that the outcome is unknown. A read is retried.
 - REQUEST_TIMED_OUT for a request that was never sent says that nothing was changed.
 - A response has the log offset that it depends on. It is held until this broker's image has that offset: a client
@@ -34,12 +34,12 @@ MIN_UNSENT_TIMEOUT_MS: Final = 5_000
 MAX_IN_FLIGHT: Final = 64
 """Envelopes in flight. Below the limit of a listener per connection, so the listener never throttles."""
 FORMER_CONTROLLER_GRACE_MS: Final = 1_500
-"""How long a former controller may still answer the writes that were sent to it."""
+"""How long a former controller may still respond to the writes that were sent to it."""
 MAX_WAITING: Final = 10_000
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
 """Both limit the requests that wait for a controller together with those whose responses wait for the image."""
 RETRY_MS: Final = 50
-"""Backoff before a retry at a controller that answered NOT_CONTROLLER; doubles."""
+"""Backoff before a retry at a controller that responded with NOT_CONTROLLER; doubles."""
 MAX_RETRY_MS: Final = 1_000
 _MIN_ENTRIES_TO_COMPACT: Final = 1_000
 
@@ -182,7 +182,7 @@ class _Request:
     """Its client has disconnected. It stays in flight, because the connection to the controller still holds it."""
     attempt: Attempt | None = None
     sent_to: Controller | None = None
-    refused_by: Controller | None = None
+    rejected_by: Controller | None = None
     held: EnvelopeResponse | None = None
     """A response that depends on an offset which this broker's image does not have yet."""
     held_until_ms: int = 0
@@ -207,15 +207,15 @@ class Forwarding:
         self._held: list[tuple[int, Ticket]] = []  # a heap, by the offset; finished requests are skipped
         self._holds = 0
         self._compact_at = _MIN_ENTRIES_TO_COMPACT
-        self._shown = -1
+        self._image_offset = -1
         self._attempts = 0
         self._retry_at_ms: int | None = None
-        self._refusals = 0
+        self._retries = 0
         self._effects: list[Effect] = []
 
     @property
     def waiting(self) -> int:
-        """Requests that are neither in flight nor answered."""
+        """Requests that still have to be sent."""
         return len(self._requests) - len(self._in_flight) - self._holds
 
     @property
@@ -240,7 +240,7 @@ class Forwarding:
             case Submitted():
                 self._on_submitted(event)
             case ResponseReceived():
-                self._on_answered(event, now_ms)
+                self._on_response(event, now_ms)
             case Failed():
                 self._on_failed(event, now_ms)
             case ControllerChanged():
@@ -254,7 +254,7 @@ class Forwarding:
             case _:
                 assert_never(event)
         self._expire(now_ms)
-        self._pump(now_ms)
+        self._send_waiting(now_ms)
         self._expire_unsent(now_ms)
         self._compact_if_due()
         return tuple(self._effects)
@@ -265,7 +265,7 @@ class Forwarding:
         size = len(event.envelope.request_data)
         count = self.waiting + self._holds
         if count >= MAX_WAITING or self._waiting_bytes + size > MAX_WAITING_BYTES:
-            why = "its metadata is behind" if self._holds > self.waiting else self._whereabouts()
+            why = "its metadata is behind" if self._holds > self.waiting else self._describe_controller()
             self._effects.append(
                 Reject(
                     event.ticket,
@@ -277,7 +277,7 @@ class Forwarding:
             return
         self._requests[event.ticket] = _Request(event)
         heapq.heappush(self._deadlines, (event.deadline_ms, event.ticket))
-        self._put_back(event.ticket)
+        self._enqueue(event.ticket)
 
     def _on_abandoned(self, ticket: Ticket) -> None:
         request = self._requests.get(ticket)
@@ -286,31 +286,31 @@ class Forwarding:
         else:
             self._finish(ticket)
 
-    def _on_answered(self, event: ResponseReceived, now_ms: int) -> None:
-        request = self._take_back(event.attempt)
+    def _on_response(self, event: ResponseReceived, now_ms: int) -> None:
+        request = self._end_attempt(event.attempt)
         if request is None:
             return
         ticket, response = request.submitted.ticket, event.response
         if response.error_code is ErrorCode.not_controller:
-            self._send_again(request, now_ms)
+            self._retry(request, now_ms)
         elif response.error_code in _PASSED_ON:
-            self._refuse(ticket, response.error_code, f"{request.sent_to} refused the forwarded request")
+            self._reject(ticket, response.error_code, f"{request.sent_to} rejected the forwarded request")
         elif response.error_code is not ErrorCode.none or response.response_data is None:
             code = response.error_code.name.upper()
-            text = f"{request.sent_to} answered the envelope with {code}; see its log"
-            self._refuse(ticket, ErrorCode.unknown_server_error, text)
+            text = f"{request.sent_to} rejected the envelope with {code}; see its log"
+            self._reject(ticket, ErrorCode.unknown_server_error, text)
         else:
-            self._refusals = 0
-            if response.rests_on <= self._shown:
+            self._retries = 0
+            if response.rests_on <= self._image_offset:
                 self._deliver(ticket, response.response_data)
             else:
                 self._hold(request, response, now_ms)
 
     def _hold(self, request: _Request, response: EnvelopeResponse, now_ms: int) -> None:
-        ticket, patience_ends_ms = request.submitted.ticket, request.submitted.unsent_deadline_ms
+        ticket, unsent_deadline_ms = request.submitted.ticket, request.submitted.unsent_deadline_ms
         request.held = response
         request.held_until_ms = min(
-            request.submitted.deadline_ms, max(patience_ends_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
+            request.submitted.deadline_ms, max(unsent_deadline_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
         self._holds += 1
         self._waiting_bytes += request.size_bytes
@@ -322,7 +322,7 @@ class Forwarding:
         self._effects.append(Deliver(ticket, data))
 
     def _on_image_published(self, offset: Offset) -> None:
-        self._shown = offset
+        self._image_offset = offset
         while self._held and self._held[0][0] <= offset:
             _, ticket = heapq.heappop(self._held)
             request = self._requests.get(ticket)
@@ -330,22 +330,22 @@ class Forwarding:
                 self._deliver(ticket, request.held.response_data)
 
     def _on_failed(self, event: Failed, now_ms: int) -> None:
-        request = self._take_back(event.attempt)
+        request = self._end_attempt(event.attempt)
         if request is None:
             return
         ticket = request.submitted.ticket
         match event.failure:
             case ForwardFailure.NOT_WRITTEN:
-                self._send_again(request, now_ms)
+                self._retry(request, now_ms)
             case ForwardFailure.LOST | ForwardFailure.TIMED_OUT:
                 if request.submitted.is_read:
-                    self._send_again(request, now_ms)
+                    self._retry(request, now_ms)
                 else:
                     text = f"{event.failure.value} ({request.sent_to}): {_UNKNOWN_OUTCOME}"
-                    self._refuse(ticket, ErrorCode.request_timed_out, text)
+                    self._reject(ticket, ErrorCode.request_timed_out, text)
             case ForwardFailure.UNSUPPORTED:
                 text = f"{request.sent_to} does not support forwarded requests; upgrade it"
-                self._refuse(ticket, ErrorCode.unsupported_version, text)
+                self._reject(ticket, ErrorCode.unsupported_version, text)
             case _:
                 assert_never(event.failure)
 
@@ -354,21 +354,21 @@ class Forwarding:
             return
         self._controller = controller
         self._retry_at_ms = None
-        self._refusals = 0
+        self._retries = 0
         if controller is None:
             return
-        # The former controller may still answer writes (it follows the new leader's log). If it is paused or cut off,
-        # waiting longer gains nothing and blocks the client's next requests. Reads are retried at once.
+        # The former controller may still respond to writes (it follows the new leader's log). If it is paused or
+        # cut off, waiting longer gains nothing and blocks the client's next requests. Reads are retried at once.
         for attempt, ticket in list(self._in_flight.items()):
             if self._requests[ticket].submitted.is_read:
-                if self._take_back(attempt) is not None:
-                    self._put_back(ticket)
+                if self._end_attempt(attempt) is not None:
+                    self._enqueue(ticket)
             else:
                 heapq.heappush(self._deadlines, (now_ms + FORMER_CONTROLLER_GRACE_MS, ticket))
 
     # --- sending ----------------------------------------------------------------------------------------
 
-    def _pump(self, now_ms: int) -> None:
+    def _send_waiting(self, now_ms: int) -> None:
         if self._controller is None or (self._retry_at_ms is not None and now_ms < self._retry_at_ms):
             return
         self._retry_at_ms = None
@@ -391,7 +391,7 @@ class Forwarding:
                 )
             )
 
-    def _take_back(self, attempt: Attempt) -> _Request | None:
+    def _end_attempt(self, attempt: Attempt) -> _Request | None:
         """Ends an attempt; None if nobody waits for its result."""
         ticket = self._in_flight.pop(attempt, None)
         if ticket is None:
@@ -403,7 +403,7 @@ class Forwarding:
             return None
         return request
 
-    def _put_back(self, ticket: Ticket) -> None:
+    def _enqueue(self, ticket: Ticket) -> None:
         heapq.heappush(self._waiting, ticket)
         request = self._requests[ticket]
         heapq.heappush(self._unsent_deadlines, (request.submitted.unsent_deadline_ms, ticket))
@@ -414,15 +414,15 @@ class Forwarding:
         request.queued = False
         self._waiting_bytes -= request.size_bytes
 
-    def _send_again(self, request: _Request, now_ms: int) -> None:
+    def _retry(self, request: _Request, now_ms: int) -> None:
         """Queues a retry, with a backoff if the controller that did not take it is still the known one."""
-        request.refused_by = request.sent_to
-        self._put_back(request.submitted.ticket)
+        request.rejected_by = request.sent_to
+        self._enqueue(request.submitted.ticket)
         if request.sent_to == self._controller and self._retry_at_ms is None:
-            self._retry_at_ms = now_ms + min(MAX_RETRY_MS, RETRY_MS << min(self._refusals, 10))
-            self._refusals += 1
+            self._retry_at_ms = now_ms + min(MAX_RETRY_MS, RETRY_MS << min(self._retries, 10))
+            self._retries += 1
 
-    # --- endings ----------------------------------------------------------------------------------------
+    # --- timeouts ----------------------------------------------------------------------------------------
 
     def _expire(self, now_ms: int) -> None:
         while self._deadlines and self._deadlines[0][0] <= now_ms:
@@ -432,31 +432,31 @@ class Forwarding:
                 continue
             if request.held is not None:
                 text = (
-                    f"{request.sent_to} has answered, but this broker's metadata is behind: it is at offset "
-                    f"{self._shown}, the response depends on offset {request.held.rests_on}: "
+                    f"{request.sent_to} has responded, but this broker's metadata is behind: it is at offset "
+                    f"{self._image_offset}, the response depends on offset {request.held.rests_on}: "
                     f"{_UNKNOWN_OUTCOME}"
                 )
-                self._refuse(ticket, ErrorCode.request_timed_out, text)
+                self._reject(ticket, ErrorCode.request_timed_out, text)
             elif request.attempt is None:
-                self._refuse_unsent(request)
+                self._reject_unsent(request)
             else:
                 text = f"{ForwardFailure.TIMED_OUT.value} ({request.sent_to}): {_UNKNOWN_OUTCOME}"
-                self._refuse(ticket, ErrorCode.request_timed_out, text)
+                self._reject(ticket, ErrorCode.request_timed_out, text)
 
     def _expire_unsent(self, now_ms: int) -> None:
-        """Runs after `_pump`: a request that can be sent now does not time out."""
+        """Runs after `_send_waiting`: a request that can be sent now does not time out."""
         while self._unsent_deadlines and self._unsent_deadlines[0][0] <= now_ms:
             _, ticket = heapq.heappop(self._unsent_deadlines)
             if self._is_queued(ticket):
-                self._refuse_unsent(self._requests[ticket])
+                self._reject_unsent(self._requests[ticket])
 
     def _is_queued(self, ticket: Ticket) -> bool:
         request = self._requests.get(ticket)
         return request is not None and request.queued
 
-    def _refuse_unsent(self, request: _Request) -> None:
-        text = f"{self._whereabouts(request)}; nothing was changed, try again later"
-        self._refuse(request.submitted.ticket, ErrorCode.request_timed_out, text)
+    def _reject_unsent(self, request: _Request) -> None:
+        text = f"{self._describe_controller(request)}; nothing was changed, try again later"
+        self._reject(request.submitted.ticket, ErrorCode.request_timed_out, text)
 
     def _is_over(self, request: _Request, now_ms: int) -> bool:
         """It timed out, or it is in flight to a former controller and `FORMER_CONTROLLER_GRACE_MS` is over."""
@@ -466,14 +466,14 @@ class Forwarding:
             return True
         return request.attempt is not None and request.sent_to != self._controller
 
-    def _whereabouts(self, request: _Request | None = None) -> str:
+    def _describe_controller(self, request: _Request | None = None) -> str:
         if self._controller is None:
             return "no active controller is known to this broker (is there a majority of controllers?)"
-        if request is not None and request.refused_by is not None:
-            return f"{request.refused_by} did not take the request and no other one is known"
+        if request is not None and request.rejected_by is not None:
+            return f"{request.rejected_by} did not take the request and no other one is known"
         return f"{self._controller} does not keep up"
 
-    def _refuse(self, ticket: Ticket, code: ErrorCode, message: str) -> None:
+    def _reject(self, ticket: Ticket, code: ErrorCode, message: str) -> None:
         if not self._requests[ticket].abandoned:
             self._effects.append(Reject(ticket, code, message))
         self._finish(ticket)

@@ -1,6 +1,6 @@
 """The checks of a broker's /readyz (pure).
 
-A running broker stays ready without a quorum: it still answers from its image, and a load balancer would otherwise drop
+A running broker stays ready without a quorum: it still serves its image, and a load balancer would otherwise drop
 all brokers at once.
 """
 

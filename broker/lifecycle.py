@@ -34,8 +34,8 @@ BACKOFF_JITTER: Final = 0.02
 CATCH_UP_RETRY_MS: Final = 100
 """Heartbeat interval while the image has this registration and the controller does not yet report it caught up."""
 FIRST_SHUTDOWN_RETRY_MS: Final = 50
-"""Backoff after the controller first refuses the controlled shutdown; doubles with each further refusal."""
-HURRY_MS: Final = 50
+"""Backoff after the controller first defers the controlled shutdown; doubles each time."""
+MIN_REQUEST_GAP_MS: Final = 50
 """Minimum time between a request and one that an event triggers early; such events may repeat."""
 
 
@@ -294,10 +294,10 @@ class BrokerLifecycle:
         self._sent_ms: int | None = None
         self._next_send_ms: int | None = None
         self._failures = 0
-        self._last_refusal = ""
+        self._last_failure = ""
         self._registration_deadline_ms: int | None = None
         self._grace_deadline_ms: int | None = None
-        self._shutdown_refusals = 0
+        self._shutdown_deferrals = 0
         self._effects: list[Effect] = []
 
     @property
@@ -332,7 +332,7 @@ class BrokerLifecycle:
             case Registered():
                 self._on_registered(event, now_ms)
             case HeartbeatAccepted():
-                self._on_heartbeat_answered(event, now_ms)
+                self._on_heartbeat_accepted(event, now_ms)
             case RequestFailed():
                 self._on_failed(event, now_ms)
             case Published():
@@ -340,13 +340,13 @@ class BrokerLifecycle:
             case RecoveryFinished():
                 self._recovered = True
                 if self._state is _S.RECOVERY:
-                    self._hurry(now_ms)
+                    self._send_by(now_ms)
             case ControllerChanged():
                 self._failures = 0
-                self._hurry_a_little(now_ms)
+                self._send_soon(now_ms)
             case OtherBrokerStopping():
                 if self._state is _S.RUNNING:
-                    self._hurry_a_little(now_ms)
+                    self._send_soon(now_ms)
             case ShutdownRequested():
                 self._on_shutdown_requested(event, now_ms)
             case TimePassed():
@@ -362,7 +362,7 @@ class BrokerLifecycle:
         self._next_send_ms = now_ms
 
     def _on_registered(self, event: Registered, now_ms: int) -> None:
-        if self._answers(event.attempt):
+        if self._is_in_flight(event.attempt):
             self._accept_registration(event.broker_epoch, now_ms)
 
     def _accept_registration(self, broker_epoch: int, now_ms: int) -> None:
@@ -374,8 +374,8 @@ class BrokerLifecycle:
         self._note(f"registered with broker epoch {broker_epoch}")
         self._check_registration(now_ms)
 
-    def _on_heartbeat_answered(self, event: HeartbeatAccepted, now_ms: int) -> None:
-        if not self._answers(event.attempt):
+    def _on_heartbeat_accepted(self, event: HeartbeatAccepted, now_ms: int) -> None:
+        if not self._is_in_flight(event.attempt):
             return
         self.requests.heartbeats_accepted += 1
         self.requests.last_accepted_ms = now_ms
@@ -389,20 +389,20 @@ class BrokerLifecycle:
             if event.should_shut_down:
                 self._shut_down(Why.SHUTDOWN_GRANTED, clean=True)
                 return
-            self._shutdown_refusals += 1
+            self._shutdown_deferrals += 1
         self._next_send_ms = now_ms + self._interval_ms()
 
     def _interval_ms(self) -> int:
         if self._state is _S.PENDING_CONTROLLED_SHUTDOWN:
-            retry_ms = FIRST_SHUTDOWN_RETRY_MS << min(self._shutdown_refusals - 1, 16)
+            retry_ms = FIRST_SHUTDOWN_RETRY_MS << min(self._shutdown_deferrals - 1, 16)
             return min(retry_ms, self._settings.heartbeat_interval_ms)
         waits_for_controller = self._state is _S.STARTING or (self._state is _S.RECOVERY and self._recovered)
-        if waits_for_controller and self._image_shows_us():
+        if waits_for_controller and self._image_has_registration():
             return CATCH_UP_RETRY_MS
         return self._settings.heartbeat_interval_ms
 
     def _on_failed(self, event: RequestFailed, now_ms: int) -> None:
-        if not self._answers(event.attempt):
+        if not self._is_in_flight(event.attempt):
             return
         self.requests.failures += 1
         self._in_flight = None
@@ -417,24 +417,24 @@ class BrokerLifecycle:
         wait_ms = round(wait_ms * (1 + self._rng.uniform(-BACKOFF_JITTER, BACKOFF_JITTER)))
         self._next_send_ms = now_ms + wait_ms
         code = f"{event.code.name.upper()}: " if event.code is not None else ""
-        self._last_refusal = f"{code}{event.reason}"
-        self._note(f"{what} failed: {self._last_refusal}; next try in {wait_ms} ms")
+        self._last_failure = f"{code}{event.reason}"
+        self._note(f"{what} failed: {self._last_failure}; retrying in {wait_ms} ms")
 
     def _on_published(self, event: Published, now_ms: int) -> None:
         before, seen = self._seen, event.registration
-        shown = self._image_shows_us()
+        shown = self._image_has_registration()
         self._published_offset = event.offset
         self._seen = seen
         if self._broker_epoch is None:
             self._on_published_unregistered(before, now_ms)
             return
         self._check_registration(now_ms)
-        if seen is None or not self._image_shows_us():
+        if seen is None or not self._image_has_registration():
             return
         if self._state is _S.STARTING and not shown:
-            self._hurry(now_ms)
+            self._send_by(now_ms)
         elif self._state is _S.RUNNING and seen.fenced and before is not None and not before.fenced:
-            self._hurry_a_little(now_ms)
+            self._send_soon(now_ms)
 
     def _on_published_unregistered(self, before: SeenRegistration | None, now_ms: int) -> None:
         seen = self._seen
@@ -443,7 +443,7 @@ class BrokerLifecycle:
             self._accept_registration(seen.broker_epoch, now_ms)
         elif before is not None and not before.fenced and (seen is None or seen.fenced):
             # The session of the id's previous process has expired: no DUPLICATE_BROKER_REGISTRATION any more.
-            self._hurry_a_little(now_ms)
+            self._send_soon(now_ms)
 
     def _on_shutdown_requested(self, event: ShutdownRequested, now_ms: int) -> None:
         if event.at_once or (self._state is _S.RUNNING and not self._settings.controlled_shutdown_enable):
@@ -451,8 +451,8 @@ class BrokerLifecycle:
         elif self._state is _S.RUNNING:
             self._enter(Why.SHUTDOWN_REQUESTED)
             self._grace_deadline_ms = now_ms + self._settings.controlled_shutdown_grace_ms
-            self._shutdown_refusals = 0
-            # The heartbeat in flight does not ask for a shutdown; its response must not count as the first refusal.
+            self._shutdown_deferrals = 0
+            # The heartbeat in flight does not ask for a shutdown; its response must not count as a deferral.
             self._in_flight = None
             self._next_send_ms = now_ms
         elif self._state is not _S.PENDING_CONTROLLED_SHUTDOWN:
@@ -460,7 +460,7 @@ class BrokerLifecycle:
 
     # --- the registration in the image ------------------------------------------------------------------
 
-    def _image_shows_us(self) -> bool:
+    def _image_has_registration(self) -> bool:
         seen = self._seen
         return (
             seen is not None
@@ -475,7 +475,7 @@ class BrokerLifecycle:
         registration is gone if an image at or after the epoch does not have it; an older image proves nothing.
         """
         epoch = self._broker_epoch
-        if epoch is None or self._published_offset < epoch or self._image_shows_us():
+        if epoch is None or self._published_offset < epoch or self._image_has_registration():
             return
         holder = "no broker is registered with this node id"
         if self._seen is not None:
@@ -504,7 +504,7 @@ class BrokerLifecycle:
             return
         if self._in_flight is not None and now_ms >= self._request_deadline_ms():
             timeout_ms = self._settings.request_timeout_ms
-            self._on_failed(RequestFailed(self._in_flight, f"no answer within {timeout_ms} ms"), now_ms)
+            self._on_failed(RequestFailed(self._in_flight, f"no response within {timeout_ms} ms"), now_ms)
         if self._in_flight is None and self._next_send_ms is not None and now_ms >= self._next_send_ms:
             self._send(now_ms)
 
@@ -533,16 +533,16 @@ class BrokerLifecycle:
             )
         )
 
-    def _hurry_a_little(self, now_ms: int) -> None:
+    def _send_soon(self, now_ms: int) -> None:
         """For events that may come in quick succession."""
-        self._hurry(now_ms if self._sent_ms is None else max(now_ms, self._sent_ms + HURRY_MS))
+        self._send_by(now_ms if self._sent_ms is None else max(now_ms, self._sent_ms + MIN_REQUEST_GAP_MS))
 
-    def _hurry(self, at_ms: int) -> None:
+    def _send_by(self, at_ms: int) -> None:
         """Moves the next request forward, unless one is in flight: then its response sets the time."""
         if self._in_flight is None and self._next_send_ms is not None:
             self._next_send_ms = min(self._next_send_ms, at_ms)
 
-    def _answers(self, attempt: int) -> bool:
+    def _is_in_flight(self, attempt: int) -> bool:
         return attempt == self._in_flight
 
     # --- states -----------------------------------------------------------------------------------------
@@ -554,8 +554,8 @@ class BrokerLifecycle:
     def _shut_down(self, why: Why, *, clean: bool) -> None:
         self._enter(why)
         reason = why.value
-        if why is Why.NOT_REGISTERED_IN_TIME and self._last_refusal:
-            reason = f"{reason}; the last try ended with: {self._last_refusal}"
+        if why is Why.NOT_REGISTERED_IN_TIME and self._last_failure:
+            reason = f"{reason}; the last attempt failed with: {self._last_failure}"
         self._effects.append(ShutDown(reason=reason, clean=clean))
 
     def _note(self, text: str) -> None:

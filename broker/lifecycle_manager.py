@@ -102,14 +102,14 @@ class LifecycleManager:
             None if seen is None else SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)
         )
         self._driver.take(Published(Offset(publication.image.offset), registration))
-        if self._sees_another_leave(publication):
+        if self._sees_another_broker_stop(publication):
             self._driver.take(OtherBrokerStopping())
         if not self._recovered:
             # This broker stores no topic data, so the first image completes its recovery.
             self._recovered = True
             self._driver.take(RecoveryFinished())
 
-    def _sees_another_leave(self, publication: Publication) -> bool:
+    def _sees_another_broker_stop(self, publication: Publication) -> bool:
         return any(
             broker is not None and broker.in_controlled_shutdown and broker_id != self._identity.broker_id
             for broker_id, broker in publication.changed_brokers.items()
@@ -137,7 +137,7 @@ class LifecycleManager:
                     want_fence=effect.want_fence,
                     want_shut_down=effect.want_shut_down,
                 )
-                self._send(effect.attempt, heartbeat, effect.timeout_ms, _heard)
+                self._send(effect.attempt, heartbeat, effect.timeout_ms, _heartbeat_accepted)
             case Entered():
                 _log.info("broker state", state=effect.state.name, because=effect.why.value)
                 if effect.state is BrokerState.RUNNING:
@@ -153,45 +153,45 @@ class LifecycleManager:
     def _send(
         self, attempt: int, request: Any, timeout_ms: int, accepted: Callable[[int, Any], Event]
     ) -> None:
-        def on_response(reply: Any) -> None:
+        def on_response(result: Any) -> None:
             if not self._follows_log:
                 # First: the lifecycle compares an accepted registration with what it has seen.
-                self._learn(reply)
-            if isinstance(reply, Failure):
-                self._driver.take(RequestFailed(attempt, reply.text))
-            elif reply.error_code is not ErrorCode.none:
-                self._driver.take(RequestFailed(attempt, f"refused by {where}{more}", reply.error_code))
+                self._infer_registration(result)
+            if isinstance(result, Failure):
+                self._driver.take(RequestFailed(attempt, result.text))
+            elif result.error_code is not ErrorCode.none:
+                self._driver.take(RequestFailed(attempt, f"rejected by {where}{more}", result.error_code))
             else:
-                self._driver.take(accepted(attempt, reply))
+                self._driver.take(accepted(attempt, result))
 
         if self._controller is None:
             self._driver.take(RequestFailed(attempt, "no active controller is known to this broker"))
             return
         where, more = f"{self._controller.host}:{self._controller.port}", ""
         if isinstance(request, brokers.BrokerRegistrationRequest):  # its response has no message
-            more = f", which says why in its log and to `quorate brokers describe --id {request.broker_id}`"
+            more = f", which gives the reason in its log and in `quorate brokers describe --id {request.broker_id}`"
         self._sender.send(self._controller, request, on_response, timeout_ms=timeout_ms)
 
-    def _learn(self, reply: Any) -> None:
+    def _infer_registration(self, result: Any) -> None:
         """Derives from a response what an image would show."""
-        if isinstance(reply, Failure):
+        if isinstance(result, Failure):
             return
-        if reply.error_code is ErrorCode.stale_broker_epoch:
+        if result.error_code is ErrorCode.stale_broker_epoch:
             self._driver.take(Published(ALWAYS_CAUGHT_UP, None))
-        elif isinstance(reply, brokers.BrokerRegistrationResponse) and reply.error_code is ErrorCode.none:
-            mine = SeenRegistration(self._identity.incarnation_id, reply.broker_epoch, fenced=True)
+        elif isinstance(result, brokers.BrokerRegistrationResponse) and result.error_code is ErrorCode.none:
+            mine = SeenRegistration(self._identity.incarnation_id, result.broker_epoch, fenced=True)
             self._driver.take(Published(ALWAYS_CAUGHT_UP, mine))
             self._driver.take(RecoveryFinished())
 
 
-def _registered(attempt: int, answer: brokers.BrokerRegistrationResponse) -> Event:
-    return Registered(attempt, answer.broker_epoch)
+def _registered(attempt: int, response: brokers.BrokerRegistrationResponse) -> Event:
+    return Registered(attempt, response.broker_epoch)
 
 
-def _heard(attempt: int, answer: brokers.BrokerHeartbeatResponse) -> Event:
+def _heartbeat_accepted(attempt: int, response: brokers.BrokerHeartbeatResponse) -> Event:
     return HeartbeatAccepted(
         attempt=attempt,
-        is_caught_up=answer.is_caught_up,
-        is_fenced=answer.is_fenced,
-        should_shut_down=answer.should_shut_down,
+        is_caught_up=response.is_caught_up,
+        is_fenced=response.is_fenced,
+        should_shut_down=response.should_shut_down,
     )

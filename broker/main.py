@@ -75,19 +75,22 @@ async def run_broker(
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     certificates = NodeCertificates(config)
-    objection = await check_bootstrap_servers(config, certificates.login())
-    if objection is not None:
-        why = objection.replace("\n", "\n    ")
+    conflict = await check_bootstrap_servers(config, certificates.login())
+    if conflict is not None:
+        why = conflict.replace("\n", "\n    ")
         raise CannotJoin(
             f"Broker {config.node_id} does not start: controller.quorum.bootstrap.servers names several quorums.\n"
             f"  why: {why}\n"
             f"  what to do: {SEVERAL_QUORUMS_REMEDY}"
         )
-    await restart_after_recovery(config, partial(_live, config, certificates, stop), task_status)
+    await restart_after_recovery(config, partial(_run_once, config, certificates, stop), task_status)
 
 
-async def _live(
-    config: BrokerConfig, certificates: NodeCertificates, stop: trio.Event, tell: Callable[[Running], None]
+async def _run_once(
+    config: BrokerConfig,
+    certificates: NodeCertificates,
+    stop: trio.Event,
+    report_started: Callable[[Running], None],
 ) -> None:
     """One run, from opening the directory to closing it."""
     async with bound_sockets(config) as (bound, metrics):
@@ -95,8 +98,8 @@ async def _live(
             broker = _Broker(config, certificates, directory, bound, metrics)
             async with trio.open_nursery() as nursery:
                 await broker.start(stop, nursery)
-                tell(Running.of(directory.meta.cluster_id, bound, metrics))
-                await broker.live(stop, nursery)
+                report_started(Running.of(directory.meta.cluster_id, bound, metrics))
+                await broker.run(stop, nursery)
                 nursery.cancel_scope.cancel()
     _log.info("stopped", node=config.node_id)
     broker.check_ending()
@@ -137,8 +140,8 @@ class _Broker:
         publishers = Publishers(
             {
                 "log": log_changes,
-                "life cycle": self._lifecycle.published,
-                "answers": self._forwarder.published,
+                "lifecycle": self._lifecycle.published,
+                "forwarder": self._forwarder.published,
             }
         )
         self._machine = BrokerMachine(publish=publishers.publish, leader_changed=self._leader_changed)
@@ -194,10 +197,10 @@ class _Broker:
             )
         _log.info("bound", node=self._config.node_id, to=[str(one.advertised) for one in self._bound])
 
-    async def live(self, stop: trio.Event, nursery: trio.Nursery) -> None:
+    async def run(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Runs until the lifecycle has ended, on request or not."""
         nursery.start_soon(self._serve_when_running)
-        nursery.start_soon(self._leave_when_asked, stop)
+        nursery.start_soon(self._shut_down_on_request, stop)
         await self._lifecycle.ended.wait()
         with trio.move_on_after(DRAIN_MS * 2 / 1000):
             await stop_listeners(self._listeners)
@@ -209,17 +212,17 @@ class _Broker:
         if ending is not None and not self._asked_to_stop:
             raise CannotJoin(
                 f"Broker {self._config.node_id} ends: {ending.reason}\n"
-                f"{self._what_controllers_said()}"
+                f"{self._last_controller_results()}"
                 "  what to do: see that a majority of the controllers runs and that controller.quorum.bootstrap."
                 "servers names some of them;\n"
-                "  if they refuse this broker, their log and the text above say why"
+                "  if they reject this broker, their log and the text above say why"
             )
 
-    def _what_controllers_said(self) -> str:
+    def _last_controller_results(self) -> str:
         bootstrap = (Address(one.host, one.port) for one in self._config.bootstrap_endpoints)
-        said = dict.fromkeys(bootstrap, "has not answered yet") | self._parts.links.last_said()
+        said = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
         lines = [f"    {address}: {what}\n" for address, what in said.items()]
-        return "".join(["  asked for the active controller, and what each said last:\n", *lines])
+        return "".join(["  the last result from each controller:\n", *lines])
 
     async def _serve_when_running(self) -> None:
         await self._lifecycle.running.wait()
@@ -228,7 +231,7 @@ class _Broker:
                 await nursery.start(listener.serve, one.sources)
             _log.info("serving", node=self._config.node_id, on=[str(one.advertised) for one in self._bound])
 
-    async def _leave_when_asked(self, stop: trio.Event) -> None:
+    async def _shut_down_on_request(self, stop: trio.Event) -> None:
         await stop.wait()
         self._asked_to_stop = True
         _log.info("stopping", node=self._config.node_id)

@@ -54,7 +54,7 @@ def log_changes(publication: Publication) -> None:
 
 
 def sentences(publication: Publication) -> Iterator[str]:
-    """What changed, for people. Changes of single partitions are left out."""
+    """The log messages for a publication. Changes of single partitions are left out."""
     image = publication.image
     if publication.cause is not Cause.LOG:
         yield (
@@ -69,7 +69,7 @@ def sentences(publication: Publication) -> Iterator[str]:
         yield f"deleted {_topics(deleted, (one.name for delta in deltas for one in delta.deleted_topics.values()))}"
     for broker_id, after in sorted(publication.changed_brokers.items()):
         before = publication.before.cluster.brokers.get(broker_id)
-        yield f"broker {broker_id} {_fate(broker_id, before, after)}"
+        yield f"broker {broker_id} {_describe_change(broker_id, before, after)}"
     features = {name: level for delta in deltas for name, level in delta.changed_features.items()}
     for feature, level in sorted(features.items()):
         yield f"{feature} is now {level or 0}"
@@ -81,7 +81,9 @@ def _topics(count: int, names: Iterator[str]) -> str:
     return f"{count} topic{'s' if count > 1 else ''}: {shown}{more}"
 
 
-def _fate(broker_id: NodeId, before: BrokerRegistration | None, after: BrokerRegistration | None) -> str:
+def _describe_change(
+    broker_id: NodeId, before: BrokerRegistration | None, after: BrokerRegistration | None
+) -> str:
     if after is None:
         return "is not registered any more"
     if before is None or before.epoch != after.epoch:

@@ -1,4 +1,4 @@
-"""The request handler of a broker: answers reads from the published image and forwards writes (shell).
+"""The request handler of a broker: serves reads from the published image and forwards writes (shell).
 
 ApiVersions has only what works. There is no topic data, so Produce, Fetch and the APIs of coordinators are left out. A
 forwarded API has only the versions that the active controller supports too (KIP-590). In a cluster with brokers that
@@ -29,7 +29,7 @@ from quorate.metadata.server.queries.quorum import QuorumStatus, describe_quorum
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 
-_OF_CLIENTS_OF_DATA: Final = frozenset(
+_DATA_CLIENT_APIS: Final = frozenset(
     kind.api_key
     for kind in (
         coordinators.FindCoordinatorRequest,
@@ -92,11 +92,11 @@ class BrokerServer:
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
     ) -> cluster.ApiVersionsResponse:
-        refused = rebootstrap_response(request, broker=(self._cluster_id, self._config.node_id))
-        if refused is not None:
-            return refused
+        rebootstrap = rebootstrap_response(request, broker=(self._cluster_id, self._config.node_id))
+        if rebootstrap is not None:
+            return rebootstrap
         image = self._image()
-        serves = self.serves if image.cluster.has_data else self.serves - _OF_CLIENTS_OF_DATA
+        serves = self.serves if image.cluster.has_data else self.serves - _DATA_CLIENT_APIS
         return api_versions_response(
             image,
             (*serves, cluster.ApiVersionsRequest.api_key),
@@ -106,20 +106,20 @@ class BrokerServer:
 
     def handle(self, call: Call) -> None:
         if isinstance(call.request, DescribeQuorumRequest) and self._quorum().leader_id < 0:
-            # Without a leader this broker answers from its own view of the quorum.
+            # Without a leader this broker responds from its own view of the quorum.
             if self._authorizer.authorize(call):
                 respond_to_read(call, lambda call: describe_quorum_response(self._quorum(), call.request))
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
         elif self._authorizer.authorize(call):
-            self._reads.answer(call, self._image(), lambda name: self._topic_creator.make(name, call))
+            self._reads.serve(call, self._image(), lambda name: self._topic_creator.create(name, call))
 
     def _forward(self, call: Call) -> None:
         """Forwards without authorization: the controller does that."""
         try:
             check_cordoning(call.request, self._config.node_id)
-        except RequestRejected as refusal:
-            call.reject(refusal.code, refusal.message)
+        except RequestRejected as rejection:
+            call.reject(rejection.code, rejection.message)
         else:
             self._forwarder.forward(call)
 

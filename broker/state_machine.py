@@ -33,10 +33,10 @@ class BrokerMachine(ImageMachine):
         return self.loader.prepare(batch)
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        self._hand_on(self.loader.take(batches, high_watermark))
+        self._publish_if_any(self.loader.take(batches, high_watermark))
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
-        self._hand_on(self.loader.load(image, end.offset))
+        self._publish_if_any(self.loader.load(image, end.offset))
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self._leader_changed(leader)
@@ -53,6 +53,6 @@ class BrokerMachine(ImageMachine):
     def complete_image(self) -> MetadataImage | None:
         return None if self.loader.transaction_open else self.loader.image
 
-    def _hand_on(self, publication: Publication | None) -> None:
+    def _publish_if_any(self, publication: Publication | None) -> None:
         if publication is not None:
             self._publish(publication)

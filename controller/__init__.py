@@ -1,1 +1,1 @@
-"""The active controller, which makes records from requests, and the process that runs it."""
+"""The active controller, which turns requests into records, and the process that runs it."""

@@ -60,14 +60,14 @@ class ControllerConfig(NodeConfig):
         "zookeeper.metadata.migration.enable",
         ConfigType.BOOLEAN,
         "false",
-        "Whether this quorum takes over a cluster from ZooKeeper. Set it before the controllers start for the first "
+        "Whether this quorum migrates a cluster from ZooKeeper. Set it before the controllers start for the first "
         "time; nothing is copied before `quorate migrate run`.",
     )
     zookeeper_connect: str = plugin_setting(
         "zookeeper.connect",
         ConfigType.STRING,
         "",
-        "The ZooKeeper that the cluster is moved from: HOST:PORT,HOST:PORT/chroot.",
+        "The ZooKeeper that the cluster is migrated from: HOST:PORT,HOST:PORT/chroot.",
     )
     zookeeper_session_timeout_ms: int = plugin_setting(
         "zookeeper.session.timeout.ms", ConfigType.INT, "18000", "How long ZooKeeper keeps a session alive."
@@ -103,7 +103,7 @@ class ControllerConfig(NodeConfig):
         "zookeeper.jute.maxbuffer",
         ConfigType.INT,
         str(JUTE_MAXBUFFER),
-        "The jute.maxbuffer of ZooKeeper's servers. In ZooKeeper mode and during a migration, a change is refused if "
+        "The jute.maxbuffer of ZooKeeper's servers. In ZooKeeper mode and during a migration, a change is rejected if "
         "its znode would not fit.",
         allowed=at_least(JUTE_MAXBUFFER),
         unit="bytes",
@@ -113,21 +113,21 @@ class ControllerConfig(NodeConfig):
         "max.records.per.operation",
         ConfigType.INT,
         str(MAX_BATCH_RECORDS),
-        "How many changes one request may make. A larger one is refused, to be cut by the client.",
+        "How many changes one request may make. A larger one is rejected; the client must split it.",
         allowed=at_least(1, MAX_BATCH_RECORDS),
     )
     max_parked_requests: int = own_setting(
         "max.parked.requests",
         ConfigType.INT,
         "10000",
-        "How many requests may wait for their commit. Beyond it the controller answers that it is busy.",
+        "How many requests may wait for their commit. Further ones are rejected as busy.",
         allowed=at_least(1),
     )
     max_queued_requests: int = own_setting(
         "max.queued.requests",
         ConfigType.INT,
         "10000",
-        "How many requests may wait for their turn. Beyond it the controller answers that it is busy.",
+        "How many requests may wait for their turn. Further ones are rejected as busy.",
         allowed=at_least(1),
     )
 
@@ -136,14 +136,14 @@ class ControllerConfig(NodeConfig):
 
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:
-        ways = super().check_security(reader)
+        fields = super().check_security(reader)
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}
-        ways["zookeeper"] = connect_settings(
+        fields["zookeeper"] = connect_settings(
             reader.values.get("zookeeper.connect") or "",
             texts,
             lambda key, why: reader.problem(key, f"{why}.", hide=key in SECRET),
         )
-        return ways
+        return fields
 
     @classmethod
     def used_keys(cls) -> frozenset[str]:
@@ -156,8 +156,8 @@ class ControllerConfig(NodeConfig):
         ):
             reader.problem(
                 "zookeeper.connect",
-                "It is missing, and zookeeper.metadata.migration.enable is set. Name the ZooKeeper of the cluster that "
-                "is to be moved, as its brokers do.",
+                "It is missing, and zookeeper.metadata.migration.enable is set. Set it to the value that the brokers "
+                "of the migrated cluster have.",
             )
         lifetime, expiry = (
             reader.values.get(f"delegation.token.{part}.ms") for part in ("max.lifetime", "expiry.time")

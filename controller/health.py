@@ -33,7 +33,7 @@ def _disk(core: RaftCore, flush_overdue_ms: int | None) -> str | None:
 
 
 def _quorum(core: RaftCore, now_ms: int) -> str | None:
-    """A leader that loses its majority resigns (check quorum), so the role tells enough."""
+    """A leader that loses its majority resigns (check quorum), so the role is enough to decide."""
     role, epoch = core.role, core.election.epoch
     if isinstance(role, Leader):
         return None if role.high_watermark_known else f"no majority has acknowledged epoch {epoch} yet"

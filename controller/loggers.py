@@ -55,8 +55,8 @@ def alter_log_levels(
         code, message = ErrorCode.none, None
         try:
             _check(levels, node_id, resource, permits)
-        except RequestRejected as refusal:
-            code, message = refusal.code, refusal.message
+        except RequestRejected as rejection:
+            code, message = rejection.code, rejection.message
         else:
             if not request.validate_only:
                 _apply(levels, resource)
@@ -76,7 +76,7 @@ def _check(
 ) -> None:
     if not permits(Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME):
         reject(
-            ErrorCode.cluster_authorization_failed, "Log levels are changed by CLUSTER_ACTION on the cluster."
+            ErrorCode.cluster_authorization_failed, "Changing log levels needs CLUSTER_ACTION on the cluster."
         )
     if resource.resource_name != str(node_id):
         reject(

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from quorate.controller.migration.driver import ConnectZooKeeper
     from quorate.controller.migration.requests import MigrationRequests
 
-_OF_A_FAILOVER: Final = (
+_FAILOVER_REQUESTS: Final = (
     cluster.ApiVersionsRequest,
     raft.VoteRequest,
     raft.BeginQuorumEpochRequest,
@@ -65,7 +65,7 @@ _OF_A_FAILOVER: Final = (
     brokers.BrokerHeartbeatRequest,
 )
 _WITH_FETCH_CODEC: Final = partial(Listener, decoder=lambda: RequestReader().decode)
-_EVERYWHERE: Final = ("", "0.0.0.0", "::")
+_WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")
 
 _log = structlog.get_logger("controller")
 
@@ -91,13 +91,15 @@ async def run_controller(
     to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None
     certificates = NodeCertificates(config, zookeeper=to_zookeeper)
 
-    async def live(tell: Callable[[Running], None]) -> None:
+    async def run_once(report_started: Callable[[Running], None]) -> None:
         async with bound_sockets(config) as (bound, metrics):
             with closing(open_node_directory(config, is_controller=True)) as directory:
-                await _run(config, policies, certificates, zookeeper, directory, bound, metrics, stop, tell)
+                await _run(
+                    config, policies, certificates, zookeeper, directory, bound, metrics, stop, report_started
+                )
 
-    prepare_codecs(*[kind.api_key for kind in _OF_A_FAILOVER])
-    await restart_after_recovery(config, live, task_status)
+    prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
+    await restart_after_recovery(config, run_once, task_status)
     _log.info("stopped", node=config.node_id)
 
 
@@ -110,7 +112,7 @@ async def _run(
     bound: list[BoundListener],
     metrics: BoundMetrics | None,
     stop: trio.Event,
-    tell: Callable[[Running], None],
+    report_started: Callable[[Running], None],
 ) -> None:
     rng = random.Random()
     active = _active(config, directory.meta.cluster_id, rng, policies)
@@ -159,9 +161,9 @@ async def _run(
         if metrics is not None:
             await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
-        tell(Running.of(parts.cluster_id, bound, metrics))
+        report_started(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
-        await _take_down(config, parts, listeners)
+        await _shut_down(config, parts, listeners)
         nursery.cancel_scope.cancel()
 
 
@@ -232,7 +234,7 @@ async def _serve_metrics(
     )
 
 
-async def _take_down(config: ControllerConfig, parts: NodeParts, listeners: list[Listener]) -> None:
+async def _shut_down(config: ControllerConfig, parts: NodeParts, listeners: list[Listener]) -> None:
     """Transfers the leadership first, while the connections are open; then stops the listeners."""
     with trio.move_on_after(config.shutdown_timeout_ms / 1000):
         _log.info("stopping", node=config.node_id)
@@ -245,7 +247,7 @@ def _voter_endpoints(config: ControllerConfig, bound: list[BoundListener]) -> tu
     """This controller's endpoints for the other controllers; none if the configuration has no host for them."""
     by_name = {one.name: one.advertised for one in bound}
     endpoints = tuple(by_name[name] for name in config.controller_listener_names if name in by_name)
-    return endpoints if all(one.host not in _EVERYWHERE for one in endpoints) else ()
+    return endpoints if all(one.host not in _WILDCARD_HOSTS for one in endpoints) else ()
 
 
 def _registration(

@@ -40,7 +40,7 @@ COUNTERS: Final[Mapping[str, Family]] = {
     ),
     "heartbeats_without_records": counter(
         "controller_heartbeats_answered_at_once",
-        "Heartbeats answered immediately because they changed nothing.",
+        "Heartbeats that got an immediate response because they changed nothing.",
     ),
     "requests_over_limit": counter(
         "controller_requests_turned_away", "Requests rejected because the queue was full."

@@ -26,18 +26,18 @@ OFFLINE: Final = gauge(
 )
 NOT_PREFERRED: Final = gauge(
     "controller_not_preferred_leaders",
-    "Partitions whose leader is not their first replica; those without a leader among them.",
+    "Partitions whose leader is not their first replica; this includes partitions without a leader.",
     kafka="PreferredReplicaImbalanceCount",
 )
 AGE: Final = gauge(
     "controller_partition_count_age_seconds",
-    "How old these two numbers may be: they are counted in the background, and absent before the first count.",
+    "Age of the two partition counts, which are made in the background; all three are absent at first.",
     unit="seconds",
 )
 
 
 @attrs.define
-class Tally:
+class PartitionCounts:
     """The result of one count."""
 
     topics: TopicsImage = TopicsImage.EMPTY
@@ -47,8 +47,8 @@ class Tally:
     """Both numbers, for topics where they are not both 0."""
 
 
-def recount(before: Tally, after: Tally) -> Iterator[None]:
-    """Counts `after.topics` into the empty tally `after`, reusing the counts of unchanged topics; yields often."""
+def recount(before: PartitionCounts, after: PartitionCounts) -> Iterator[None]:
+    """Counts `after.topics` into the empty `after`, reusing the counts of unchanged topics; yields often."""
     for topic in after.topics.unordered():
         counts = before.by_topic.get(topic.id, (0, 0))
         if before.topics.by_id(topic.id) is not topic:
@@ -76,8 +76,8 @@ class PartitionHealth:
 
     def __init__(self, topics: Callable[[], TopicsImage]) -> None:
         self._topics = topics
-        self._last = Tally()
-        self._true_at: float | None = None
+        self._last = PartitionCounts()
+        self._current_at: float | None = None
         """When the last counted image was the latest one."""
 
     async def run(self) -> None:
@@ -85,14 +85,14 @@ class PartitionHealth:
         while True:
             began, topics = trio.current_time(), self._topics()
             if topics is not self._last.topics:
-                tally = Tally(topics)
-                await in_slices(recount(self._last, tally), _REST)
-                self._last = tally
-            self._true_at = began
+                counts_now = PartitionCounts(topics)
+                await in_slices(recount(self._last, counts_now), _REST)
+                self._last = counts_now
+            self._current_at = began
             await trio.sleep(_INTERVAL_S)
 
     def samples(self) -> Iterator[Sample]:
-        if self._true_at is not None:
+        if self._current_at is not None:
             yield OFFLINE.of(self._last.offline)
             yield NOT_PREFERRED.of(self._last.not_preferred)
-            yield AGE.of(trio.current_time() - self._true_at)
+            yield AGE.of(trio.current_time() - self._current_at)

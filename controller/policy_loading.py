@@ -1,4 +1,4 @@
-"""Loads the policies that a configuration names (shell: it imports other people's code)."""
+"""Loads the policies that a configuration names (shell: it imports the operator's code)."""
 
 import importlib
 import importlib.metadata
@@ -17,7 +17,7 @@ _ALTER_KEY: Final = "alter.config.policy.class.name"
 def load_policies(config: ControllerConfig) -> Policies:
     """
     Raises:
-        InvalidSettings: one of them cannot be found or made.
+        InvalidSettings: one of them cannot be found or instantiated.
     """
     problems: list[Problem] = []
     create = _load(config, _CREATE_KEY, config.create_topic_policy, CREATE_TOPIC_GROUP, problems)
@@ -39,15 +39,15 @@ def _load(
         configure = getattr(policy, "configure", None)
         if configure is not None:
             configure(dict(config.static))
-    except Exception as error:  # noqa: BLE001  it is other people's code
+    except Exception as error:  # noqa: BLE001  it is the operator's code
         problems.append(
             Problem(
                 origin="the configuration",
                 key=key,
                 value=name,
                 why=f"This policy cannot be used: {type(error).__name__}: {error}. Name a Python class as "
-                f"package.module.Class, or an entry point of the group {group}; quorate.controller.policies says "
-                "what it needs. Kafka's own are Java classes and cannot be loaded.",
+                f"package.module.Class, or an entry point of the group {group}; quorate.controller.policies "
+                "describes the interface. Java classes cannot be loaded.",
             )
         )
         return None

@@ -23,7 +23,7 @@ from quorate.metadata.records import features
 _TIMEOUT_MS: Final = 2_000
 _FIRST_PAUSE_S: Final = 0.05
 _LONGEST_PAUSE_S: Final = 2.0
-_LOOK_AGAIN_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 
 _log = structlog.get_logger("controller")
 
@@ -39,7 +39,7 @@ async def keep_registered(
     while True:
         if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_INTERVAL_S)
         elif await _register(machine.node.leader, registration, security):
             await trio.sleep(pause)
         else:
@@ -76,15 +76,18 @@ async def _register(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
         try:
-            answer = await connection.call(registration, _TIMEOUT_MS)
+            response = await connection.call(registration, _TIMEOUT_MS)
         except CallFailed:
-            answer = None
+            response = None
         connection.close()
-    if answer is None or answer.error_code is ErrorCode.not_controller:
+    if response is None or response.error_code is ErrorCode.not_controller:
         return False
-    if answer.error_code is not ErrorCode.none:
+    if response.error_code is not ErrorCode.none:
         _log.warning(
-            "not registered", error=answer.error_code.name, why=answer.error_message, active=leader.leader_id
+            "the active controller rejected this controller's registration",
+            error=response.error_code.name,
+            why=response.error_message,
+            active=leader.leader_id,
         )
         return False
     return True

@@ -3,7 +3,7 @@
 every request                    is authorized first, also the one inside an Envelope
 Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's form
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)
-writes, registrations            to the active controller, which answers when their records are committed
+writes, registrations            to the active controller, which responds when their records are committed
 reads                            from the committed image: the active controller first confirms its leadership, so its
                                  responses are never stale; those of standbys may be
 """
@@ -46,8 +46,8 @@ if TYPE_CHECKING:
 _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 """Half a heartbeat interval: a later response would overlap with the next heartbeat (as in Kafka)."""
 
-_NEEDS_NO_ROOM: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
-"""Accepted on a full disk too: a rejection would fence living brokers and save almost no space."""
+_ALLOWED_ON_FULL_DISK: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
+"""Accepted on a full disk too: a rejection would fence healthy brokers and save almost no space."""
 
 _NAMING_NO_CONTROLLER: Final = (
     configs.DescribeConfigsRequest,
@@ -132,7 +132,9 @@ class ControllerServer:
             self._to_active_controller(call)
         elif self._kafka.is_meant(request):
             self._kafka.handle(call)
-        elif isinstance(request, raft.AddRaftVoterRequest) and (why := self._broker_with(request.voter_id)):
+        elif isinstance(request, raft.AddRaftVoterRequest) and (
+            why := self._voter_id_conflict(request.voter_id)
+        ):
             call.reject(ErrorCode.invalid_request, why)
         elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
@@ -144,14 +146,14 @@ class ControllerServer:
         else:
             self._read(call)
 
-    # ---- one space of ids ----------------------------------------------------------------------------
+    # ---- shared node ids -----------------------------------------------------------------------------
 
     def _observers(self) -> frozenset[ReplicaKey]:
         """Without Apache Kafka's brokers, which are recognised by the form of their Fetch: its directory id need not be
         one that they register."""
         return self._quorum.live_observers() - self._kafka.brokers
 
-    def _broker_with(self, node_id: int) -> str | None:
+    def _voter_id_conflict(self, node_id: int) -> str | None:
         """Why a controller with this id may not become a voter. The Raft core does not know brokers.
 
         A former voter with a new disk is accepted: without it the quorum would have a voter less.
@@ -176,22 +178,22 @@ class ControllerServer:
     # ---- writes --------------------------------------------------------------------------------------
 
     def _to_active_controller(self, call: Call) -> None:
-        if self._lacks_room() and not isinstance(call.request, _NEEDS_NO_ROOM):
+        if self._is_disk_full() and not isinstance(call.request, _ALLOWED_ON_FULL_DISK):
             call.reject(
                 ErrorCode.kafka_storage_error,
-                f"the disk of controller {self._node.id} is almost full, so it takes no changes; nothing was "
-                "done. Make room there, or try again: another controller takes over if one has room",
+                f"the disk of controller {self._node.id} is almost full, so the request was rejected and nothing "
+                "was changed. Free some space there, or try again: another controller takes over if one has space",
             )
             return
         if self._node.is_stalled:
             call.reject(ErrorCode.not_controller, "The disk of this controller has stalled; ask another one.")
             return
-        beats = isinstance(call.request, brokers.BrokerHeartbeatRequest)
-        waits_ms = _HEARTBEAT_TIMEOUT_MS if beats else timeout_ms(call.request)
+        is_heartbeat = isinstance(call.request, brokers.BrokerHeartbeatRequest)
+        wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
         pending = PendingRequest(
             request=call.request,
             token=call,
-            deadline_ms=self._node.now_ms() + waits_ms,
+            deadline_ms=self._node.now_ms() + wait_ms,
             api_version=call.api_version,
             principal=call.principal,
             by_token=call.by_token,
@@ -206,7 +208,7 @@ class ControllerServer:
         )
         self._machine.submit(pending)
 
-    def _lacks_room(self) -> bool:
+    def _is_disk_full(self) -> bool:
         """Whether to reject writes because the disk is almost full. If another controller leads the response is
         NOT_CONTROLLER, so that the client retries there: with an error about this disk it would retry here for ever."""
         return self._node.disk_low and self._node.leader.leader_id in (None, self._node.id)
@@ -219,12 +221,12 @@ class ControllerServer:
             call.reject(ErrorCode.not_controller)
             return
         if self._node.leads:
-            self._node.confirm_read(call.guard(partial(self._read_as, call)))
+            self._node.confirm_read(call.guard(partial(self._read_after_confirmation, call)))
         else:
             self._read_now(call)
 
-    def _read_as(self, call: Call, leads: bool) -> None:
-        """A former leader answers like a standby: its response names another active controller, or none. Reads without
+    def _read_after_confirmation(self, call: Call, leads: bool) -> None:
+        """A former leader responds like a standby: its response names another active controller, or none. Reads without
         that field get NOT_CONTROLLER."""
         if not leads and isinstance(call.request, _NAMING_NO_CONTROLLER):
             call.reject(ErrorCode.not_controller, "This controller was replaced; ask the active one.")
@@ -232,7 +234,7 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_now(self, call: Call) -> None:
-        self._reads.answer(call, self._machine.image)
+        self._reads.serve(call, self._machine.image)
 
     def _viewpoint(self, call: Call) -> Viewpoint:
         if call.forwarded_by is not None:

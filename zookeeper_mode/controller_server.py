@@ -86,7 +86,7 @@ class ZooKeeperControllerServer:
     def read(self, call: Call, image: MetadataImage, submit: Submit) -> None:
         """Answers from the image. `submit` takes the auto-creation of missing topics: the client gets
         UNKNOWN_TOPIC_OR_PARTITION, and retries."""
-        self._reads.answer(call, image, lambda name: self._make_topic(name, call, submit))
+        self._reads.serve(call, image, lambda name: self._make_topic(name, call, submit))
 
     def _viewpoint(self, call: Call) -> AtBroker:
         forwarded_by = call.forwarded_by

@@ -1,1 +1,1 @@
-"""What a controller's and a broker's process have in common."""
+"""The code that controllers and brokers share: configuration, startup, authorization, reads and metrics."""

@@ -1,7 +1,7 @@
-"""Finds a node's quorum: all bootstrap servers must belong to one (shell).
+"""Checks that all bootstrap servers of a node belong to one quorum (shell).
 
-A broker checks before it joins. A controller checks once there is a leader: controllers that were each formatted as
-their own quorum do not find each other.
+A broker checks before it registers. A controller checks once it knows a leader: controllers that were each formatted as
+their own quorum would otherwise never notice each other.
 """
 
 from typing import Final, Protocol
@@ -23,39 +23,39 @@ from quorate.metadata.server.reported_quorums import (
     group_by_quorum,
 )
 
-_LOOK_AGAIN_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 
 _log = structlog.get_logger("quorum")
 
 
-class HearsOfLeaders(Protocol):
+class KnowsLeader(Protocol):
     @property
     def leader(self) -> LeaderAndEpoch: ...
 
 
-async def warn_of_other_quorums(config: NodeConfig, login: ClientSecurity, quorum: HearsOfLeaders) -> None:
-    """Asks once, as soon as there is a leader, and warns in the log."""
+async def warn_of_other_quorums(config: NodeConfig, login: ClientSecurity, quorum: KnowsLeader) -> None:
+    """Waits for a leader, checks once, and logs a warning if there are several quorums."""
     while quorum.leader.leader_id is None:  # noqa: ASYNC110 - there is no event for a new leader
-        await trio.sleep(_LOOK_AGAIN_S)
+        await trio.sleep(_POLL_INTERVAL_S)
     why = await check_bootstrap_servers(config, login)
     if why is not None:
         _log.warning(
-            "the bootstrap servers are of several quorums", why=why, what_to_do=SEVERAL_QUORUMS_REMEDY
+            "the bootstrap servers belong to several quorums", why=why, what_to_do=SEVERAL_QUORUMS_REMEDY
         )
 
 
 async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> str | None:
-    """Asks each server once, for one request timeout; None: they are of one quorum, or do not say."""
+    """Sends DescribeQuorum to each server once. Returns the conflict as text; None if the responses show none."""
     servers = config.bootstrap_servers
     if len(servers) < 2:
         return None
-    answers: dict[Address, DescribeQuorumResponse] = {}
+    responses: dict[Address, DescribeQuorumResponse] = {}
 
     async def ask(client: ClusterClient, address: Address) -> None:
         try:
-            answers[address] = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
+            responses[address] = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
         except (NoResponse, CallFailed, RequestRejected):
-            return  # silence is no objection
+            return  # a server that is down proves nothing
 
     async with (
         open_client(servers, client_id=f"{config.ROLE}-{config.node_id}", security=login) as client,
@@ -63,5 +63,5 @@ async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> 
     ):
         for address in servers:
             nursery.start_soon(ask, client, address)
-    in_order = {address: answers[address] for address in servers if address in answers}
+    in_order = {address: responses[address] for address in servers if address in responses}
     return describe_conflict(group_by_quorum(in_order))

@@ -1,7 +1,7 @@
-"""Which lines this process writes to its own log, by the name of who says them: what Kafka calls a BROKER_LOGGER.
+"""The log levels of this process by logger name: Kafka's BROKER_LOGGER resource.
 
-`quorate.log.level` is where it begins; what is changed at a living controller is forgotten when the process ends. The
-log itself is set up in `admin/cli/logs.py`, which asks here.
+`quorate.log.level` sets the initial level. Changes at a running controller last until the process ends.
+`admin/cli/logs.py` sets up logging and reads the levels here.
 """
 
 from collections.abc import Mapping
@@ -9,43 +9,43 @@ from types import MappingProxyType
 from typing import Final
 
 ROOT: Final = "root"
-"""All that have no level of their own."""
+"""Its level applies to every logger without a level of its own."""
 LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
 )
-"""Kafka's words, and how much each lets pass."""
+"""Kafka's names of the levels, and their severities."""
 
 
 class LogLevels:
     """The levels of one process; its nodes share them."""
 
     def __init__(self) -> None:
-        self._own = {ROOT: "INFO"}
-        self._speakers: set[str] = set()
+        self._levels = {ROOT: "INFO"}
+        self._loggers: set[str] = set()
 
     def reset(self, level: str) -> None:
-        """Everybody has this level."""
-        self._own = {ROOT: level}
+        """Sets all loggers to this level."""
+        self._levels = {ROOT: level}
 
     def register(self, name: str) -> None:
-        """Somebody who writes to the log."""
-        self._speakers.add(name)
+        """Makes a logger known, so that it is listed and its level can be changed."""
+        self._loggers.add(name)
 
     def set(self, name: str, level: str | None) -> None:
-        """None: that of the root again."""
+        """Sets a logger's level; None restores the level of the root."""
         if level is None:
-            self._own.pop(name, None)
+            self._levels.pop(name, None)
         else:
-            self._own[name] = level
+            self._levels[name] = level
 
     def all(self) -> dict[str, str]:
-        """The level of each that is known."""
-        return {name: self._own.get(name, self._own[ROOT]) for name in sorted({ROOT, *self._speakers})}
+        """The level of every known logger."""
+        return {name: self._levels.get(name, self._levels[ROOT]) for name in sorted({ROOT, *self._loggers})}
 
-    def is_enabled(self, name: str, weight: int) -> bool:
-        """Whether a line is written."""
-        return weight >= LEVELS[self._own.get(name) or self._own[ROOT]]
+    def is_enabled(self, name: str, severity: int) -> bool:
+        """Whether this logger writes a line of this severity."""
+        return severity >= LEVELS[self._levels.get(name) or self._levels[ROOT]]
 
 
 LOG_LEVELS: Final = LogLevels()
-"""Of this process, as its log is."""
+"""Global, because the process has one log."""

@@ -1,4 +1,4 @@
-"""A node's certificates: loads them, renews them, and says what an operator has to know of them (shell).
+"""Loads and renews a node's certificates, and warns of their faults and their expiry (shell).
 
 One task reads the stores every second, in a thread, whether they come from files or from config providers. It also
 reports the changes that do not take effect: edits of the node's file, and dynamic broker configs.
@@ -98,7 +98,7 @@ class NodeCertificates:
         *,
         of_all_brokers: bool = False,
     ) -> None:
-        """Checks the certificates, and goes on doing so until the nursery is cancelled.
+        """Checks the certificates now, and repeatedly until the nursery is cancelled.
 
         `of_all_brokers`: in ZooKeeper mode only the controller has an image, so it reports for all brokers.
         """
@@ -135,13 +135,13 @@ class NodeCertificates:
 
     @contextlib.contextmanager
     def _reporting_errors(self) -> Iterator[None]:
-        """The certificates in use go on working, so no error here ends the node. Each type is logged once."""
+        """Logs each type of error once. None ends the node, because the loaded certificates still work."""
         try:
             yield
         except Exception as error:  # noqa: BLE001  logged
             if type(error) not in self._errors:
                 self._errors.add(type(error))
-                _log.exception("checking the certificates failed; those in use stay")
+                _log.exception("checking the certificates failed; the node keeps using the loaded ones")
 
     # ---- settings
 
@@ -177,14 +177,14 @@ class NodeCertificates:
             raise TlsConfigError("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
 
     def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
-        def refuse(key: str, why: str) -> None:
+        def report_problem(key: str, why: str) -> None:
             raise TlsConfigError(f"{key}: {why}")
 
         texts, prefix = self._config.source.raw.texts, listener_prefix(name)
         keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()
         if not any(texts[key].files for key in keys):
             return settings
-        return with_stores(settings, Given(self._provided(lambda key: key in keys), refuse, prefix))
+        return with_stores(settings, Given(self._provided(lambda key: key in keys), report_problem, prefix))
 
     def _reread_zookeeper(self, settings: TlsSettings) -> TlsSettings:
         password = self._provided(lambda key: key == _ZOOKEEPER_PASSWORD).get(_ZOOKEEPER_PASSWORD)
@@ -192,7 +192,7 @@ class NodeCertificates:
             return settings
         return attrs.evolve(settings, identity=attrs.evolve(settings.identity, password=password.strip()))
 
-    # ---- what the operator is told
+    # ---- warnings
 
     def _warn_of_faults(self, contexts: TlsContexts, now_s: float) -> None:
         from quorate.metadata.network.security.certificates import FaultKind
@@ -251,7 +251,9 @@ class NodeCertificates:
         self._ignored = ignored
 
     def _ignored_configs(self, image: MetadataImage, broker: int) -> dict[str, str]:
-        """Kafka's way to reload a file is to set its location again. That works here too, so it is left out."""
+        """The dynamic TLS configs that differ from the file. Repeating a location, as Kafka needs for a reload, is
+        fine.
+        """
         texts = self._config.source.raw.texts if broker == self._config.node_id else {}
         ignored = {}
         for key, value in image.configs.of(BROKER, str(broker)).items():

@@ -30,31 +30,31 @@ DESCRIBE_QUORUM: Final = DescribeQuorumRequest(
 )
 SEVERAL_QUORUMS_REMEDY: Final = (
     "keep one of them. On every controller of the others: stop it, move its metadata.log.dir away, format it with "
-    "--no-initial-controllers, start it, and give it a vote with `quorate quorum add-controller`. What was written to "
-    "the others is not in the one that you keep"
+    "--no-initial-controllers, start it, and add it as a voter with `quorate quorum add-controller`. Changes that were "
+    "written to the other quorums are lost"
 )
 
 
 @attrs.frozen(kw_only=True)
 class ReportedQuorum:
-    """One quorum, as a server of it sees it."""
+    """A quorum as one server reports it."""
 
     leads: bool
-    """It is the leader's own word; the voters that another one knows may be those of long ago."""
+    """Whether the leader itself reported it. The voters that another server knows may be outdated."""
     leader_id: int
     epoch: int
     voters: frozenset[ReplicaKey]
 
     @classmethod
-    def from_response(cls, answer: DescribeQuorumResponse) -> "ReportedQuorum | None":
-        """None: the server knows of no leader, or does not say."""
-        if not answer.topics or not answer.topics[0].partitions:
+    def from_response(cls, response: DescribeQuorumResponse) -> "ReportedQuorum | None":
+        """None if the response names no leader or no voters."""
+        if not response.topics or not response.topics[0].partitions:
             return None
-        partition = answer.topics[0].partitions[0]
+        partition = response.topics[0].partitions[0]
         if partition.leader_id < 0 or not partition.current_voters:
             return None
         return cls(
-            leads=answer.error_code is ErrorCode.none,
+            leads=response.error_code is ErrorCode.none,
             leader_id=partition.leader_id,
             epoch=partition.leader_epoch,
             voters=frozenset(
@@ -66,8 +66,8 @@ class ReportedQuorum:
             ),
         )
 
-    def may_be(self, other: "ReportedQuorum") -> bool:
-        """Whether both can be the same one. An epoch has one leader; voters change one by one."""
+    def is_consistent_with(self, other: "ReportedQuorum") -> bool:
+        """Whether both reports can describe one quorum. An epoch has one leader, and voters change one at a time."""
         if self.epoch == other.epoch and self.leader_id != other.leader_id:
             return False
         follows = self.epoch == other.epoch and not (self.leads and other.leads)
@@ -82,24 +82,22 @@ class ReportedQuorum:
 
 
 def group_by_quorum(
-    answers: Mapping[Address, DescribeQuorumResponse],
+    responses: Mapping[Address, DescribeQuorumResponse],
 ) -> dict[ReportedQuorum, tuple[Address, ...]]:
-    """The quorums that the servers are of, each with its servers. More than one: they do not belong together."""
-    said = [(address, ReportedQuorum.from_response(answer)) for address, answer in answers.items()]
+    """Groups the servers by their quorums. More than one group is a conflict."""
+    reports = [(address, ReportedQuorum.from_response(response)) for address, response in responses.items()]
     found: dict[ReportedQuorum, tuple[Address, ...]] = {}
-    # Leaders first: they know best, and the others only have to fit one of them.
-    for address, quorum in sorted(said, key=lambda one: one[1] is None or not one[1].leads):
+    # Leaders first: their reports are current, and every other report only has to match one.
+    for address, quorum in sorted(reports, key=lambda one: one[1] is None or not one[1].leads):
         if quorum is not None:
-            known = next((one for one in found if one.may_be(quorum)), quorum)
+            known = next((one for one in found if one.is_consistent_with(quorum)), quorum)
             found[known] = (*found.get(known, ()), address)
     return found
 
 
 def describe_conflict(found: Mapping[ReportedQuorum, tuple[Address, ...]]) -> str | None:
-    """What is wrong with servers of several quorums, a line for each; None: they are of one."""
+    """Describes the quorums, one on each line; None if there is at most one."""
     if len(found) < 2:
         return None
     lines = [f"{', '.join(map(str, addresses))}: {quorum}" for quorum, addresses in found.items()]
-    return "\n".join(
-        [f"these servers are of {len(found)} quorums, which know nothing of each other:", *lines]
-    )
+    return "\n".join([f"these servers belong to {len(found)} separate quorums:", *lines])

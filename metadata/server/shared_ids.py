@@ -1,9 +1,11 @@
-"""Node ids that a controller and a broker have at the same time (pure).
+"""Detects node ids that a controller and a broker use at the same time (pure).
 
-Controllers and brokers share one space of ids: both are replicas of the metadata log, and a broker does not follow a
-leader that has its own id. So while that controller leads, the broker is fenced and its partitions have no leader.
-An old registration of a controller is no controller: a log that was imported still has those of Kafka's. Who votes
-is one, and so is who is registered as one and follows the quorum now with a disk that is no broker's.
+Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow a
+leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.
+
+A registration alone does not make a controller: an imported log still has those of Kafka's controllers. A node counts
+as a controller if it is a voter, or if it is registered as one and currently fetches with a directory that is not the
+broker's.
 """
 
 import json
@@ -17,9 +19,9 @@ from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
 from quorate.metadata.raft.core.voters import VoterSet
 
 OBSERVED_SHARED_IDS: Final = "quorate.observed.shared.node.ids"
-"""The config by whose name the active controller is asked for `shared_ids`; see `read_observed`."""
+"""The read-only config in which the active controller reports `shared_ids`; see `read_observed`."""
 OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
-"""The same for the brokers that it refuses, and why."""
+"""The same for the brokers whose registrations it rejects, with the reasons."""
 MAX_OBSERVED_BYTES: Final = 32_767
 """The longest string that every version of DescribeConfigs can carry."""
 _MAX_PROBLEM_CHARACTERS: Final = 2_000
@@ -33,7 +35,7 @@ def controller_with(
     voters: VoterSet,
     observers: Collection[ReplicaKey],
 ) -> str | None:
-    """The controller that has the id of a broker with these directories, for people; None: there is none."""
+    """Names the controller that has the same id as the broker with these directories; None if there is none."""
     if node_id in voters.voters:
         return f"voter {node_id} at {voters.endpoint(NodeId(node_id))}"
     if node_id not in cluster.controllers:
@@ -46,7 +48,7 @@ def controller_with(
 
 
 def shared_ids(cluster: ClusterImage, voters: VoterSet, observers: Collection[ReplicaKey]) -> dict[int, str]:
-    """What is wrong and what to do about it, by node id; empty: every id has one owner."""
+    """The problem and its remedy for each shared node id."""
     found: dict[int, str] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
         controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers)
@@ -56,7 +58,7 @@ def shared_ids(cluster: ClusterImage, voters: VoterSet, observers: Collection[Re
 
 
 def describe_shared_id(broker: BrokerRegistration, controller: str) -> str:
-    """For logs, `quorum status` and `brokers describe`."""
+    """The message for logs, `quorum status` and `brokers describe`."""
     remedy = (
         "Give the broker another node.id and a new directory, and unregister this one."
         if broker.is_lightweight
@@ -69,7 +71,7 @@ def describe_shared_id(broker: BrokerRegistration, controller: str) -> str:
 
 
 def describe_id_taken_by_broker(controller_id: int, broker: BrokerRegistration) -> str:
-    """Why a controller is refused, at its registration or as a voter."""
+    """The reason for rejecting a controller's registration, or its addition as a voter."""
     return (
         f"Controller {controller_id} has the node.id of broker {broker.id} at {first_address(broker.listeners)}. "
         "Controllers and brokers share one space of ids: give the controller another node.id and a new directory."
@@ -77,7 +79,7 @@ def describe_id_taken_by_broker(controller_id: int, broker: BrokerRegistration) 
 
 
 class HasAddress(Protocol):
-    """A listener, of a record or of a request."""
+    """A listener in a record or in a request."""
 
     @property
     def name(self) -> str: ...
@@ -88,7 +90,7 @@ class HasAddress(Protocol):
 
 
 def first_address(listeners: Iterable[HasAddress]) -> str:
-    """Where a node says that it listens."""
+    """The address of a node's first listener, for messages."""
     return next((str(Endpoint(one.name, one.host, one.port)) for one in listeners), "an unknown address")
 
 

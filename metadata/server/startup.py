@@ -1,7 +1,6 @@
-"""Putting a node together: its directory, its core, its links, its listeners, bound before anything runs (shell).
+"""The steps that start a node: open its directory, bind its sockets, and build its Raft node and listeners (shell).
 
-Controllers and brokers differ in the state machine that they bring and in whether their log must be durable; the rest
-is the same, and here.
+Controllers and brokers differ only in their state machines, and in whether their logs must be durable.
 """
 
 import contextlib
@@ -52,18 +51,18 @@ from quorate.metadata.server.image_machine import ImageMachine
 from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
-"""How long the clients of a stopping node still get responses."""
+"""How long a stopping node still sends responses to its clients."""
 
 _log = structlog.get_logger("node")
 
 
 class CannotListen(Exception):
-    """A listener's address cannot be bound; the text says which, why and what to do."""
+    """A listener's address cannot be bound. The message has the address, the reason and a remedy."""
 
 
 @attrs.frozen(kw_only=True)
 class BoundListener:
-    """A listener that has its address: requests wait in its backlog until somebody serves it."""
+    """A listener whose sockets are bound. Connections wait in the backlog until it is served."""
 
     name: str
     advertised: Endpoint
@@ -72,7 +71,7 @@ class BoundListener:
 
 @attrs.frozen(kw_only=True)
 class BoundMetrics:
-    """The endpoint of the metrics, which has its address."""
+    """The bound sockets of the metrics endpoint."""
 
     address: Address
     sources: Sequence[trio.abc.Listener[Any]]
@@ -80,13 +79,13 @@ class BoundMetrics:
 
 @attrs.frozen(kw_only=True)
 class NodeParts:
-    """A node that has read its disk and not yet begun to run."""
+    """A Raft node that has loaded its directory and is not running yet, with its connections."""
 
     directory: OpenDirectory
     node: RaftNode
     links: PeerLinks
     login: ClientLogin
-    """How the node reaches the controllers."""
+    """How the node authenticates to the controllers."""
 
     @property
     def cluster_id(self) -> str:
@@ -95,7 +94,7 @@ class NodeParts:
 
 @attrs.frozen(kw_only=True)
 class Running:
-    """What a node reports once its listeners are bound."""
+    """The cluster id and the addresses of a node whose listeners are bound."""
 
     cluster_id: str
     endpoints: Mapping[str, Endpoint]
@@ -111,31 +110,31 @@ class Running:
 
 async def restart_after_recovery(
     config: NodeConfig,
-    live: Callable[[Callable[[Running], None]], Awaitable[None]],
+    run_once: Callable[[Callable[[Running], None]], Awaitable[None]],
     task_status: trio.TaskStatus[Running],
 ) -> None:
-    """Lets a node live; and once more, without its copy of the log, each time a recovery has given that log up.
+    """Runs a node. If a quorum recovery replaces its log, deletes the local copy and restarts it.
 
-    All that was derived from the old log goes with the old life: images, epochs, sessions. `live` tells what
-    `task_status` hears, once in each life.
+    Each run starts without the images, epochs and sessions of the previous one. `run_once` reports every start; only
+    the first is passed to `task_status`.
     """
     started = False
 
-    def tell(running: Running) -> None:
+    def report_started(running: Running) -> None:
         nonlocal started
         if not started:
             started = True
             task_status.started(running)
 
     while True:
-        given_up: BaseException | None = None
+        superseded: BaseException | None = None
         try:
-            await live(tell)
+            await run_once(report_started)
         except* Superseded as group:
-            given_up = first_error(group)
-        if not isinstance(given_up, Superseded):
+            superseded = first_error(group)
+        if not isinstance(superseded, Superseded):
             return
-        recovery_id, given_up = given_up.recovery_id, None  # its traceback holds the whole node
+        recovery_id, superseded = superseded.recovery_id, None  # its traceback holds the whole node
         _log.warning(
             "the quorum was recovered from another log: this node discards its copy and restarts",
             node=config.node_id,
@@ -148,7 +147,7 @@ async def restart_after_recovery(
 
 
 def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirectory:
-    """Opens the node's metadata directory and tells the log what recovery found.
+    """Opens the node's metadata directory, and logs what log recovery found.
 
     Raises:
         StorageRefused, StorageFailed: see `log.directory.open_directory`.
@@ -178,7 +177,7 @@ def assemble(
     warm_start: WarmStart | None = None,
     login: ClientLogin,
 ) -> NodeParts:
-    """Core, node and links over an open directory. `endpoints`: where other controllers reach this one."""
+    """Builds the Raft node and its peer links on an open directory. `endpoints`: where other voters reach it."""
     meta = directory.meta
     quorum = QuorumConfig(
         replica=ReplicaKey(config.node_id, meta.directory_id),
@@ -338,7 +337,7 @@ async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> 
 
 
 def registered_listeners(config: NodeConfig, bound: Iterable[BoundListener]) -> tuple[brokers.Listener, ...]:
-    """What a node's registration says of where it is reached."""
+    """The listeners for a node's registration request."""
     return tuple(
         brokers.Listener(
             name=one.name,
@@ -351,7 +350,7 @@ def registered_listeners(config: NodeConfig, bound: Iterable[BoundListener]) -> 
 
 
 def registered_features(ranges: Iterable[FeatureRange]) -> tuple[brokers.Feature, ...]:
-    """What a node's registration says of the levels that it supports."""
+    """The supported feature levels for a node's registration request."""
     return tuple(
         brokers.Feature(
             name=one.name,

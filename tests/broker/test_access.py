@@ -177,7 +177,7 @@ def test_a_large_answer_for_one_client_never_reaches_another() -> None:
     asked: list[Any] = []
 
     class Slow(ReadScheduler):
-        def answer(self, call: Any, work: Any, sources: Any = None) -> None:
+        def submit_slow(self, call: Any, work: Any, sources: Any = None) -> None:
             asked.append(sources)
 
     broker = OneBroker()

@@ -41,14 +41,14 @@ TIMEOUT_MS = 20_000
 LONGEST_S = 40
 
 CANNOT_JOIN = """\
-Broker 1 ends: the registration did not succeed in time; the last try ended with: no active controller is known to \
-this broker
-  asked for the active controller, and what each said last:
+Broker 1 ends: the registration did not succeed in time; the last attempt failed with: no active controller is known \
+to this broker
+  the last result from each controller:
     127.0.0.1:PORT: cannot connect to 127.0.0.1:PORT: nothing listens there. Is the node running, and is this the port \
 of its listener?
   what to do: see that a majority of the controllers runs and that controller.quorum.bootstrap.servers names some of \
 them;
-  if they refuse this broker, their log and the text above say why"""
+  if they reject this broker, their log and the text above say why"""
 
 
 @attrs.frozen
@@ -252,7 +252,7 @@ async def test_it_follows_no_quorum_that_its_log_does_not_know(place: Place, tmp
         async with controller_running(other), open_client([Address("127.0.0.1", other.port)]) as client:
             await client.call_controller(describe_quorum(), TIMEOUT_MS)
             with pytest.raises(
-                CannotJoin, match=f"{other.port} is node 3001(.|\n)*no voter in this node's log"
+                CannotJoin, match=f"{other.port} is node 3001(.|\n)*not a voter in this node's log"
             ):
                 await run_broker(moved, stop=trio.Event())
 

@@ -6,7 +6,13 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.controller.partition_health import NOT_PREFERRED, OFFLINE, PartitionHealth, Tally, recount
+from quorate.controller.partition_health import (
+    NOT_PREFERRED,
+    OFFLINE,
+    PartitionCounts,
+    PartitionHealth,
+    recount,
+)
 from quorate.metadata.image.rows import CHUNK_SLOTS
 from quorate.metadata.image.topics import TopicsImage
 from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
@@ -30,9 +36,9 @@ def lead(cluster: ClusterState, topic: str, partition: int, leader: int) -> None
     cluster.replay([record])
 
 
-def count(topics: TopicsImage, before: Tally | None = None) -> Tally:
-    after = Tally(topics)
-    for _ in recount(before or Tally(), after):
+def count(topics: TopicsImage, before: PartitionCounts | None = None) -> PartitionCounts:
+    after = PartitionCounts(topics)
+    for _ in recount(before or PartitionCounts(), after):
         pass
     return after
 
@@ -87,10 +93,10 @@ def test_a_topic_that_did_not_change_is_not_looked_at(cluster: ClusterState) -> 
     first = count(cluster.image.topics)
     lead(cluster, "small", 0, -1)
 
-    steps = sum(1 for _ in recount(first, Tally(cluster.image.topics)))
+    steps = sum(1 for _ in recount(first, PartitionCounts(cluster.image.topics)))
 
     assert steps == 3  # the small one's chunk, and each topic
-    assert sum(1 for _ in recount(Tally(), Tally(cluster.image.topics))) == 3 + 10
+    assert sum(1 for _ in recount(PartitionCounts(), PartitionCounts(cluster.image.topics))) == 3 + 10
 
 
 async def test_the_newest_image_is_counted_and_the_age_of_the_count_is_reported(

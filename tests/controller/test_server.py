@@ -85,7 +85,7 @@ class Behind(ReplicaQueries):
     def answer(self, call: Call, work: Callable[[], Any], sources: Any) -> None:
         call.respond(work())
 
-    def answer_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
+    def submit_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
         respond_to_read(call, read)
 
 

@@ -1,1 +1,1 @@
-"""May this caller do this?"""
+"""Authorization: whether a client may perform an operation on a resource."""

@@ -17,7 +17,7 @@ from quorate.metadata.image.image import MetadataImage
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 USER: Final = "User"
-"""The type of every principal that a client can have here."""
+"""The principal type of all clients."""
 _NEXT_PRINCIPAL = re.compile(r",\s*(?=\w+:)")
 
 DENIAL_CODES: Final[Mapping[Resource, ErrorCode]] = {
@@ -29,12 +29,12 @@ DENIAL_CODES: Final[Mapping[Resource, ErrorCode]] = {
 
 @attrs.frozen(kw_only=True)
 class Authorizer:
-    """The settings of one node."""
+    """Decides by one node's settings and the ACLs of an image."""
 
     super_users: frozenset[str] = frozenset()
     """Exact principals, as `User:alice`."""
     allow_if_no_acl: bool = False
-    """Whether a resource that no ACL is about is everybody's."""
+    """Whether every client may access a resource without ACLs."""
 
     def decide(
         self,
@@ -57,31 +57,33 @@ class Authorizer:
 
 
 def parse_super_users(text: str) -> frozenset[str]:
-    """`User:alice;User:bob`. Semicolons, because the names of certificates have commas.
+    """Parses `User:alice;User:bob`. The separator is a semicolon, because the names in certificates have commas.
 
     Raises:
-        ValueError: a part that is no principal.
+        ValueError: a part is not a principal.
     """
     found = [part.strip() for part in text.split(";") if part.strip()]
     for principal in found:
         kind, colon, name = principal.partition(":")
         if not (kind and colon and name):
-            raise ValueError(f"{principal!r} is no principal; write type:name, as in User:alice;User:bob")
+            raise ValueError(f"{principal!r} is not a principal; write type:name, as in User:alice;User:bob")
         if _NEXT_PRINCIPAL.search(name):
-            apart = _NEXT_PRINCIPAL.sub(";", principal)
+            separated = _NEXT_PRINCIPAL.sub(";", principal)
             raise ValueError(
-                f"{principal!r} is one principal: names may have commas. Semicolons stand between several: {apart}"
+                f"{principal!r} is one principal: names may have commas. Separate principals by semicolons: {separated}"
             )
         if kind != USER and kind.upper() == USER.upper():
-            raise ValueError(f"{principal!r} is no principal; a client's is written {USER}:{name}")
+            raise ValueError(
+                f"{principal!r} is not a principal; the type is case-sensitive, so write {USER}:{name}"
+            )
     return frozenset(found)
 
 
 def parse_authorizer_class(text: str) -> bool:
-    """Whether there is an authorizer.
+    """Whether `authorizer.class.name` enables the authorizer.
 
     Raises:
-        ValueError: another one than Kafka's own.
+        ValueError: it names another class than Kafka's StandardAuthorizer.
     """
     if text.strip() not in ("", STANDARD_AUTHORIZER):
         raise ValueError(

@@ -1,8 +1,8 @@
-"""Where a server asks whether a call may go on, and what its caller may do with single things (shell: it logs).
+"""Authorizes the requests of one server (shell: it logs denials).
 
-Each server has one gate and asks it once per call, before anything else. What `Access` demands is refused here, in
-the API's own shape; rights on single topics and configs are asked for later, through `permits`. Every refusal leaves
-one line in the log, up to a limit for each request.
+A server calls `authorize` once for each call, before anything else. It rejects a client that lacks the operation on the
+cluster that the API requires (`Access`). Handlers check single topics, groups and configs later, through `permits`.
+Each denial is logged, up to a limit for each request.
 """
 
 from collections.abc import Callable, Hashable
@@ -30,13 +30,13 @@ _ABOUT_ACLS: Final = frozenset(
 )
 
 MAX_DENIALS_LOGGED: Final = 20
-"""Of one request, which may name a million topics."""
+"""For each request, which may name a million topics."""
 
 _log = structlog.get_logger("authorizer")
 
 
 class RequestAuthorizer:
-    """The gate of one server."""
+    """Applies an `Authorizer` to calls; without one, everything except the ACL APIs is allowed."""
 
     def __init__(
         self,
@@ -45,11 +45,11 @@ class RequestAuthorizer:
         *,
         at_controller: bool,
     ) -> None:
-        """`image`: what decisions rest on now; None before the metadata is loaded."""
+        """`image`: returns the image with the current ACLs; None before the metadata is loaded."""
         self._authorizer = authorizer
         self._image = image
         self._at_brokers = {key: _OPERATIONS.get(api.access) for key, api in APIS.items()}
-        self._demands = (
+        self._required = (
             {key: _OPERATIONS.get(api.access_at_controllers) for key, api in APIS.items()}
             if at_controller
             else self._at_brokers
@@ -61,7 +61,7 @@ class RequestAuthorizer:
         return self._authorizer is not None
 
     def authorize(self, call: Call) -> bool:
-        """Whether the call may go on; if not, it has been refused."""
+        """Whether the call may proceed; if not, it has been rejected."""
         if self._authorizer is None:
             if call.api_key not in _ABOUT_ACLS:
                 return True
@@ -70,32 +70,31 @@ class RequestAuthorizer:
                 "No Authorizer is configured, so ACLs would protect nothing. Set authorizer.class.name on all nodes.",
             )
             return False
-        demands = self._demands if call.forwarded_by is None else self._at_brokers
-        operation = demands[call.api_key]
+        required = self._required if call.forwarded_by is None else self._at_brokers
+        operation = required[call.api_key]
         if operation is None or self.permits(call)(operation, Resource.CLUSTER, CLUSTER_NAME):
             return True
         call.reject(
             ErrorCode.cluster_authorization_failed,
-            f"{APIS[call.api_key].name} needs {operation.name} on the cluster, which {call.principal} has not.",
+            f"{APIS[call.api_key].name} needs {operation.name} on the cluster, which {call.principal} does not have.",
         )
         return False
 
     def permits(self, call: Call) -> Permits:
-        """What the caller may do, at the moment at which that is asked."""
+        """The caller's permissions. Each check uses the ACLs that are current at that time."""
         if self._authorizer is None:
             return permit_everything
-        return _Rights(self._authorizer, self._image, call)
+        return _Permissions(self._authorizer, self._image, call)
 
     def cache_key(self, call: Call) -> Hashable:
-        """What the answer to a read depends on besides the image: whom it is for, and whether ACLs count yet. The same
-        for all without an authorizer."""
+        """What a cached response depends on besides the image: the client, and whether the ACLs are loaded."""
         if self._authorizer is None:
             return None
         return call.principal, call.client_host, self._image() is not None
 
 
-class _Rights:
-    """The rights of one caller."""
+class _Permissions:
+    """The permissions of one caller; implements `Permits`."""
 
     __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal")
 

@@ -1,4 +1,4 @@
-"""Who may ask for delegation tokens, and which ones may be seen (KIP-48, pure)."""
+"""Which clients may send requests about delegation tokens, and which tokens they may describe (KIP-48, pure)."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ _ANONYMOUS: Final = "User:ANONYMOUS"
 
 
 def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
-    """Who logged in by a token gets no further ones, or they would never end; nor does who did not say who it is.
+    """Rejects anonymous clients, and those that logged in with a token: they could extend their access for ever.
 
     Raises:
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
@@ -24,7 +24,7 @@ def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
 
 
 def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:
-    """Owners and renewers see their own; others by a right on the token, or on its owner (KIP-373)."""
+    """Owners and renewers may describe a token; others need a permission on the token or its owner (KIP-373)."""
     if principal == token.owner or principal in token.renewers:
         return True
     return permits(Operation.DESCRIBE, Resource.DELEGATION_TOKEN, token_id) or permits(

@@ -1,1 +1,1 @@
-"""A node's configuration file: read, checked, typed."""
+"""Reads and validates a node's configuration."""

@@ -1,4 +1,4 @@
-"""Reads all settings files, as texts by key (shell).
+"""Reads settings files into text values by key (shell).
 
 A file named *.toml is TOML, with nested tables joined by dots; every other one is read like java.util.Properties. A
 byte order mark determines the encoding; the default is UTF-8. Bytes that are invalid in it are allowed in comments
@@ -25,22 +25,22 @@ from quorate.metadata.server.config.settings import (
 
 MAX_FILE_BYTES: Final = 16 * 1024 * 1024
 _MARKS: Final = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
-_UNKNOWN_LETTER = re.compile("[\udc80-\udcff]")
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
 
 
 def read(path: pathlib.Path) -> RawSettings:
-    """All keys of a file.
+    """Reads all keys of a file.
 
     Raises:
-        InvalidSettings: it cannot be read, or is not of its format.
+        InvalidSettings: the file cannot be read or parsed.
     """
     parse = _parse_toml if path.suffix.lower() == ".toml" else _parse_properties
     return parse(_content(path), str(path))
 
 
 def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
-    """The texts of a file in the form of `.properties`, whatever its name.
+    """Reads a file in the `.properties` format, whatever its name.
 
     Raises:
         InvalidSettings: it cannot be read.
@@ -49,13 +49,13 @@ def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
 
 
 def read_text(path: pathlib.Path) -> str:
-    """A file of any form, with every letter known.
+    """Reads a text file of any format.
 
     Raises:
-        InvalidSettings: it cannot be read.
+        InvalidSettings: it cannot be read, or has invalid bytes.
     """
     content = _content(path)
-    unknown = _UNKNOWN_LETTER.search(content)
+    unknown = _INVALID_BYTE.search(content)
     if unknown is not None:
         line = len(_LINE_END.findall(content, 0, unknown.start())) + 1
         raise InvalidSettings([Problem(origin=f"{path}:{line}", key="(this line)", why=_NOT_UTF8)])
@@ -66,8 +66,8 @@ def unreadable(file: str, why: str) -> InvalidSettings:
     return InvalidSettings([Problem(origin=file, key="(the whole file)", why=why)])
 
 
-_TYPE_AGAIN: Final = "Type the line again: pages have such letters in the place of blanks"
-_NOT_UTF8: Final = "A letter there is not UTF-8. Save the file as UTF-8."
+_RETYPE: Final = "Retype the line: text that is copied from a web page often has such characters"
+_NOT_UTF8: Final = "It contains a byte that is not valid UTF-8. Save the file as UTF-8."
 
 
 def _content(path: pathlib.Path) -> str:
@@ -90,15 +90,17 @@ def _content(path: pathlib.Path) -> str:
     except UnicodeDecodeError as error:
         raise unreadable(str(path), f"It is not {encoding.upper()} text (byte {error.start}).") from error
     if "\0" in text:
-        raise unreadable(str(path), "It is not text, or UTF-16 without its mark. Save it as UTF-8.")
+        raise unreadable(
+            str(path), "It is not text, or it is UTF-16 without a byte order mark. Save it as UTF-8."
+        )
     return text
 
 
-def _check_letters(texts: Mapping[str, Text]) -> None:
+def _check_encoding(texts: Mapping[str, Text]) -> None:
     problems = [
-        Problem(origin=text.origin, key=_UNKNOWN_LETTER.sub("?", key), why=_NOT_UTF8)
+        Problem(origin=text.origin, key=_INVALID_BYTE.sub("?", key), why=_NOT_UTF8)
         for key, text in texts.items()
-        if _UNKNOWN_LETTER.search(key + text.value)
+        if _INVALID_BYTE.search(key + text.value)
     ]
     if problems:
         raise InvalidSettings(problems)
@@ -123,12 +125,12 @@ def _toml_settings(content: str, file: str) -> RawSettings:
         tables = tomllib.loads(_LINE_END.sub("\n", content))
     except tomllib.TOMLDecodeError as error:
         hint = (
-            f"There are invisible letters in it. {_TYPE_AGAIN}."
+            f"The file contains invisible characters. {_RETYPE}."
             if INVISIBLE.search(content)
-            else "A key that begins like another one is written in quotes."
+            else "Put a key in quotation marks if it starts with another key."
             if "overwrite" in str(error)
-            else 'A text stands in straight quotation marks there, as in process.roles = "controller"; a file without '
-            "them is in Kafka's form, and named *.properties."
+            else 'TOML needs straight quotation marks around text, as in process.roles = "controller". If the file '
+            "is in Kafka's format, name it *.properties."
         )
         raise unreadable(file, f"It is not TOML: {error}. {hint}") from error
     lines = _toml_lines(content)
@@ -137,7 +139,7 @@ def _toml_settings(content: str, file: str) -> RawSettings:
     for key, value in _flattened(tables):
         text, origin = _toml_text(value), f"{file}:{lines[key]}"
         if text is None:
-            why = "A value is a text, a number, true, false, or a list of these."
+            why = "The value must be a string, a number, true, false, or a list of these."
             problems.append(Problem(origin=origin, key=key, value=str(value), why=why))
         elif key in texts:
             problems.append(Problem(origin=origin, key=key, value=text, why="It is given twice."))
@@ -145,12 +147,12 @@ def _toml_settings(content: str, file: str) -> RawSettings:
             texts[key] = Text(text, origin)
     if problems:
         raise InvalidSettings(problems)
-    _check_letters(texts)
+    _check_encoding(texts)
     return RawSettings(file=file, texts=texts)
 
 
 def _toml_lines(content: str) -> Mapping[str, int]:
-    """On which line each key stands. The parser does not tell, so it is given one statement after the other."""
+    """The line number of each key. tomllib does not report it, so the statements are parsed one at a time."""
     lines: dict[str, int] = {}
     table, statement, first = "", "", 0
     for number, line in enumerate(_LINE_END.split(content), 1):
@@ -164,7 +166,7 @@ def _toml_lines(content: str) -> Mapping[str, int]:
         try:
             found = tomllib.loads(table + statement)
         except tomllib.TOMLDecodeError:
-            continue  # it goes on in the next line
+            continue  # the statement continues on the next line
         lines.update(dict.fromkeys((key for key, _ in _flattened(found)), first))
         if statement.lstrip().startswith("["):
             table = statement
@@ -201,7 +203,7 @@ def _toml_text(value: Any) -> str | None:
 _LOGICAL_LINE = re.compile(r"[ \t\f]*([#!][^\r\n]*|(?:[^\\\r\n]|\\(?:\r\n|[\s\S]))*)(?:\r\n|\r|\n|$)")
 _KEY = re.compile(r"((?:[^\\:= \t\f]|\\.)*)[ \t\f\n]*[:=]?[ \t\f\n]*(.*)", re.DOTALL)
 _CONTINUATION = re.compile(r"\\(?:\r\n|\r|\n)[ \t\f]*")
-_HARDLY_CONTINUED = re.compile(r"[^\\\s](?:\\\\)*\\[ \t]+$")
+_SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?:\\\\)*\\[ \t]+$")
 _SURROGATE_PAIR = r"u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _ESCAPE = re.compile(rf"\\({_SURROGATE_PAIR}|u[0-9a-fA-F]{{4}}|.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
@@ -217,30 +219,30 @@ def _parse_properties(content: str, file: str) -> RawSettings:
     for match in _LOGICAL_LINE.finditer(content + "\n"):
         origin = f"{file}:{number}"
         number += len(_LINE_END.findall(match[0]))
-        # Where a line was continued a line break is left: `bare_value` wants to know.
+        # Where a line was continued a line break is left: `bare_value` needs it.
         line = _CONTINUATION.sub("\n", match[1])
         pair = _KEY.fullmatch(line)
         if not line.strip("\n") or line[0] in "#!" or pair is None:
             continue
         try:
             key, value = (_unescaped(part.replace("\n", "")) for part in pair.groups())
-            alone = bare_value(pair[2])
-            text = Text(value, origin, None if alone is None else _unescaped(alone))
+            bare = bare_value(pair[2])
+            text = Text(value, origin, None if bare is None else _unescaped(bare))
             if INVISIBLE.search(pair[1]):
-                raise ValueError(f"The key has an invisible letter in it. {_TYPE_AGAIN}")
+                raise ValueError(f"The key contains an invisible character. {_RETYPE}")
         except ValueError as error:
             problems.append(Problem(origin=origin, key=pair[1], why=f"{error}."))
             continue
-        if _HARDLY_CONTINUED.search(pair[2]):
-            why = "A backslash continues a value only if its line ends with it. Remove the blanks behind it."
+        if _SPACE_AFTER_BACKSLASH.search(pair[2]):
+            why = "A backslash continues a value only if its line ends with it. Remove the spaces after it."
             problems.append(Problem(origin=origin, key=key, why=why))
         if key in texts:
-            why = "it is given twice; the last value counts, as in Kafka"
+            why = "it is given twice; the last value is used, as in Kafka"
             warnings.append(SettingsWarning(origin=origin, key=key, why=why))
         texts[key] = text
     if problems:
         raise InvalidSettings(problems)
-    _check_letters(texts)
+    _check_encoding(texts)
     return RawSettings(file=file, texts=texts, warnings=tuple(warnings))
 
 
@@ -249,7 +251,7 @@ def _unescaped(text: str) -> str:
         code = match[1]
         if code == "u":
             raise ValueError(
-                "After \\u four hexadecimal digits are needed; a backslash itself is written \\\\"
+                "\\u must be followed by four hexadecimal digits; a backslash itself is written \\\\"
             )
         if len(code) == 1:
             return _ESCAPED.get(code, code)

@@ -1,14 +1,10 @@
-"""The configuration that controllers and brokers share, and how either is made from a file and environment.
+"""The configuration that controllers and brokers share, and how it is loaded from a file and the environment.
 
-`NodeConfig` declares the common keys; `controller.config` and `broker.config` add their own. Loading judges each
-key alone, then what keys demand of each other, then the unused keys, and raises all problems at once:
+`NodeConfig` declares the common keys; `controller.config` and `broker.config` add their own. Loading validates each
+key, then the rules between keys (`node_checks`), then the unused keys (`unused_keys`), and raises all problems at once.
 
-- Kafka's keys that this program has no use for are ignored, with a warning (their values are not judged);
-- Kafka's keys that would change what an operator relies on, were they ignored, are refused, with the way out;
-- keys that neither knows are refused, with the nearest known one.
-
-`static` keeps the texts of the keys that have an effect: the level above the defaults in effective configs, and
-what DescribeConfigs shows as static (ours with `own_keys()`).
+`static` keeps the text values of the keys that have an effect. They override the defaults in effective configs, and
+DescribeConfigs shows them as static.
 """
 # ruff: noqa: RUF009  (setting() is attrs.field())
 
@@ -74,10 +70,10 @@ _NO_TEXTS: Mapping[str, str] = MappingProxyType({})
 
 
 def directory(text: str) -> pathlib.Path:
-    """Absolute, so that every message names it as it was understood.
+    """Parses a directory. The result is absolute, so that messages show how it was understood.
 
     Raises:
-        ValueError: why it is none.
+        ValueError: the text is not a usable path.
     """
     return parse_path(text).absolute()
 
@@ -89,17 +85,17 @@ def _cluster_id(text: str) -> str:
 
 @attrs.frozen(kw_only=True)
 class NodeConfig:
-    """What a node of either role reads from its file. Times in milliseconds, sizes in bytes."""
+    """The keys that nodes of both roles read. Times are in milliseconds, sizes in bytes."""
 
     ROLE: ClassVar[str]
-    """What process.roles must say."""
+    """The required value of process.roles."""
 
     node_id: NodeId = setting("node.id", convert=NodeId)
     cluster_id: str | None = plugin_setting(
         "cluster.id",
         ConfigType.STRING,
         None,
-        "The cluster that this node belongs to. Its directory knows it; what stands here must be the same.",
+        "The id of the node's cluster. It must equal the id in the node's directory.",
         convert=_cluster_id,
     )
     listeners: tuple[Endpoint, ...] = setting("listeners", convert=addresses.parse_listeners)
@@ -107,7 +103,7 @@ class NodeConfig:
     advertised_listeners: tuple[Endpoint, ...] = setting(
         "advertised.listeners", convert=addresses.parse_advertised_listeners
     )
-    """How others reach each of them; port 0 stands for the port that the listener got."""
+    """The addresses under which others reach the listeners; port 0 means the port that the listener was bound to."""
     security_protocols: Mapping[str, SecurityProtocol] = setting(
         "listener.security.protocol.map", convert=addresses.parse_protocol_map
     )
@@ -137,7 +133,7 @@ class NodeConfig:
     log_segment_ms: int = setting("metadata.log.segment.ms", allowed=at_least(1), unit="ms")
     snapshot_after_bytes: int = setting("metadata.log.max.record.bytes.between.snapshots", unit="bytes")
     snapshot_interval_ms: int = setting("metadata.log.max.snapshot.interval.ms", unit="ms")
-    """0: no snapshot for its age alone."""
+    """0: the age of the last snapshot never triggers a new one."""
     retention_bytes: int = setting("metadata.max.retention.bytes", allowed=at_least(-1), unit="bytes")
     """Of log and snapshots together; -1: no limit."""
     retention_ms: int = setting("metadata.max.retention.ms", allowed=at_least(-1), unit="ms")
@@ -162,7 +158,7 @@ class NodeConfig:
         "max.unread.bytes",
         ConfigType.LONG,
         str(512 * _MEBIBYTE),
-        "How many bytes of answers may wait for clients that do not read them. Beyond it the slowest is closed.",
+        "How many bytes of unread responses the node keeps. Beyond it the slowest client is disconnected.",
         allowed=at_least(_MEBIBYTE),
         unit="bytes",
     )
@@ -170,7 +166,7 @@ class NodeConfig:
         "max.in.flight.requests.per.connection",
         ConfigType.INT,
         "256",
-        "How many requests of one connection may wait for their answers. Then its reading pauses.",
+        "How many requests of one connection may wait for responses. Then the node stops reading from it.",
         allowed=at_least(1),
     )
     max_frame_bytes: int = own_setting(
@@ -185,7 +181,7 @@ class NodeConfig:
         "free.space.floor.bytes",
         ConfigType.LONG,
         str(128 * _MEBIBYTE),
-        "Below this much free room on the metadata disk a leader refuses writes and hands over.",
+        "With less free space on the metadata disk, a leader rejects writes and hands over.",
         allowed=at_least(0),
         unit="bytes",
     )
@@ -193,7 +189,7 @@ class NodeConfig:
         "slow.flush.ms",
         ConfigType.INT,
         "100",
-        "A disk whose flushes take longer, by the median of the last 20, is called slow in log and status.",
+        "A disk whose flushes take longer, by the median of the last 20, is reported as slow.",
         allowed=at_least(1),
         unit="ms",
     )
@@ -209,26 +205,26 @@ class NodeConfig:
         "log.format",
         ConfigType.STRING,
         "console",
-        "How this program writes its own log: for people, or one JSON object a line.",
+        "The format of the node's log: text, or one JSON object on each line.",
         allowed=OneOf(("console", "json")),
     )
     log_level: str = own_setting(
         "log.level",
         ConfigType.STRING,
         "info",
-        "Which of its log lines this program writes.",
+        "The lowest level that the node logs.",
         allowed=OneOf(("debug", "info", "warning", "error")),
     )
     metrics_listener: Address | None = own_setting(
         "metrics.listener",
         ConfigType.STRING,
         "",
-        "host:port where metrics are served over HTTP, such as 127.0.0.1:9464. Empty: nowhere.",
+        "host:port where metrics are served over HTTP, such as 127.0.0.1:9464. Empty: no metrics endpoint.",
         convert=lambda text: addresses.parse_named_bind_address(text) if text else None,
     )
 
     delegation_token_secret_key: str | None = setting("delegation.token.secret.key", secret=True)
-    """What all nodes make the HMACs of delegation tokens with; None: there are no tokens."""
+    """The secret for the HMACs of delegation tokens, equal on all nodes; None: tokens are disabled."""
 
     has_authorizer: bool = setting("authorizer.class.name", convert=parse_authorizer_class)
     super_users: frozenset[str] = plugin_setting(
@@ -242,23 +238,23 @@ class NodeConfig:
         "allow.everyone.if.no.acl.found",
         ConfigType.BOOLEAN,
         "false",
-        "Whether a resource that no ACL is about is everybody's.",
+        "Whether every client may access a resource without ACLs.",
     )
 
     static: Mapping[str, str] = attrs.field(default=_NO_TEXTS, repr=False)
-    """Texts as they were given, of the keys that have an effect."""
+    """The text values of the keys that have an effect."""
     listener_security: Mapping[str, ListenerSettings] = attrs.field(factory=dict, repr=False)
-    """How each listener lets clients in; one that is missing is in the clear."""
+    """How each listener authenticates clients; a listener without an entry is PLAINTEXT."""
     controller_security: ClientSettings = attrs.field(factory=ClientSettings, repr=False)
-    """How this node reaches the controllers."""
+    """How this node authenticates to the controllers."""
     source: ConfigSource = attrs.field(factory=ConfigSource, repr=False)
 
     @classmethod
     def of(cls, values: Mapping[str, str]) -> Self:
-        """From texts by key, for tests and tools.
+        """Loads a configuration from text values, for tests and tools.
 
         Raises:
-            InvalidSettings: all that is wrong with them.
+            InvalidSettings: with all problems.
         """
         return cls.from_raw(settings.RawSettings.of(values))[0]
 
@@ -266,10 +262,10 @@ class NodeConfig:
     def load(
         cls, path: pathlib.Path, environ: Mapping[str, str], host_name: str | None = None
     ) -> tuple[Self, tuple[SettingsWarning, ...]]:
-        """From a file and the environment. `host_name`: this machine's, for listeners that name no host.
+        """Loads a file, with the overrides of the environment. `host_name`: for listeners without a host.
 
         Raises:
-            InvalidSettings: all that is wrong with them.
+            InvalidSettings: with all problems.
         """
         return cls.from_file(config_files.read(path), environ, host_name)
 
@@ -277,7 +273,7 @@ class NodeConfig:
     def from_file(
         cls, raw: settings.RawSettings, environ: Mapping[str, str], host_name: str | None = None
     ) -> tuple[Self, tuple[SettingsWarning, ...]]:
-        """As `load`, of a file that was read: a pipe can be read only once."""
+        """As `load`, for a file that was read already: a pipe can be read only once."""
         raw = settings.overlay(raw, environ, cls.known_keys())
         return cls.from_raw(config_providers.resolved(raw, environ), host_name)
 
@@ -289,12 +285,12 @@ class NodeConfig:
         *,
         also_used: Collection[str] = (),
     ) -> tuple[Self, tuple[SettingsWarning, ...]]:
-        """From texts with their origins. `also_used`: keys that something else reads from the same file.
+        """Validates raw settings. `also_used`: keys that another component reads from the same file.
 
         Raises:
-            InvalidSettings: all that is wrong with them.
+            InvalidSettings: with all problems.
         """
-        reader = Reader(_with_synonyms(_with_advice(raw.cleaned(cls._takes_no_marks))))
+        reader = Reader(_with_synonyms(_with_advice(raw.cleaned(cls._is_strict_key))))
         for _, declared in settings.settings_of(cls):
             reader.read(declared)
         for key in sorted(inherited_keys() - reader.values.keys()):
@@ -305,19 +301,19 @@ class NodeConfig:
         _check_authorizer(reader)
         check_timeouts(reader)
         cls.check(reader)
-        ways = cls.check_security(reader)
+        security = cls.check_security(reader)
         used = cls.used_keys().union(also_used)
         for key in raw.texts:
             check_unused(reader, key, used, cls.ROLE)
         reader.check()
         values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
         return cls(
-            **values, static=_static(reader.raw, used), source=ConfigSource(raw), **ways
+            **values, static=_static(reader.raw, used), source=ConfigSource(raw), **security
         ), reader.warnings
 
     @classmethod
     def check_place(cls, reader: Reader, host_name: str | None) -> None:
-        """What ties the node to its cluster: role, quorum, directory, listeners."""
+        """Checks the role, the quorum, the directory and the listeners."""
         _check_role(reader, cls.ROLE)
         _check_quorum(reader)
         _check_directory(reader)
@@ -325,22 +321,22 @@ class NodeConfig:
 
     @classmethod
     def check(cls, reader: Reader) -> None:
-        """What the role demands beyond what every node demands."""
+        """The additional checks of a role."""
 
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:
-        """Fields that say how clients are let in and how this node is let in elsewhere."""
+        """Checks the TLS and SASL keys, and returns the fields that are built from them."""
         listener_security, controller_security = _security(reader, cls.ROLE)
         return {"listener_security": listener_security, "controller_security": controller_security}
 
     @classmethod
     def own_keys(cls) -> Mapping[str, ConfigKey]:
-        """The definitions of our own keys, for DescribeConfigs."""
+        """The definitions of the keys that Kafka's brokers do not have, for DescribeConfigs."""
         return {declared.key: declared.own for _, declared in settings.settings_of(cls) if declared.own}
 
     @classmethod
-    def _takes_no_marks(cls, key: str) -> bool:
-        """Whether ` #` or quotation marks cannot be meant in a key's value, as they can in passwords."""
+    def _is_strict_key(cls, key: str) -> bool:
+        """Whether ` #` and quotation marks are mistakes in this key's value. In passwords they are not."""
         name = base_name(key)
         fields = {declared.key: declared.definition for _, declared in settings.settings_of(cls)}
         definition = fields.get(name) or BROKER_KEYS.by_name.get(name)
@@ -356,19 +352,19 @@ class NodeConfig:
 
     @classmethod
     def known_keys(cls) -> frozenset[str]:
-        """Keys that may stand in a file, used or not."""
+        """Keys that a file may contain, whether they are used or not."""
         return cls.used_keys() | BROKER_KEYS.keys() | REMOVED_KEYS | REFUSED_KEYS.keys()
 
     @property
     def authorizer(self) -> Authorizer | None:
-        """Who decides what clients may do; None: they may do everything."""
+        """None if clients may do everything."""
         if not self.has_authorizer:
             return None
         return Authorizer(super_users=self.super_users, allow_if_no_acl=self.allow_everyone_if_no_acl_found)
 
     @property
     def bootstrap_endpoints(self) -> tuple[Endpoint, ...]:
-        """Where the quorum is found, on the first controller listener."""
+        """The bootstrap servers as endpoints of the first controller listener."""
         name = self.controller_listener_names[0]
         return tuple(Endpoint(name, server.host, server.port) for server in self.bootstrap_servers)
 
@@ -381,7 +377,7 @@ class NodeConfig:
 
 
 def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
-    """The roles that a file names, for commands that serve either role; empty: it does not say."""
+    """The value of process.roles, for commands that work with both roles; empty if it is not set."""
     text = raw.texts.get("process.roles")
     words = [] if text is None else text.cleaned.split(",")
     return tuple(sorted(word.strip() for word in words if word.strip()))
@@ -407,11 +403,11 @@ def _static(raw: settings.RawSettings, used: Iterable[str]) -> Mapping[str, str]
     return MappingProxyType({key: raw.texts[key].value for key in sorted(used) if key in raw.texts})
 
 
-# --- what keys demand of each other
+# --- rules between keys
 
 
 def _with_advice(raw: settings.RawSettings) -> settings.RawSettings:
-    """A node may have lived in a directory whose name has a comment in it: a fresh one would forget its votes."""
+    """Warns that the node may have used a directory with the comment in its name: a new one would lack its votes."""
     advice = "\n    If this node has run with the longer name, rename its directory, too."
     problems = [
         attrs.evolve(one, why=one.why + advice) if one.key in _KEYS_OF_DIRECTORIES else one
@@ -421,7 +417,7 @@ def _with_advice(raw: settings.RawSettings) -> settings.RawSettings:
 
 
 def _with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
-    """node.id and broker.id stand for each other, and metadata.log.dir is by default the first of log.dirs."""
+    """node.id and broker.id are synonyms, and metadata.log.dir defaults to the first of log.dirs."""
     texts = dict(raw.texts)
     for one, other in (("node.id", "broker.id"), ("broker.id", "node.id")):
         if other in texts:
@@ -455,15 +451,15 @@ def _check_role(reader: Reader, role: str) -> None:
 
 
 def _check_inherited(reader: Reader) -> None:
-    """What topics inherit must be possible for a topic: else none could be created without configs of its own."""
+    """Inherited values must be valid for a topic; otherwise no topic could be created without overriding them."""
     static = {key: text.value for key, text in reader.raw.texts.items() if key in reader.values}
     defaults = topic_defaults(NodeConfigs(static=static))
     for name, text in defaults.items():
         try:
             validate_topic_configs({name: text}, defaults=defaults)
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             given = next(synonym.name for synonym in TOPIC_KEYS[name].synonyms if synonym.name in static)
-            reader.problem(given, f"Topics inherit it, and no topic can have it: {refusal.message}.")
+            reader.problem(given, f"Topics inherit it, and it is not valid for a topic: {rejection.message}.")
 
 
 def _check_quorum(reader: Reader) -> None:
@@ -488,13 +484,15 @@ def _check_quorum(reader: Reader) -> None:
 
 
 def _check_authorizer(reader: Reader) -> None:
-    """Warns of what reads as if it protected something."""
+    """Warns of authorization settings that have no effect."""
     for key in ("super.users", "allow.everyone.if.no.acl.found"):
         if reader.values.get("authorizer.class.name") is False and reader.values.get(key):
             reader.warn(key, "it has no effect without authorizer.class.name: every client may do everything")
     for principal in sorted(reader.values.get("super.users") or ()):
         if not principal.startswith(f"{USER}:"):
-            reader.warn("super.users", f"every client here is a {USER}:…, so no client is {principal}")
+            reader.warn(
+                "super.users", f"all principals have the type {USER}, so no client matches {principal}"
+            )
 
 
 def _check_directory(reader: Reader) -> None:
@@ -502,16 +500,16 @@ def _check_directory(reader: Reader) -> None:
         reader.problem(
             "metadata.log.dir",
             "It is missing. Name the directory that holds this node's metadata log (or set log.dirs, whose "
-            "first one is taken).",
+            "first directory is used).",
         )
     directories = reader.raw.texts.get("log.dirs")
     if directories is not None and "," in directories.value:
         used = reader.raw.texts["metadata.log.dir"].value
-        reader.warn("log.dirs", f"this node stores metadata only; of all directories it uses {used}")
+        reader.warn("log.dirs", f"this node stores metadata only, so it uses only the directory {used}")
 
 
 def check_listeners(reader: Reader, role: str, host_name: str | None) -> None:
-    """Listeners, their protocols and addresses, as far as these keys could be read."""
+    """Checks listeners, protocols and advertised addresses, unless one of these keys is invalid by itself."""
     names = reader.values.get("controller.listener.names")
     listeners = reader.values.get("listeners")
     protocols = reader.values.get("listener.security.protocol.map")
@@ -533,7 +531,7 @@ def check_listeners(reader: Reader, role: str, host_name: str | None) -> None:
 def _default_protocols(
     protocols: Mapping[str, SecurityProtocol], controller_names: Iterable[str], own: Iterable[str]
 ) -> Mapping[str, SecurityProtocol]:
-    """Without a map of its own a node in the clear may name controller listeners as it likes (Kafka's rule)."""
+    """Without a protocol map, and without TLS or SASL, controller listeners are PLAINTEXT (Kafka's rule)."""
     if any(
         protocols.get(name, 0) != SecurityProtocol.PLAINTEXT
         for name in (*controller_names, *own)
@@ -567,7 +565,7 @@ def _check_broker_names(reader: Reader, own: list[str], names: tuple[str, ...]) 
     if shared:
         reader.problem(
             "controller.listener.names",
-            f"A broker names here the listeners of the controllers, none of its own; {', '.join(shared)} is "
+            f"On a broker this key names the controllers' listeners, not its own; {', '.join(shared)} is "
             "in listeners too.",
         )
     if len(names) > 1:
@@ -580,13 +578,13 @@ def _check_protocols(reader: Reader, names: Iterable[str], protocols: Mapping[st
         if protocol is None:
             reader.problem(
                 "listener.security.protocol.map",
-                f"It says no protocol for the listener {name}; add {name}:PLAINTEXT, "
-                "or another one that it is to speak.",
+                f"It has no protocol for the listener {name}; add {name}:PLAINTEXT, "
+                "or the protocol that the listener should use.",
             )
 
 
 def _security(reader: Reader, role: str) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
-    """Of every listener of this node, and of its own way to the controllers."""
+    """The security settings of this node's listeners, and of its connections to the controllers."""
     protocols = reader.values.get("listener.security.protocol.map") or {}
     listeners = reader.values.get("listeners") or ()
     names = reader.values.get("controller.listener.names") or ()
@@ -599,26 +597,32 @@ def _security(reader: Reader, role: str) -> tuple[Mapping[str, ListenerSettings]
         for one in listeners
         if one.name in protocols
     }
-    _warn_of_idle_keys(reader, {protocols[name] for name in (*own, *names[:1]) if name in protocols})
+    _warn_of_unused_security_keys(
+        reader, {protocols[name] for name in (*own, *names[:1]) if name in protocols}
+    )
     if not names or names[0] not in protocols:
         return own, ClientSettings()
-    way = controller_client_settings(given, names[0], protocols[names[0]], is_controller=role == "controller")
-    if (why := way.password_warning()) is not None:
+    client = controller_client_settings(
+        given, names[0], protocols[names[0]], is_controller=role == "controller"
+    )
+    if (why := client.password_warning()) is not None:
         reader.warn("sasl.jaas.config", why)
-    return own, way
+    return own, client
 
 
-def _warn_of_idle_keys(reader: Reader, spoken: Collection[SecurityProtocol]) -> None:
-    """An operator who has set certificates believes that something is secured by them."""
+def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityProtocol]) -> None:
+    """Warns of TLS and SASL keys that no listener or connection uses: they suggest a protection that is missing."""
     for key in sorted(SECURITY_KEYS):
-        if reader.given(key) and not any(uses(protocol, key) for protocol in spoken):
+        if reader.given(key) and not any(uses(protocol, key) for protocol in in_use):
             reader.warn(
-                key, "it has no effect: nothing here speaks " + ("TLS" if key.startswith("ssl.") else "SASL")
+                key,
+                "it has no effect: no listener of this node uses "
+                + ("TLS" if key.startswith("ssl.") else "SASL"),
             )
 
 
 def _check_advertised(reader: Reader, listeners: tuple[Endpoint, ...], host_name: str | None) -> None:
-    """Gives every listener the address under which others reach it."""
+    """Checks advertised.listeners, or derives it from the listeners."""
     key = "advertised.listeners"
     advertised: tuple[Endpoint, ...] | None = reader.values.get(key)
     if advertised is None and reader.given(key):
@@ -628,7 +632,7 @@ def _check_advertised(reader: Reader, listeners: tuple[Endpoint, ...], host_name
     if unknown:
         reader.problem(
             key,
-            f"{', '.join(unknown)} is not in listeners ({', '.join(own)}); only what listens can be advertised.",
+            f"{', '.join(unknown)} is not in listeners ({', '.join(own)}); only a listener can be advertised.",
         )
         return
     if advertised == ():

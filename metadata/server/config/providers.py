@@ -1,11 +1,11 @@
-"""Values that do not stand in the configuration itself but in a file or in the environment (shell; KIP-297, KIP-421).
+"""Config providers: values that come from another file or from the environment (shell; KIP-297, KIP-421).
 
     config.providers = file,env
     config.providers.file.class = org.apache.kafka.common.config.provider.FileConfigProvider
     ssl.key.password = ${file:/run/secrets/node.properties:key.password}
 
-So passwords need not lie in a file that everybody reads. Only the providers that a configuration names are asked, and
-only Kafka's own three are known; `${...}` of any other name is text, and gets a warning.
+They keep passwords out of a file that everybody can read. Only Kafka's three providers are supported, and only those
+named in `config.providers` are used. Any other `${...}` remains text, and gets a warning.
 """
 
 import pathlib
@@ -35,15 +35,15 @@ _NOT_REPLACED: Final = (
     "and not within a provider's value"
 )
 
-_Ask = Callable[[str, str], tuple[str, pathlib.Path | None]]
-"""(path, key) -> (value, the file that has it); raises ValueError that says why there is none."""
+_Lookup = Callable[[str, str], tuple[str, pathlib.Path | None]]
+"""(path, key) -> (value, the file that has it); raises ValueError with the reason if there is no value."""
 
 
 def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
-    """The settings with every placeholder replaced by what it stands for, and a warning for each that is left.
+    """Replaces the placeholders in all values, and adds a warning for each value that still has one.
 
     Raises:
-        InvalidSettings: a provider that is not known, or that has no such value.
+        InvalidSettings: a provider is unknown, or does not have the value.
     """
     names = raw.texts.get(_NAMES)
     found = raw if names is None else attrs.evolve(raw, texts=_provided(raw, names, environ))
@@ -63,7 +63,7 @@ def unresolved(raw: RawSettings) -> list[SettingsWarning]:
 
 def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[Problem] = []
-    providers: dict[str, _Ask] = {}
+    providers: dict[str, _Lookup] = {}
     for name in filter(None, (word.strip() for word in names.cleaned.split(","))):
         try:
             providers[name] = _provider(name, raw, environ)
@@ -78,10 +78,10 @@ def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict
     return texts
 
 
-def _replaced(key: str, text: Text, providers: Mapping[str, _Ask], problems: list[Problem]) -> Text:
+def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[Problem]) -> Text:
     files: dict[pathlib.Path, None] = {}
 
-    def ask(match: re.Match[str]) -> str:
+    def look_up(match: re.Match[str]) -> str:
         provider = providers.get(match[1])
         if provider is None:
             return match[0]
@@ -94,13 +94,13 @@ def _replaced(key: str, text: Text, providers: Mapping[str, _Ask], problems: lis
             files[file] = None
         return value
 
-    bare = None if text.bare is None else _PLACEHOLDER.sub(ask, text.bare)
-    value = _PLACEHOLDER.sub(ask, text.value)
+    bare = None if text.bare is None else _PLACEHOLDER.sub(look_up, text.bare)
+    value = _PLACEHOLDER.sub(look_up, text.value)
     written = None if value == text.value else text.value
     return attrs.evolve(text, value=value, bare=bare, written=written, files=tuple(files))
 
 
-def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
+def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Lookup:
     given = raw.texts.get(f"{PREFIX}{name}.class")
     kind = "" if given is None else given.cleaned.strip().removeprefix(_CLASSES)
     allowed = _allowed_paths(raw.texts.get(f"{PREFIX}{name}.param.allowed.paths"))
@@ -115,27 +115,27 @@ def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Ask:
         case _:
             what = "It is missing" if given is None else f"{given.value} cannot be loaded"
             raise ValueError(
-                f"{what}. There are FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider, each with "
-                f"{_CLASSES} before it"
+                f"{what}. Use FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider, with the prefix "
+                f"{_CLASSES[:-1]}"
             )
 
 
-def _environment(environ: Mapping[str, str], pattern: str | None) -> _Ask:
+def _environment(environ: Mapping[str, str], pattern: str | None) -> _Lookup:
     try:
         allowed = None if pattern is None else re.compile(pattern)
     except (re.error, OverflowError, RecursionError) as error:
         raise ValueError(f"Its allowlist.pattern is not a regular expression: {error}") from None
 
-    def ask(path: str, key: str) -> tuple[str, None]:
+    def look_up(path: str, key: str) -> tuple[str, None]:
         if path:
-            raise ValueError(f"A variable of the environment has no path; write only its name, {key}")
+            raise ValueError(f"An environment variable has no path; write only its name, {key}")
         if allowed is not None and allowed.fullmatch(key) is None:
-            raise ValueError(f"The variable {key} is not among those that allowlist.pattern allows")
+            raise ValueError(f"The variable {key} does not match allowlist.pattern")
         if key not in environ:
             raise ValueError(f"There is no variable {key} in the environment")
         return environ[key], None
 
-    return ask
+    return look_up
 
 
 def _from_file(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
@@ -149,9 +149,9 @@ def _from_file(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
 
 
 def _from_directory(path: pathlib.Path, key: str) -> tuple[str, pathlib.Path]:
-    """The file's content; the line break that editors and `echo` end it with is not part of the value."""
+    """The content of the file `key`, without the final line break that editors and `echo` add."""
     if pathlib.Path(key).name != key:
-        raise ValueError(f"{key} is no name of a file within {path}")
+        raise ValueError(f"{key} is not the name of a file in {path}")
     try:
         text = read_text(path / key)
     except InvalidSettings as error:
@@ -172,7 +172,7 @@ def _allowed_paths(text: Text | None) -> tuple[pathlib.Path, ...] | None:
 def _checked(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:
     found = pathlib.Path(path)
     if not path:
-        raise ValueError("It names no path: ${provider:path:key}")
+        raise ValueError("The placeholder has no path; write ${provider:path:key}")
     if allowed is not None and not any(found.resolve().is_relative_to(place) for place in allowed):
-        raise ValueError(f"{path} does not lie in a place that allowed.paths allows")
+        raise ValueError(f"{path} is outside the directories of allowed.paths")
     return found

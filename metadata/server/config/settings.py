@@ -1,12 +1,11 @@
-"""What a node's configuration file and environment say: read, typed, and judged all at once.
+"""Declares configuration keys, and converts their text values to typed ones.
 
-`files` reads a file; the environment overrides it (`QUORATE_NODE_ID`). A `Setting` declares one key: name,
-type, default, what is allowed, unit, a sentence. Most are Kafka's own and take all this from Kafka's definitions
+`files` reads a file, and the environment overrides it (`QUORATE_NODE_ID`). A `Setting` declares one key: its name,
+type, default, allowed values, unit and description. Most keys are Kafka's, and take these from Kafka's definitions
 (`metadata.configs`).
 
-Files and `overlay` give texts by key, `Reader` turns them into values and gathers every `Problem`, so that an
-operator sees all of them in one go. A node's fields are declared with `setting()`; the roles' classes are
-in `controller.config` and `broker.config`. Nothing here knows what a value is for.
+`Reader` converts the values and collects every `Problem`, so that an operator sees all of them at once. A node's fields
+are declared with `setting()`, in `node`, `controller.config` and `broker.config`.
 """
 
 import functools
@@ -26,15 +25,15 @@ from quorate.metadata.values import FROZEN_VALUES
 
 ENVIRONMENT_PREFIX: Final = "QUORATE_"
 OWN_PREFIX: Final = "quorate."
-"""Keys that Kafka does not have."""
+"""The prefix of keys that Kafka does not have."""
 
 
-# --- what is wrong
+# --- problems and warnings
 
 
 @attrs.frozen(kw_only=True)
 class Problem:
-    """One thing that keeps a node from starting. `origin`: the file or environment variable; `value` None: missing."""
+    """An error that keeps a node from starting. `origin`: the file or variable. `value`: None if it is missing."""
 
     origin: str
     key: str
@@ -47,7 +46,7 @@ class Problem:
 
 
 class InvalidSettings(Exception):
-    """A configuration that cannot be used; all its problems."""
+    """The configuration cannot be used; `problems` has all the reasons."""
 
     def __init__(self, problems: Iterable[Problem]) -> None:
         self.problems = tuple(problems)
@@ -59,7 +58,7 @@ class InvalidSettings(Exception):
 
 @attrs.frozen(kw_only=True)
 class SettingsWarning:
-    """Something the operator should know; the node starts all the same."""
+    """A problem that does not keep the node from starting."""
 
     origin: str
     key: str
@@ -69,7 +68,7 @@ class SettingsWarning:
         return f"{self.origin}: {self.key}: {self.why}"
 
 
-# --- texts by key
+# --- raw values
 
 
 @attrs.frozen
@@ -79,7 +78,7 @@ class Text:
     value: str
     origin: str
     bare: str | None = None
-    """What would be left without a comment and quotation marks that belong to it only by the letter; None: no such."""
+    """The value without a trailing comment, quotation marks and invisible characters; None if it has none."""
     written: str | None = None
     """The value with its placeholders; None: no config provider replaced any."""
     files: tuple[pathlib.Path, ...] = ()
@@ -87,19 +86,19 @@ class Text:
 
     @property
     def cleaned(self) -> str:
-        """The value before validation."""
+        """`bare` if there is one, otherwise the value."""
         return self.value if self.bare is None else self.bare
 
 
 @attrs.frozen(kw_only=True)
 class RawSettings:
-    """All keys that were given, not yet judged."""
+    """All keys that were given, before validation."""
 
     file: str
     texts: Mapping[str, Text]
     warnings: tuple[SettingsWarning, ...] = ()
     problems: tuple[Problem, ...] = ()
-    """Of keys that are to be judged all the same: what else is wrong with them comes first."""
+    """Problems found by `cleaned`. These keys are still validated, and a problem found then takes precedence."""
 
     @classmethod
     def of(cls, values: Mapping[str, str], file: str = "settings") -> "RawSettings":
@@ -109,13 +108,15 @@ class RawSettings:
     def cleaned(self, is_strict: Callable[[str], bool]) -> "RawSettings":
         """Removes comments and quotation marks from values that cannot contain them, and adds a problem for each.
 
-        `is_strict` tells these keys from those that take any text: a password may well have ` #` in it.
+        `is_strict` selects these keys. Others take any text: a password may contain ` #`.
         """
         texts, problems = dict(self.texts), list(self.problems)
         for key, text in self.texts.items():
             if text.bare is not None and is_strict(key):
                 texts[key] = Text(text.bare, text.origin)
-                problems.append(Problem(origin=text.origin, key=key, value=text.value, why=_belongs(text)))
+                problems.append(
+                    Problem(origin=text.origin, key=key, value=text.value, why=_why_not_bare(text))
+                )
         return attrs.evolve(self, texts=texts, problems=tuple(problems))
 
     def check(self) -> None:
@@ -124,19 +125,19 @@ class RawSettings:
             raise InvalidSettings(self.problems)
 
 
-def _belongs(text: Text) -> str:
+def _why_not_bare(text: Text) -> str:
     if _QUOTED.match(text.value.strip()):
         return f"The quotation marks are part of the value, as in Kafka. Write only {text.bare}"
-    if INVISIBLE.search(text.value):
-        return f"It has an invisible letter in it, as pages have in the place of blanks. Type it again: {text.bare}"
+    if found := INVISIBLE.search(text.value):
+        return f"The value contains an invisible character (U+{ord(found[0]):04X}). Retype it: {text.bare}"
     return f"A comment needs a line of its own; here it is part of the value, as in Kafka. Write only {text.bare}"
 
 
 def bare_value(value: str) -> str | None:
-    """A value without a comment behind it, quotation marks around it and invisible letters; None: it has none.
+    """The value without a trailing comment, quotation marks and invisible characters; None if it has none.
 
-    `.properties` files and variables of the environment have no such things: there they belong to the value. Line
-    breaks stand where a line was continued, and do not count.
+    In `.properties` files and environment variables all of these are part of the value. Line breaks mark continued
+    lines, and are ignored.
     """
     text = INVISIBLE.sub(" ", _COMMENT.sub("", value).replace("\n", "")).strip()
     if _QUOTED.fullmatch(text):
@@ -148,18 +149,18 @@ def bare_value(value: str) -> str | None:
 
 _COMMENT = re.compile(r"(?:^|(?<=[ \t\f\n]))#[^\n]*")
 INVISIBLE: Final = re.compile("[\u00a0\u200b-\u200f\u2028\u2029\u202f\u2060\ufeff]")
-"""What comes along when a line is copied from a page: blanks that are none, marks of width 0."""
+"""Non-breaking spaces and zero-width characters, which text copied from a web page may contain."""
 _MARK = "[\"'`“”„‘’‚«»]"
 _QUOTATION_MARKS = re.compile(_MARK)
 _QUOTED = re.compile(rf"{_MARK}.*{_MARK}|\[\s*{_MARK}.*\]", re.DOTALL)
-"""A text of TOML's, or a list of them."""
+"""A TOML string, or a list of them."""
 
 
 def overlay(raw: RawSettings, environ: Mapping[str, str], known: Iterable[str]) -> RawSettings:
-    """The settings with what the environment overrides: QUORATE_NODE_ID is node.id.
+    """Applies the overrides from the environment: QUORATE_NODE_ID is node.id.
 
-    Own keys lose their prefix: QUORATE_LOG_FORMAT is quorate.log.format. Variables that name no key are
-    warned of, not refused: container platforms set some of their own.
+    Quorate's keys lose their prefix: QUORATE_LOG_FORMAT is quorate.log.format. A variable that names no key only gets a
+    warning, because container platforms set some of their own.
     """
     # Own keys come last, so that QUORATE_MAX_CONNECTIONS is quorate.max.connections.
     keys = {environment_name(key): key for key in sorted(known, key=lambda key: key.startswith(OWN_PREFIX))}
@@ -182,7 +183,7 @@ def environment_name(key: str) -> str:
 
 
 _NOT_SETTINGS: Final = frozenset({"QUORATE_BOOTSTRAP", "QUORATE_ZOOKEEPER", FROZEN_VALUES})
-"""Variables with our prefix that are no keys: two that the command line reads, and one for tests."""
+"""Variables with the prefix that are not keys: two that the command line reads, and one for tests."""
 
 
 # --- one setting
@@ -194,15 +195,15 @@ class Setting:
 
     key: str
     own: ConfigKey | None = None
-    """The definition of a key that is ours; Kafka's are looked up."""
+    """The definition of a key that Kafka does not have; Kafka's keys are looked up."""
     narrowed: Validator | None = None
-    """What is allowed here, where that is less than what Kafka allows."""
+    """The allowed values, if Quorate allows fewer than Kafka."""
     default: str | None = None
-    """Our default, where Kafka's will not do."""
+    """Quorate's default, if it differs from Kafka's."""
     required: bool = False
     unit: str = ""
     convert: Callable[[Any], Any] | None = None
-    """Makes the node's value of the parsed one; raises ValueError with a reason."""
+    """Converts the parsed value to the field's value; raises ValueError with the reason."""
 
     @functools.cached_property
     def definition(self) -> ConfigKey:
@@ -216,17 +217,17 @@ class Setting:
 
     @property
     def allowed(self) -> str:
-        """For people: "an integer (ms), at least 1"."""
+        """The allowed values for messages: "an integer (ms), at least 1"."""
         unit = f" ({self.unit})" if self.unit else ""
         kind, comma, rest = self.definition.allowed.partition(", ")
         return f"{kind}{unit}{comma}{rest}"
 
     def value_of(self, text: str | None) -> Any:
-        """The node's value.
+        """Parses and converts a value.
 
         Raises:
-            InvalidConfigValue: not of its type or range.
-            ValueError: `convert` refuses it.
+            InvalidConfigValue: it has the wrong type, or is out of range.
+            ValueError: `convert` rejects it.
         """
         value: ConfigValue = self.definition.parse(text)
         return value if self.convert is None or value is None else self.convert(value)
@@ -245,7 +246,7 @@ def setting(
     convert: Callable[[Any], Any] | None = None,
     secret: bool = False,
 ) -> Any:
-    """A field that one of Kafka's keys fills; type, default and documentation are Kafka's."""
+    """A field for one of Kafka's keys, with Kafka's type, default and documentation."""
     return _field(
         Setting(key=key, narrowed=allowed, default=default, required=required, unit=unit, convert=convert),
         shown=not secret,
@@ -262,7 +263,7 @@ def own_setting(
     unit: str = "",
     convert: Callable[[Any], Any] | None = None,
 ) -> Any:
-    """A field that a key of ours fills."""
+    """A field for a key that begins with `quorate.`."""
     own = ConfigKey(name=OWN_PREFIX + key, type=type, default=default, validator=allowed, documentation=doc)
     return _field(Setting(key=own.name, own=own, unit=unit, convert=convert))
 
@@ -276,13 +277,13 @@ def plugin_setting(
     allowed: Validator | None = None,
     convert: Callable[[Any], Any] | None = None,
 ) -> Any:
-    """A field that a key of one of Kafka's plug-ins, or of an older Kafka, fills: not among its brokers' keys."""
+    """A field for a key of a Kafka plug-in or of an older Kafka release, which `BROKER_KEYS` lacks."""
     borrowed = ConfigKey(name=key, type=type, default=default, validator=allowed, documentation=doc)
     return _field(Setting(key=key, own=borrowed, convert=convert), shown=type is not ConfigType.PASSWORD)
 
 
 def settings_of(config_class: type[attrs.AttrsInstance]) -> Iterator[tuple[str, Setting]]:
-    """The fields of a class that keys fill, with their settings."""
+    """The names and settings of the fields that are read from keys."""
     for field in attrs.fields(config_class):
         if _SETTING in field.metadata:
             yield field.name, field.metadata[_SETTING]
@@ -308,11 +309,11 @@ def _field(declared: Setting, shown: bool = True) -> Any:
 _ALWAYS_REQUIRED: Final = frozenset({"node.id", "process.roles", "controller.listener.names"})
 
 
-# --- judging
+# --- validation
 
 
 class Reader:
-    """Turns texts into values, and remembers everything that is wrong with them."""
+    """Converts raw settings to values, and collects all problems and warnings."""
 
     def __init__(self, raw: RawSettings) -> None:
         self.raw = raw
@@ -334,7 +335,7 @@ class Reader:
         return key in self.raw.texts
 
     def read(self, declared: Setting) -> None:
-        """Judges one setting alone."""
+        """Validates one setting, without regard to the others."""
         text = self.raw.texts.get(declared.key)
         key = declared.definition
         if text is None and key.required and key.default is None:
@@ -354,7 +355,7 @@ class Reader:
                 )
 
     def problem(self, key: str, why: str, *, hide: bool = False) -> None:
-        """Records what is wrong with a key; the first word about a key stands."""
+        """Records a problem; only the first one of each key is kept."""
         text = self.raw.texts.get(key)
         value = None if text is None else "[hidden]" if hide else text.value
         origin = self.raw.file if text is None else text.origin
@@ -380,15 +381,15 @@ class Reader:
 
 
 _MAY_BE_SECRET = re.compile(r"^s(sl|asl)\.|pass?w|secret|jaas")
-"""A misspelt key has no type that would tell."""
+"""An unknown key has no type, so its name decides whether its value is hidden."""
 
 
-def _as_key(name: str) -> str:
+def _normalized_key(name: str) -> str:
     return re.sub(r"^(QUORATE|KAFKA(_CFG)?)_", "", name).replace("_", ".").lower()
 
 
 def _did_you_mean(name: str, known: Iterable[str]) -> str:
-    """Ends a sentence. A variable and its key are the same name: NODE_ID, KAFKA_NODE_ID, node.id."""
-    names = {_as_key(key): key for key in known}
-    close = closest(_as_key(name), names)
+    """The end of a message, with the closest known name. NODE_ID, KAFKA_NODE_ID and node.id count as equal."""
+    names = {_normalized_key(key): key for key in known}
+    close = closest(_normalized_key(name), names)
     return "." if close is None else f". Did you mean {names[close]}?"

@@ -14,12 +14,12 @@ from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
 
 @attrs.frozen
 class ConfigSource:
-    """All that a node was given, with its origins. It has no part in the equality of configurations."""
+    """A node's raw settings with their origins. They are ignored when configurations are compared."""
 
     raw: RawSettings = attrs.field(factory=lambda: RawSettings.of({}), eq=False, repr=False)
 
     def provided_now(self, is_wanted: Callable[[str], bool]) -> dict[str, str]:
-        """All values of the node's settings. Those of the wanted keys are asked from their providers again.
+        """All values of the node's settings. Those of the wanted keys are read from their providers again.
 
         Raises:
             InvalidSettings: a provider no longer has a value.

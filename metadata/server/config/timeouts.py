@@ -1,4 +1,4 @@
-"""What the timeouts of a node demand of each other. Legal values with which no quorum works get a warning."""
+"""Checks a node's timeouts against each other. Valid values with which no quorum works get a warning."""
 
 from typing import Final
 
@@ -13,9 +13,9 @@ _RETRY_BACKOFF: Final = "controller.quorum.retry.backoff.ms"
 _IDLE_INTERVAL: Final = "metadata.max.idle.interval.ms"
 _IF_TOO_SHORT: Final = {
     "controller.quorum.election.timeout.ms": "an election may end before its votes arrive",
-    _FETCH_TIMEOUT: "a healthy leader may be given up again and again",
-    "controller.quorum.request.timeout.ms": "requests within the quorum may time out before they are answered",
-    "broker.session.timeout.ms": "healthy brokers may be fenced again and again",
+    _FETCH_TIMEOUT: "followers may repeatedly abandon a healthy leader",
+    "controller.quorum.request.timeout.ms": "requests within the quorum may time out before their responses arrive",
+    "broker.session.timeout.ms": "healthy brokers may be fenced repeatedly",
     "connections.max.idle.ms": "connections may be closed between two requests",
 }
 

@@ -1,9 +1,9 @@
-"""Keys of a node's file that no field reads: which are ignored, which are warned of, which are refused.
+"""Decides what happens to the keys of a node's file that the node does not read.
 
-- Kafka's keys that this program has no use for are ignored, with a warning (their values are not judged);
-- Kafka's keys that would change what an operator relies on, were they ignored, are refused, with the way out;
-- keys of other programs (`confluent.…`, `cruise.control.…`) are ignored, with a warning;
-- unknown keys are refused, with the nearest known one.
+- Kafka's keys that have no effect here get a warning; their values are not validated.
+- Kafka's keys that cannot be ignored safely are errors, with a remedy.
+- Keys of other programs (`confluent.…`, `cruise.control.…`) get a warning.
+- Unknown keys are errors, with the closest known key.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,10 +21,10 @@ REFUSED_KEYS: Final[Mapping[str, str]] = {
     "zookeeper.connect": "A node with process.roles belongs to a quorum of controllers. Remove this key; or "
     "remove process.roles and the controller.* keys, and this node is a broker in ZooKeeper mode.",
 }
-"""Keys of Kafka that, were they ignored, would silently take away what the operator relies on."""
+"""Kafka's keys that are errors, because ignoring them would silently remove something that the operator relies on."""
 
 _IGNORED_BECAUSE: Final[Mapping[str, str]] = {
-    "controller.quorum.append.linger.ms": "records are gathered while the disk flushes; there is no linger",
+    "controller.quorum.append.linger.ms": "records are batched while the disk flushes, without a linger time",
     "max.connections": "set quorate.max.connections",
     "socket.request.max.bytes": "set quorate.max.frame.bytes",
     "queued.max.requests": "set quorate.max.in.flight.requests.per.connection",
@@ -55,20 +55,20 @@ REMOVED_KEYS: Final = frozenset({
     "port",
     "reserved.broker.max.id",
 })  # fmt: skip
-"""Keys of older Kafka releases that may still stand in a file."""
+"""Keys of older Kafka releases that may still be in a file."""
 
 
 def _check_listener_of(reader: Reader, key: str) -> None:
     protocols = reader.values.get("listener.security.protocol.map") or {}
     named = [name for name in protocols if key.startswith(listener_prefix(name))]
     if not named:
-        reader.warn(key, "no listener of that name is known here, so this key has no effect")
+        reader.warn(key, "no listener of that name is configured, so this key has no effect")
     elif not uses(protocols[named[0]], base_name(key)):
-        reader.warn(key, f"that listener speaks {protocols[named[0]].name}, so this key has no effect")
+        reader.warn(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
 
 
 def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> None:
-    """Says what becomes of a key of the file, unless it is among `used`."""
+    """Records a warning or a problem for a key that is not in `used`."""
     if key in used or key == "controller.quorum.voters" or key.startswith("config.providers."):
         return
     text = reader.raw.texts[key].value.strip()
@@ -85,19 +85,17 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):
         reader.warn(key, "this key of Kafka has no effect on this node and is ignored")
     elif key.startswith("-"):
-        reader.problem(key, f"It is an option of a command line. Here it is written {text}")
+        reader.problem(key, f"It is a command-line option. In a file, write {text}")
     elif key.startswith(OWN_PREFIX):
         reader.unknown(key, used, role)
     elif belongs_to_other_program(key, known):
-        reader.warn(
-            key, "no key of Kafka begins so; it belongs to another program and has no effect on this node"
-        )
+        reader.warn(key, "this key has a prefix that Kafka does not use; it has no effect on this node")
     else:
         reader.unknown(key, known, role)
 
 
 def belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
-    """Whether its first word is none of the known keys', nor nearly one: `confluent.license`, but not `brokr.id`."""
+    """Whether the key's first word is unlike that of every known key: `confluent.license`, but not `brokr.id`."""
     first, dot, _ = key.partition(".")
     words = {name.partition(".")[0] for name in known}
     return bool(dot) and closest(first, words) is None

@@ -1,6 +1,6 @@
-"""What a node tells about itself in numbers: declarations, what reads them off its parts, the HTTP that serves them.
+"""A node's metrics and health probes, and the HTTP endpoint that serves them.
 
-`declared` says what a metric is, `*_metrics` read the parts that controllers and brokers share, `page` and `endpoint`
-serve them; what only one role has is in `controller.metrics` and `broker.metrics`. Nothing is kept for the sake of
-metrics but plain counters: values are read when somebody asks. docs/metrics.md is written from the declarations.
+`families` defines the types, the `*_metrics` modules read the values that controllers and brokers share, `page` formats
+them and `endpoint` serves them. The metrics of one role are in `controller.metrics` and `broker.metrics`. Values are
+read at each scrape. docs/metrics.md is generated from the declarations.
 """

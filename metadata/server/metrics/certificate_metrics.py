@@ -15,7 +15,7 @@ EXPIRY: Final = gauge(
 )
 RENEWAL_REFUSED: Final = gauge(
     "certificate_renewal_refused",
-    "1 while a changed keystore or truststore is refused and the former one is in use.",
+    "1 while a changed keystore or truststore is rejected and the previous one is in use.",
     labels=("listener",),
 )
 

@@ -26,7 +26,7 @@ from quorate.metadata.server.metrics import health
 _TARGET: Final = re.compile(r"/(?:metrics|(?P<probe>livez|readyz)(?:/(?P<only>[^?]*))?)(?:\?(?P<query>.*))?")
 _READ_BYTES: Final = 4096
 _FRESH_S: Final = 0.5
-"""A younger page is sent again."""
+"""A page is reused for this long."""
 _LINGER_S: Final = 0.25
 _TEXT: Final = "text/plain; charset=utf-8"
 
@@ -35,23 +35,23 @@ _log = structlog.get_logger(__name__)
 
 @attrs.frozen(kw_only=True)
 class HttpLimits:
-    """What the endpoint allows."""
+    """The limits of the endpoint."""
 
     header_bytes: int = 8 * 1024
-    """Of a request line with its headers."""
+    """The size of a request line with its headers."""
     connections: int = 16
     """A further one closes the oldest: idle clients must not make a liveness probe fail."""
     request_s: float = 10.0
-    """From a connection or from a request's first byte to its last."""
+    """The time from a new connection, or from a request's first byte, to the request's last byte."""
     idle_s: float = 120.0
-    """Between requests; scrapers come once a minute at least."""
+    """The time between requests; Prometheus scrapes at least once a minute."""
     response_s: float = 10.0
-    """For the client to take the page."""
+    """The time in which the client must read the response."""
 
 
 @attrs.frozen(kw_only=True)
-class Answer:
-    """What one request gets."""
+class HttpResponse:
+    """The response to one request."""
 
     status: http.HTTPStatus
     body: bytes
@@ -59,32 +59,34 @@ class Answer:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-def _route(request: h11.Request) -> re.Match[str] | Answer:
-    """The parts of the request's target, or its refusal."""
+def _route(request: h11.Request) -> re.Match[str] | HttpResponse:
+    """The parts of the request's target, or an error response."""
     target = _TARGET.fullmatch(request.target.decode("latin-1"))
     if target is None:
-        return _refusal(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
+        return _error_response(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
     if request.method not in (b"GET", b"HEAD"):
-        return _refusal(
-            http.HTTPStatus.METHOD_NOT_ALLOWED, "This path can only be read.", ("Allow", "GET, HEAD")
+        return _error_response(
+            http.HTTPStatus.METHOD_NOT_ALLOWED,
+            "This path supports only GET and HEAD.",
+            ("Allow", "GET, HEAD"),
         )
     return target
 
 
-def _refusal(status: int, why: str, *headers: tuple[str, str]) -> Answer:
-    return Answer(status=http.HTTPStatus(status), body=f"{why}\n".encode(), headers=headers)
+def _error_response(status: int, why: str, *headers: tuple[str, str]) -> HttpResponse:
+    return HttpResponse(status=http.HTTPStatus(status), body=f"{why}\n".encode(), headers=headers)
 
 
-class _Refused(Exception):
-    """The client gets this answer and loses its connection."""
+class _Rejected(Exception):
+    """The client gets this response, and its connection is closed."""
 
-    def __init__(self, answer: Answer) -> None:
-        super().__init__(answer.body.decode().strip())
-        self.answer = answer
+    def __init__(self, response: HttpResponse) -> None:
+        super().__init__(response.body.decode().strip())
+        self.response = response
 
 
 class Endpoint:
-    """Accepts connections and serves them until cancelled. Counts as other listeners do."""
+    """The HTTP server. It has the same connection counters as the other listeners."""
 
     def __init__(
         self,
@@ -105,7 +107,7 @@ class Endpoint:
         """One for each connection, the oldest first."""
         self._content_type = content_type
         self._limits = HttpLimits() if limits is None else limits
-        self._page: Answer | None = None
+        self._page: HttpResponse | None = None
         self._page_at = 0.0
         self._warnings = RateLimitedWarnings(self.name)
 
@@ -119,7 +121,7 @@ class Endpoint:
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Serves what the sources accept, and closes them in the end."""
+        """Serves the connections that the sources accept until cancelled, then closes the sources."""
         async with trio.open_nursery() as nursery:
             for source in sources:
                 nursery.start_soon(self._accept, source, nursery)
@@ -129,27 +131,27 @@ class Endpoint:
         async with source:
             while True:
                 stream = await accept(source, self._warnings)
-                self._make_room()
+                self._evict_if_full()
                 self._open.append(trio.CancelScope())
-                nursery.start_soon(self._converse, stream, self._open[-1])
+                nursery.start_soon(self._serve_connection, stream, self._open[-1])
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         limit = self._limits.connections
         if self.connections >= limit:
             self._warnings.warn("too many connections; the oldest are closed", limit=limit)
             self.refused += 1
             self._open.pop(0).cancel()
 
-    async def _converse(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
+    async def _serve_connection(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
         client = host_of(stream)
         try:
             with scope:
-                await _Conversation(stream, self._answer, self._limits).run()
+                await _HttpConnection(stream, self._respond, self._limits).run()
         except RemoteProtocolError as error:
             self.cut += 1
             _log.warning("connection closed", listener=self.name, client=client, why=str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass  # it left
+            pass  # the client disconnected
         except Exception as error:  # noqa: BLE001  a bug here must not end the node
             _log.error("unexpected error", operation=f"serving {client}", exc_info=error)
         finally:
@@ -157,89 +159,90 @@ class Endpoint:
                 self._open.remove(scope)
             await trio.aclose_forcefully(stream)
 
-    def _answer(self, request: h11.Request) -> Answer:
+    def _respond(self, request: h11.Request) -> HttpResponse:
         target = _route(request)
-        if isinstance(target, Answer):
+        if isinstance(target, HttpResponse):
             return target
         if target["probe"] is None:
             return self._current_page()
         checks = health.ALIVE if target["probe"] == "livez" else self._readiness()
         status, text = health.report(target["probe"], checks, target["only"] or "", target["query"] or "")
-        return Answer(status=status, body=text.encode())
+        return HttpResponse(status=status, body=text.encode())
 
-    def _current_page(self) -> Answer:
+    def _current_page(self) -> HttpResponse:
         now = trio.current_time()
         if self._page is None or now - self._page_at >= _FRESH_S:
             self._page = self._new_page()
             self._page_at = now
         return self._page
 
-    def _new_page(self) -> Answer:
+    def _new_page(self) -> HttpResponse:
         try:
             body = self._render()
-        except Exception as error:  # noqa: BLE001  a bug in one number must not end the node
+        except Exception as error:  # noqa: BLE001  a bug in one metric must not end the node
             _log.error("unexpected error", operation="collecting metrics", exc_info=error)
-            return _refusal(
-                http.HTTPStatus.INTERNAL_SERVER_ERROR, "The metrics could not be made; see this node's log."
+            return _error_response(
+                http.HTTPStatus.INTERNAL_SERVER_ERROR,
+                "The metrics could not be collected; see this node's log.",
             )
-        return Answer(status=http.HTTPStatus.OK, body=body, content_type=self._content_type)
+        return HttpResponse(status=http.HTTPStatus.OK, body=body, content_type=self._content_type)
 
 
-class _Conversation:
-    """One connection's requests, one after the other."""
+class _HttpConnection:
+    """Serves the requests of one connection in order."""
 
     def __init__(
-        self, stream: trio.abc.Stream, answer: Callable[[h11.Request], Answer], limits: HttpLimits
+        self, stream: trio.abc.Stream, respond: Callable[[h11.Request], HttpResponse], limits: HttpLimits
     ) -> None:
         self._stream = stream
-        self._answer = answer
+        self._respond = respond
         self._limits = limits
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.header_bytes)
         self._method = b""
-        """Of the last request that could be read."""
+        """The method of the last request that could be parsed."""
 
     async def run(self) -> None:
-        """Until either side ends it.
+        """Runs until either side closes the connection.
 
         Raises:
             RemoteProtocolError: the client violated the protocol; it has the error response.
         """
         try:
             await self._serve()
-        except _Refused as refused:
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):  # it need not hear that
-                await self._send(refused.answer, closes=True)
-                await self._say_goodbye()
-            raise RemoteProtocolError(str(refused)) from None
+        except _Rejected as rejected:
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):  # the client may be gone
+                await self._send(rejected.response, closes=True)
+                await self._close_gracefully()
+            raise RemoteProtocolError(str(rejected)) from None
 
     async def _serve(self) -> None:
-        patience_s = self._limits.request_s
-        while (request := await self._next_request(patience_s)) is not None:
-            await self._send(self._answer(request))
+        timeout_s = self._limits.request_s
+        while (request := await self._next_request(timeout_s)) is not None:
+            await self._send(self._respond(request))
             if self._http.our_state is not h11.DONE:
-                await self._say_goodbye()
+                await self._close_gracefully()
                 return
             self._http.start_next_cycle()
             self._method = b""
             begun = bool(self._http.trailing_data[0])
-            patience_s = self._limits.request_s if begun else self._limits.idle_s
+            timeout_s = self._limits.request_s if begun else self._limits.idle_s
 
-    async def _next_request(self, patience_s: float) -> h11.Request | None:
+    async def _next_request(self, timeout_s: float) -> h11.Request | None:
         """The next whole request; None if there is none."""
         request: h11.Request | None = None
         begun = bool(self._http.trailing_data[0])
-        with trio.move_on_after(patience_s) as patience:
+        with trio.move_on_after(timeout_s) as timeout:
             while True:
                 try:
                     event = self._http.next_event()
                 except h11.RemoteProtocolError as error:
                     what = str(error).partition(":")[0]  # what follows is whatever the client sent
-                    refusal = _refusal(error.error_status_hint, f"This is not HTTP/1.1: {what}")
-                    raise _Refused(refusal) from error
+                    rejection = _error_response(error.error_status_hint, f"This is not HTTP/1.1: {what}")
+                    raise _Rejected(rejection) from error
                 if isinstance(event, h11.Request):
                     request = event
                     self._method = request.method
-                    _check_bodiless(request)
+                    _check_has_no_body(request)
                 elif isinstance(event, h11.EndOfMessage):
                     return request
                 elif isinstance(event, h11.ConnectionClosed):
@@ -248,34 +251,36 @@ class _Conversation:
                     data = await self._stream.receive_some(_READ_BYTES)
                     if not begun and data:
                         begun = True
-                        patience.deadline = trio.current_time() + self._limits.request_s
+                        timeout.deadline = trio.current_time() + self._limits.request_s
                     self._http.receive_data(bytes(data))
         if begun:
-            raise _Refused(_refusal(http.HTTPStatus.REQUEST_TIMEOUT, "The request did not arrive in time."))
+            raise _Rejected(
+                _error_response(http.HTTPStatus.REQUEST_TIMEOUT, "The request did not arrive in time.")
+            )
         return None
 
-    async def _send(self, answer: Answer, *, closes: bool = False) -> None:
+    async def _send(self, response: HttpResponse, *, closes: bool = False) -> None:
         headers = [
-            ("Content-Type", answer.content_type),
-            ("Content-Length", str(len(answer.body))),
+            ("Content-Type", response.content_type),
+            ("Content-Length", str(len(response.body))),
             ("Date", email.utils.formatdate(usegmt=True)),
-            *answer.headers,
+            *response.headers,
         ]
         if closes:
             headers.append(("Connection", "close"))
-        response = h11.Response(status_code=answer.status, reason=answer.status.phrase, headers=headers)
-        data = self._http.send(response) or b""
+        head = h11.Response(status_code=response.status, reason=response.status.phrase, headers=headers)
+        data = self._http.send(head) or b""
         if self._method != b"HEAD":
-            data += self._http.send(h11.Data(data=answer.body)) or b""
+            data += self._http.send(h11.Data(data=response.body)) or b""
         data += self._http.send(h11.EndOfMessage()) or b""
         try:
             with trio.fail_after(self._limits.response_s):
                 await self._stream.send_all(data)
         except trio.TooSlowError:
-            raise RemoteProtocolError("it does not take its answer") from None
+            raise RemoteProtocolError("the client did not read the response in time") from None
 
-    async def _say_goodbye(self) -> None:
-        """Lets the answer arrive: closing a socket with unread input makes the kernel throw it away."""
+    async def _close_gracefully(self) -> None:
+        """Discards the remaining input: closing a socket with unread input would discard the response too."""
         if not isinstance(self._stream, trio.abc.HalfCloseableStream):
             return
         with trio.move_on_after(_LINGER_S):
@@ -284,9 +289,11 @@ class _Conversation:
                 pass
 
 
-def _check_bodiless(request: h11.Request) -> None:
+def _check_has_no_body(request: h11.Request) -> None:
     for name, value in request.headers:
         if name == b"transfer-encoding" or (name == b"content-length" and value.strip(b"0")):
-            too_large = _refusal(http.HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "Requests have no body here.")
+            too_large = _error_response(
+                http.HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "A request to this endpoint must not have a body."
+            )
             routed = _route(request)
-            raise _Refused(routed if isinstance(routed, Answer) else too_large)
+            raise _Rejected(routed if isinstance(routed, HttpResponse) else too_large)

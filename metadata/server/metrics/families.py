@@ -1,7 +1,7 @@
-"""What a metric is, and a value of one (pure). How values become a page is in `endpoint`.
+"""The declaration of a metric, and its samples (pure). `page` formats them for Prometheus.
 
-A `Family` is declared once, at the top of the module that reads its values; the page in docs/metrics.md and the HELP
-lines of a scrape come from there. Names follow Prometheus: base units, `_total` for what only grows.
+A `Family` is declared once, at the top of the module that reads its values. docs/metrics.md and the HELP lines of a
+scrape come from these declarations. Names follow Prometheus: base units, and `_total` for counters.
 """
 
 import enum
@@ -16,13 +16,13 @@ PREFIX: Final = "quorate_"
 
 
 class Kind(enum.Enum):
-    """What may happen to a value."""
+    """The type of a metric."""
 
     GAUGE = "gauge"
     COUNTER = "counter"
     """Grows until the process ends."""
     STATE = "state set"
-    """One series for each state: 1 for the one that holds, 0 for the others. The label is called like the metric."""
+    """One series for each state: 1 for the current one, 0 for the others. The label has the metric's name."""
     HISTOGRAM = "histogram"
 
 
@@ -38,7 +38,7 @@ class Family:
     labels: tuple[str, ...] = ()
     states: tuple[str, ...] = ()
     kafka: str = ""
-    """What Kafka calls it, where it has the like."""
+    """The name of Kafka's corresponding metric, if there is one."""
 
     def of(self, value: "float | str | Histogram", *labels: str) -> "Sample":
         """A value; `labels` in the order of their declaration."""
@@ -47,7 +47,7 @@ class Family:
 
 @attrs.frozen
 class Sample:
-    """One value of a family: a number, the state that holds, or a histogram."""
+    """One value of a family: a number, the current state, or a histogram."""
 
     family: Family
     value: float | str | Histogram
@@ -55,7 +55,7 @@ class Sample:
 
 
 Source = Callable[[], Iterable[Sample]]
-"""Reads values off a part of the node, now."""
+"""Reads the current values from a part of the node."""
 
 
 def gauge(

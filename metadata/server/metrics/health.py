@@ -1,4 +1,4 @@
-"""The answers of /livez and /readyz, in the form of the Kubernetes API server (pure).
+"""The responses of /livez and /readyz, in the form of the Kubernetes API server (pure).
 
     [+]disk ok
     [-]quorum failed: no leader in epoch 4
@@ -16,7 +16,7 @@ Checks = Mapping[str, str | None]
 """For each check, why it fails; None: it passes."""
 
 ALIVE: Final[Checks] = {"ping": None}
-"""A node ends itself when its disk or its state fails. So it is alive as long as its event loop answers."""
+"""A node ends itself when its disk or its state fails. So it is alive as long as its event loop responds."""
 
 
 def shutdown_check(*, stopping: bool) -> Checks:

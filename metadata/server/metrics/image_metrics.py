@@ -1,7 +1,7 @@
-"""What the image tells that a node answers from (pure).
+"""The metrics of the image that a node serves (pure).
 
-Nothing here walks topics: the image keeps their numbers. Kafka's names are those of `KafkaController` and
-`broker-metadata-metrics`.
+The image keeps the counts of topics and partitions, so a scrape does not visit them. Kafka's names are those of
+`KafkaController` and `broker-metadata-metrics`.
 """
 
 from collections import Counter
@@ -16,7 +16,7 @@ _BROKER_STATES: Final = ("active", "fenced", "controlled_shutdown")
 
 IMAGE_OFFSET: Final = gauge(
     "metadata_image_offset",
-    "The last offset in the image that this node answers from; -1 while it has none.",
+    "The last offset in the image that this node serves; -1 while it has none.",
     unit="offset",
     kafka="last-applied-record-offset",
 )

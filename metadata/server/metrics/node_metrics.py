@@ -1,4 +1,4 @@
-"""What a node tells besides its core: its disk, what it has applied, its listeners (shell)."""
+"""The metrics of a node's disk, applied records, snapshots and listeners (shell)."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
@@ -46,7 +46,7 @@ SNAPSHOT_AGE: Final = gauge(
 )
 SNAPSHOT_BYTES: Final = gauge(
     "snapshot_bytes_since",
-    "Bytes of log applied since then; metadata.log.max.record.bytes.between.snapshots asks for the next one.",
+    "Bytes applied since the last snapshot; compared with metadata.log.max.record.bytes.between.snapshots.",
     unit="bytes",
 )
 SNAPSHOT_FAILURES: Final = counter(
@@ -58,7 +58,7 @@ DISK_FREE: Final = gauge(
     unit="bytes",
 )
 DISK_LOW: Final = gauge(
-    "disk_low", "1 while that is below quorate.free.space.floor.bytes: this node refuses writes then."
+    "disk_low", "1 while free space is below quorate.free.space.floor.bytes, so that writes are rejected."
 )
 CONNECTIONS: Final = gauge(
     "listener_connections",
@@ -79,7 +79,7 @@ CUT: Final = counter(
 
 
 class CountedListener(Protocol):
-    """What every listener of a node counts."""
+    """The connection counters of a listener."""
 
     @property
     def name(self) -> str: ...

@@ -1,4 +1,4 @@
-"""From the values of a node's parts to the text that Prometheus scrapes; prometheus-client writes it (shell)."""
+"""Formats samples as the text that Prometheus scrapes, with prometheus-client (shell)."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
@@ -21,7 +21,7 @@ CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
 
 
 class NodeCollector(Collector):
-    """Asks the sources each time that somebody asks for the page."""
+    """Reads the sources at each scrape."""
 
     def __init__(self, sources: Sequence[Source]) -> None:
         self._sources = tuple(sources)
@@ -35,7 +35,7 @@ class NodeCollector(Collector):
 
 
 def registry_of(sources: Sequence[Source]) -> CollectorRegistry:
-    """A registry with these sources and the process's own values; nothing global takes part."""
+    """A registry with these sources and the process's own metrics, independent of the global registry."""
     registry = CollectorRegistry()
     registry.register(NodeCollector(sources))
     ProcessCollector(registry=registry)

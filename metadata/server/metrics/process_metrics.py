@@ -1,7 +1,7 @@
-"""What the process tells, whatever runs in it: its version, its memory, how late its event loop is (shell).
+"""The metrics of the process: its version, its memory, and the lag of its event loop (shell).
 
-The `process_…` values are prometheus-client's own, read from /proc when somebody asks; they are declared here for the
-documentation only.
+prometheus-client reads the `process_…` values from /proc at each scrape. They are declared here only for the
+documentation.
 """
 
 import platform
@@ -47,7 +47,7 @@ OF_THE_LIBRARY: Final[tuple[Family, ...]] = (
 
 
 class LoopLag:
-    """Measures how late this process comes to its tasks."""
+    """Measures the scheduling delay of the event loop."""
 
     def __init__(self) -> None:
         self.seconds = Histogram(_LAG_BOUNDS_S)
@@ -61,7 +61,7 @@ class LoopLag:
 
 
 class ProcessMetrics:
-    """Reads what does not belong to a part of the node."""
+    """The metrics that belong to the process rather than to one node."""
 
     def __init__(self, lag: LoopLag) -> None:
         self._lag = lag

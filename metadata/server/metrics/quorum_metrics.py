@@ -1,4 +1,4 @@
-"""What a replica's core tells: its role, its log, who follows it (pure).
+"""The metrics of a replica's core: its role, its elections, its log and its followers (pure).
 
 Kafka's names, in the declarations, are those of `raft-metrics` (KIP-595, KIP-853).
 """
@@ -48,7 +48,9 @@ OBSERVERS: Final = gauge(
 PRE_VOTES: Final = counter("quorum_pre_votes_started", "Pre-vote rounds started.")
 ELECTIONS_STARTED: Final = counter("quorum_elections_started", "Elections started.")
 ELECTIONS_WON: Final = counter("quorum_elections_won", "Elections that made it leader.")
-ELECTIONS_LOST: Final = counter("quorum_elections_lost", "Elections in which it stood and did not win.")
+ELECTIONS_LOST: Final = counter(
+    "quorum_elections_lost", "Elections in which it was a candidate and did not win."
+)
 LEADERSHIPS_ENDED: Final = counter(
     "quorum_leaderships_ended", "Times it stopped being leader, whatever the reason."
 )

@@ -1,4 +1,4 @@
-"""Puts a node's metrics together and serves them, with its health (shell)."""
+"""Collects a node's sources of metrics and its health checks, and serves them (shell)."""
 
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,4 +1,4 @@
-"""The answer to DescribeAcls (pure; KIP-140): the ACLs that a filter means, by the resource that they are about."""
+"""The response to DescribeAcls: the ACLs that match a filter, grouped by resource (pure; KIP-140)."""
 
 from collections import defaultdict
 
@@ -15,7 +15,7 @@ from quorate.metadata.protocol.acls import (
 
 def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -> DescribeAclsResponse:
     """Raises:
-    RequestRejected: INVALID_REQUEST, for a filter with a number that Kafka does not have.
+    RequestRejected: INVALID_REQUEST, for a filter with an unknown enum value.
     """
     wanted = convert_acl(request, AclFilter)
     check_filter(wanted)

@@ -1,7 +1,7 @@
-"""The answer to ApiVersions (pure; KIP-35, KIP-511, KIP-584): what works here, and which features are finalized.
+"""The response to ApiVersions: the supported APIs and the finalized features (pure; KIP-35, KIP-511, KIP-584).
 
-A broker shows of each API that it only forwards the versions that the active controller speaks too; what that one
-lacks is hidden. Before a controller has been reached it shows its own.
+For an API that it forwards, a broker lists only the versions that the active controller supports too. Until it has
+reached a controller, it lists its own versions.
 """
 
 from collections.abc import Iterable, Iterator
@@ -27,7 +27,7 @@ def api_versions_response(
     kraft_version: int,
     controller: ApiVersionsResponse | None = None,
 ) -> ApiVersionsResponse:
-    """For a service that serves these APIs.
+    """The response of a service that supports the APIs in `keys`.
 
     `kraft_version` is finalized by the quorum and not in the image. `controller`: the active controller's own
     response, if this node forwards requests to it.
@@ -51,7 +51,7 @@ def rebootstrap_response(
 ) -> ApiVersionsResponse | None:
     """The error response for a client that reached another broker than expected, and must rebootstrap (KIP-1242).
 
-    `broker`: the cluster and the id of the one that is asked. Controllers compare nothing, as in Kafka.
+    `broker`: the cluster id and node id of this broker. Controllers compare nothing, as in Kafka.
     """
     if request is None or request.cluster_id is None or (request.cluster_id, request.node_id) == broker:
         return None

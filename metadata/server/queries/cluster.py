@@ -1,4 +1,4 @@
-"""Answers DescribeCluster (pure; KIP-700, KIP-919, KIP-1073): the nodes of one kind, and the controller.
+"""The response to DescribeCluster: the brokers or the controllers (pure; KIP-700, KIP-919, KIP-1073).
 
 A client that asks a controller for brokers gets the same nodes as from Metadata there, including the active controller:
 only here controllers are listed as brokers.
@@ -41,15 +41,15 @@ def describe_cluster_response(
 ) -> DescribeClusterResponse:
     """The nodes of the kind that was asked for (before v1: brokers)."""
     if request.endpoint_type not in (BROKERS, CONTROLLERS):
-        return _refused(
+        return _error_response(
             ErrorCode.unsupported_endpoint_type,
             f"endpoint type {request.endpoint_type} is not known: 1 is brokers, 2 is controllers",
         )
     match viewpoint:
         case AtBroker() if request.endpoint_type == CONTROLLERS:
-            return _refused(
+            return _error_response(
                 ErrorCode.mismatched_endpoint_type,
-                "this is a listener of brokers, and the controllers were asked for: ask at a controller "
+                "this is a broker's listener, but the request is for controllers: send it to a controller "
                 "(--bootstrap-controller)",
             )
         case AtBroker():
@@ -96,5 +96,5 @@ def _described(
     )
 
 
-def _refused(code: ErrorCode, why: str) -> DescribeClusterResponse:
+def _error_response(code: ErrorCode, why: str) -> DescribeClusterResponse:
     return DescribeClusterResponse(error_code=code, error_message=why)

@@ -1,4 +1,4 @@
-"""The answer to ListConfigResources (pure; KIP-714, KIP-1142): the things that have configs, or could have some."""
+"""The response to ListConfigResources: the resources that have or can have configs (pure; KIP-714, KIP-1142)."""
 
 from collections.abc import Iterable
 
@@ -15,9 +15,9 @@ from quorate.metadata.protocol.configs import (
 def list_config_resources_response(
     image: MetadataImage, request: ListConfigResourcesRequest
 ) -> ListConfigResourcesResponse:
-    """Topics and unfenced brokers, whether anything is set on them or not; of groups and client metrics those on which
-    something is. Every such broker is also listed as a BROKER_LOGGER, as in Kafka; what its log levels are it is asked
-    itself.
+    """Lists all topics and unfenced brokers, and the groups and client metrics subscriptions that have configs.
+
+    As in Kafka, each of these brokers is also listed as a BROKER_LOGGER.
 
     Raises:
         RequestRejected: UNSUPPORTED_VERSION, Kafka's code for a type that it does not know.
@@ -27,7 +27,7 @@ def list_config_resources_response(
     if unknown:
         raise RequestRejected(
             ErrorCode.unsupported_version,
-            f"Resource type {unknown[0]} is not known; there are {sorted(kinds)}.",
+            f"Resource type {unknown[0]} is not known; the known types are {sorted(kinds)}.",
         )
     asked = set(request.resource_types) or kinds
     return ListConfigResourcesResponse(

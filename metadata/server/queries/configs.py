@@ -1,8 +1,7 @@
-"""The answer to DescribeConfigs (pure; KIP-133, KIP-226): every config of a resource, its value and where that
-comes from.
+"""The response to DescribeConfigs: the configs of resources, with values and sources (pure; KIP-133, KIP-226).
 
-What a topic inherits comes from the answering node's own file and dynamic configs; so does all of the resource
-BROKER, which only the node itself can describe. Controllers answer for themselves in the same way (KIP-919).
+Inherited values come from the file and the dynamic configs of the responding node. Only a node itself can describe its
+BROKER resource; controllers do so in the same way (KIP-919).
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
@@ -37,44 +36,44 @@ from quorate.metadata.server.access.authorizer import DENIAL_CODES
 from quorate.metadata.server.queries.partitions import unknown_topic
 
 _CLUSTER_DEFAULT: Final = ""
-"""The name of the resource BROKER that stands for all of them."""
+"""The name of the BROKER resource that holds the defaults of all brokers."""
 
 
 MAX_DISTINCT_CONFIGS: Final = 2_000_000
-"""Of one response. What resources inherit alike is made once."""
+"""For one response. Configs that several resources inherit unchanged count once."""
 _ALIKE_WITHOUT_OVERRIDES: Final = frozenset(
     {ResourceType.TOPIC, ResourceType.GROUP, ResourceType.CLIENT_METRICS}
 )
 
-_OF_NAMES: Final[Mapping[int, Resource]] = {
+_AUTHORIZED_BY_NAME: Final[Mapping[int, Resource]] = {
     ResourceType.TOPIC: Resource.TOPIC,
     ResourceType.GROUP: Resource.GROUP,
 }
-"""Whose configs are asked for by a right on the thing itself; for all others it is one on the cluster."""
+"""The types that need a permission on the resource itself; all others need one on the cluster."""
 
 
 @attrs.frozen(kw_only=True)
 class DescribingNode:
-    """The node that answers: its id, and what its file says."""
+    """The responding node: its id and its static configs."""
 
     node_id: NodeId
     static: Mapping[str, str]
     own_keys: Mapping[str, ConfigKey]
     """Keys that Kafka does not have: `type(config).own_keys()`."""
     observed: Callable[[], Mapping[str, str]] = dict
-    """What is no config and yet to be asked for like one, by its name: what the node has seen of itself."""
+    """Observations of the node, which a client can request by name like configs."""
     log_levels: Callable[[], Mapping[str, str]] | None = None
     """By logger; None: they cannot be changed here, and are not listed."""
 
-    def standing_for(self, node_id: NodeId, static: Mapping[str, str]) -> "DescribingNode":
-        """As another node, which has no image of its own, would answer."""
+    def on_behalf_of(self, node_id: NodeId, static: Mapping[str, str]) -> "DescribingNode":
+        """The node on whose behalf this one responds: a broker in ZooKeeper mode, which has no image."""
         return attrs.evolve(self, node_id=node_id, static=static, observed=dict, log_levels=None)
 
     def configs(self, image: MetadataImage) -> NodeConfigs:
-        """What this node's configs say at that image, by level."""
+        """This node's dynamic, cluster-wide and static configs in the image."""
         return NodeConfigs(
-            broker_dynamic=_set_on(image, ResourceType.BROKER, str(self.node_id)),
-            cluster_dynamic=_set_on(image, ResourceType.BROKER, _CLUSTER_DEFAULT),
+            broker_dynamic=_dynamic_configs(image, ResourceType.BROKER, str(self.node_id)),
+            cluster_dynamic=_dynamic_configs(image, ResourceType.BROKER, _CLUSTER_DEFAULT),
             static=self.static,
         )
 
@@ -85,7 +84,7 @@ def describe_configs_response(
     node: DescribingNode,
     permits: Permits = permit_everything,
 ) -> DescribeConfigsResponse:
-    """One result per resource; one that cannot be described does not keep the others from it.
+    """One result for each resource; an error for one resource does not affect the others.
 
     Raises:
         RequestRejected: INVALID_REQUEST; the response would have more than `MAX_DISTINCT_CONFIGS` different configs.
@@ -95,7 +94,7 @@ def describe_configs_response(
 
 
 class _Describer:
-    """One answer on its way. What topics inherit is the same for all of them and is worked out once."""
+    """Builds one response. The configs that all topics inherit are computed once."""
 
     def __init__(
         self, image: MetadataImage, request: DescribeConfigsRequest, node: DescribingNode, permits: Permits
@@ -107,20 +106,20 @@ class _Describer:
         self._node_configs = node.configs(image)
         self._inherited: dict[frozenset[str], dict[str, DescribeConfigsResourceResult]] = {}
         self._described: dict[Hashable, tuple[DescribeConfigsResourceResult, ...]] = {}
-        self._made = 0
+        self._count = 0
 
     def result(self, resource: DescribeConfigsResource) -> DescribeConfigsResult:
-        if self._made > MAX_DISTINCT_CONFIGS:
+        if self._count > MAX_DISTINCT_CONFIGS:
             raise RequestRejected(
                 ErrorCode.invalid_request,
                 f"The response would have over {MAX_DISTINCT_CONFIGS} configs. Ask for less.",
             )
         try:
             configs = self._configs(resource)
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             return DescribeConfigsResult(
-                error_code=refusal.code,
-                error_message=refusal.message,
+                error_code=rejection.code,
+                error_message=rejection.message,
                 resource_type=resource.resource_type,
                 resource_name=resource.resource_name,
             )
@@ -129,8 +128,8 @@ class _Describer:
         )
 
     def _check_permitted(self, kind: int, name: str) -> None:
-        """Before anything is said about the resource, be it that there is none."""
-        resource = _OF_NAMES.get(kind, Resource.CLUSTER)
+        """Runs first, so that an unauthorized client does not even learn whether the resource exists."""
+        resource = _AUTHORIZED_BY_NAME.get(kind, Resource.CLUSTER)
         named = CLUSTER_NAME if resource is Resource.CLUSTER else name
         if not self._permits(Operation.DESCRIBE_CONFIGS, resource, named):
             raise RequestRejected(
@@ -155,7 +154,7 @@ class _Describer:
     def _describe(
         self, kind: int, name: str, keys: frozenset[str] | None
     ) -> tuple[DescribeConfigsResourceResult, ...]:
-        overrides = _set_on(self._image, kind, name)
+        overrides = _dynamic_configs(self._image, kind, name)
         match kind:
             case ResourceType.TOPIC:
                 return self._of_topic(overrides, keys or frozenset())
@@ -172,7 +171,8 @@ class _Describer:
             case _:
                 known = ", ".join(f"{one.value} ({one.name})" for one in ResourceType)
                 raise RequestRejected(
-                    ErrorCode.invalid_request, f"Resource type {kind} is not known. There are: {known}."
+                    ErrorCode.invalid_request,
+                    f"Resource type {kind} is not known. The known types are {known}.",
                 )
 
     def _of_topic(
@@ -212,23 +212,23 @@ class _Describer:
         if name != str(node_id):
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"Unexpected node id {name}: this is node {node_id}, which knows its own configs and, under an "
-                f"empty name, the defaults of the cluster. Ask node {name} itself.",
+                f"Unexpected node id {name}: this is node {node_id}, which describes only its own configs and, for an "
+                f"empty name, the cluster's defaults. Send the request to node {name}.",
             )
 
     def _shown(self, configs: Iterable[EffectiveConfig]) -> tuple[DescribeConfigsResourceResult, ...]:
         shown = tuple(_shown(config, self._request) for config in configs)
-        self._made += max(len(shown), 1)
+        self._count += max(len(shown), 1)
         return shown
 
 
-def _set_on(image: MetadataImage, kind: int, name: str) -> dict[str, str]:
-    """A copy: the persistent map's keys are no set, and what is computed here takes unions of them."""
+def _dynamic_configs(image: MetadataImage, kind: int, name: str) -> dict[str, str]:
+    """The resource's dynamic configs, as a dict: callers take unions of the keys, which the persistent map lacks."""
     return dict(image.configs.of(kind, name))
 
 
 def _observed(name: str, value: str) -> EffectiveConfig:
-    """Never listed with the configs, because it cannot be set."""
+    """An observation is returned only if it is requested by name, because it cannot be set."""
     return EffectiveConfig(
         name=name,
         value=value,
@@ -237,7 +237,7 @@ def _observed(name: str, value: str) -> EffectiveConfig:
         read_only=True,
         sensitive=False,
         type=ConfigType.STRING,
-        documentation="What this node has seen of itself; it cannot be set.",
+        documentation="An observation of this node; it cannot be set.",
     )
 
 

@@ -1,10 +1,10 @@
-"""The answer to FindCoordinator: the leader of the partition that a key falls on (pure; KIP-98, KIP-699, KIP-932).
+"""The response to FindCoordinator: the leader of the partition that a key maps to (pure; KIP-98, KIP-699, KIP-932).
 
-A broker that stores no topic data coordinates nothing, yet clients ask whichever broker they find first. Once those
-with data have made their internal topics, the image says who leads them. Before that the answer is one of them: it
-says that it is not the coordinator, and makes the topic when the client, which is connected to it now, asks it in turn.
-librdkafka asks whichever of its brokers it likes, so it may take long to do so (docs/kafka-brokers.md). But
-COORDINATOR_NOT_AVAILABLE would not do at all: it would ask the only broker that it is connected to, for ever.
+A lightweight broker is never a coordinator, but clients send this request to any broker. Once a broker with data has
+created the internal topic, the image has its leaders. Until then the response names any broker with data. That broker
+responds that it is not the coordinator, and creates the topic when the client sends FindCoordinator to it. librdkafka
+picks that broker at random, so it may take long (docs/kafka-brokers.md). With COORDINATOR_NOT_AVAILABLE instead, it
+would retry for ever at the only broker that it is connected to.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ _TOPICS: Final[Mapping[int, str]] = {
     TRANSACTION: "__transaction_state",
     SHARE: "__share_group_state",
 }
-_RIGHTS: Final[Mapping[int, tuple[Operation, Resource, ErrorCode]]] = {
+_REQUIRED_PERMISSIONS: Final[Mapping[int, tuple[Operation, Resource, ErrorCode]]] = {
     GROUP: (Operation.DESCRIBE, Resource.GROUP, ErrorCode.group_authorization_failed),
     TRANSACTION: (
         Operation.DESCRIBE,
@@ -48,15 +48,15 @@ def find_coordinator_response(
 ) -> FindCoordinatorResponse:
     """Raises:
     RequestRejected: INVALID_REQUEST, for a type of keys that this version does not have;
-        CLUSTER_AUTHORIZATION_FAILED, for share groups asked by anybody but a node.
+        CLUSTER_AUTHORIZATION_FAILED, for a share key without CLUSTER_ACTION.
     """
     if request.key_type not in _TOPICS or (request.key_type == SHARE and version < _SHARE_SINCE):
         raise RequestRejected(
-            ErrorCode.invalid_request, f"no coordinators are known for keys of type {request.key_type}"
+            ErrorCode.invalid_request, f"key type {request.key_type} is not supported in version {version}"
         )
     if request.key_type == SHARE and not permits(Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME):
         raise RequestRejected(
-            ErrorCode.cluster_authorization_failed, "only nodes ask who coordinates shared partitions"
+            ErrorCode.cluster_authorization_failed, "finding a share coordinator needs CLUSTER_ACTION"
         )
     keys = request.coordinator_keys if version >= _KEYS_SINCE else (request.key,)
     found = tuple(_coordinator(image, request.key_type, key, viewpoint, permits) for key in keys)
@@ -75,18 +75,18 @@ def find_coordinator_response(
 def _coordinator(
     image: MetadataImage, key_type: int, key: str, viewpoint: AtBroker, permits: Permits
 ) -> Coordinator:
-    needed = _RIGHTS.get(key_type)
+    needed = _REQUIRED_PERMISSIONS.get(key_type)
     if needed is not None and not permits(needed[0], needed[1], key):
         return Coordinator(key=key, error_code=needed[2])
     if key_type == SHARE and not _is_share_key(key):
         return Coordinator(
             key=key,
             error_code=ErrorCode.invalid_request,
-            error_message="a key of a shared partition is group:topicId:partition",
+            error_message="the key of a share partition must have the form group:topicId:partition",
         )
     topic = image.topics.by_name(_TOPICS[key_type])
     if topic is None:
-        broker = _maker(image, key, viewpoint)
+        broker = _topic_creator(image, key, viewpoint)
     else:
         partition = topic.partition(partition_of(key, sum(1 for _ in topic.indexes())))
         broker = None if partition is None else image.cluster.broker(partition.leader)
@@ -96,20 +96,20 @@ def _coordinator(
     return Coordinator(key=key, node_id=broker.id, host=endpoint.host, port=endpoint.port)
 
 
-def _maker(image: MetadataImage, key: str, viewpoint: AtBroker) -> BrokerRegistration | None:
-    """A broker that makes internal topics; not the same one for all keys."""
-    able = [
+def _topic_creator(image: MetadataImage, key: str, viewpoint: AtBroker) -> BrokerRegistration | None:
+    """A broker that can create the internal topic; keys are spread over all such brokers."""
+    candidates = [
         broker
         for _, broker in sorted(image.cluster.brokers.items())
         if not broker.is_lightweight and not broker.fenced and visible_endpoint(broker, viewpoint) is not None
     ]
-    return able[partition_of(key, len(able))] if able else None
+    return candidates[partition_of(key, len(candidates))] if candidates else None
 
 
 def partition_of(key: str, count: int) -> int:
-    """Of an internal topic with so many partitions: Java's `String.hashCode`, as Kafka's brokers fold it.
+    """The key's partition in an internal topic with `count` partitions, from Java's `String.hashCode` as in Kafka.
 
-    >>> partition_of("polygenelubricants", 50)  # its hash code is the one number that has no positive twin
+    >>> partition_of("polygenelubricants", 50)  # its hash code is -2**31, which has no absolute value in 32 bits
     0
     """
     code = 0

@@ -1,7 +1,7 @@
-"""An estimate of the work of a read, before it is answered (pure).
+"""An estimate of the work of a read, before it runs (pure).
 
 The unit is the work of one partition in Metadata, about ten microseconds. The estimate counts the request's elements
-and the parts of the image that the answer visits. Making it takes little time for any request.
+and the parts of the image that the response visits. Computing it takes little time for any request.
 """
 
 from typing import Any, Final
@@ -101,7 +101,7 @@ def _of_metadata(request: MetadataRequest, image: MetadataImage, authorizes: boo
     topics = image.topics
     per_topic = _PER_AUTHORIZED_TOPIC if authorizes and request.include_topic_authorized_operations else 0
     brokers = len(image.cluster.brokers)
-    if not request.topics:  # all of them, or (but for version 0) none: the cache has that answer
+    if not request.topics:  # all of them, or (but for version 0) none: that response is cached
         return brokers + topics.partition_count + topics.topic_count * per_topic
     named = [topics.by_name(one.name or "") or topics.by_id(one.topic_id) for one in request.topics[:_SLOW]]
     return brokers + sum([per_topic + (1 if topic is None else topic.partition_count) for topic in named])

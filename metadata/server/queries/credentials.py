@@ -1,4 +1,4 @@
-"""The answer to DescribeUserScramCredentials (pure; KIP-554): mechanisms and iterations, never a key."""
+"""The response to DescribeUserScramCredentials (pure; KIP-554): mechanisms and iterations, never a key."""
 
 from collections import Counter
 
@@ -15,7 +15,7 @@ from quorate.metadata.protocol.credentials import (
 def user_scram_credentials_response(
     image: MetadataImage, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
-    """One result for each user that was asked for; for each that there is, where none was named."""
+    """One result for each requested user, or for all users if the request names none."""
     if not request.users:
         return DescribeUserScramCredentialsResponse(
             results=tuple(_result(image, user) for user in image.credentials.users())

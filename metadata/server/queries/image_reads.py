@@ -1,4 +1,4 @@
-"""Answers the reads that depend on an image only, at every kind of node (shell: large ones run in a thread).
+"""Serves the reads that depend only on an image, on every kind of node (shell: large ones run in a thread).
 
 The servers decide which clients may read at which time; this module knows what each response depends on.
 """
@@ -48,30 +48,30 @@ MAX_AUTO_CREATED_TOPICS: Final = 100
 """For one Metadata request; its client asks again for the others."""
 
 Read = Callable[[Call, MetadataImage], Any]
-"""A response. May raise RequestRejected."""
+"""Builds a response. May raise RequestRejected."""
 
 
 @attrs.frozen(kw_only=True)
 class ReadContext:
-    """Who answers."""
+    """The parts of the responding node that reads need besides the image."""
 
     authorizer: RequestAuthorizer
     viewpoint: Callable[[Call], Viewpoint]
-    """Where a client stands."""
+    """The node and the listener that a client is connected to."""
     describing: DescribingNode
     token_secret: str | None = attrs.field(repr=False)
     creates_topics: bool = False
-    """Whether topics that are asked for and do not exist are made."""
+    """Whether a Metadata request creates the missing topics that it names."""
 
 
 class ImageReads:
-    """See the module's docstring."""
+    """Maps each read request to the function that builds its response."""
 
     def __init__(
-        self, reader: ReadContext, scheduler: ReadScheduler, more: Mapping[type, Read] | None = None
+        self, context: ReadContext, scheduler: ReadScheduler, more: Mapping[type, Read] | None = None
     ) -> None:
-        """`more`: what only this server answers."""
-        self._reader = reader
+        """`more`: the reads that only this server supports."""
+        self._context = context
         self._scheduler = scheduler
         self._reads: Final[Mapping[type, Read]] = {
             cluster.MetadataRequest: self._metadata,
@@ -83,16 +83,16 @@ class ImageReads:
             **(more or {}),
         }
         self.kinds: Final = frozenset(self._reads)
-        """The requests that are answered here."""
+        """The supported request types."""
 
-    def answer(
+    def serve(
         self, call: Call, image: MetadataImage, create_topic: Callable[[str], None] | None = None
     ) -> None:
         """Responds from one image. A read that would delay elections and heartbeats runs in a thread.
 
         `create_topic` is called for each requested topic that does not exist and that the client may create.
         """
-        request, reader = call.request, self._reader
+        request, context = call.request, self._context
         read = self._reads[type(request)]
         if (
             create_topic is not None
@@ -100,65 +100,67 @@ class ImageReads:
             and self._creates_topics(request)
         ):
             self._create_topics(call, image, create_topic)
-        cost = cost_of(request, image, authorizes=reader.authorizer.authorizes)
+        cost = cost_of(request, image, authorizes=context.authorizer.authorizes)
         if cost > SLOW_PARTITIONS:
-            asked_from = (reader.viewpoint(call), reader.authorizer.cache_key(call), described_by(call))
-            self._scheduler.answer(call, lambda: read(call, image), sources_of(request, image, asked_from))
+            asked_from = (context.viewpoint(call), context.authorizer.cache_key(call), described_by(call))
+            self._scheduler.submit_slow(
+                call, lambda: read(call, image), sources_of(request, image, asked_from)
+            )
         else:
-            self._scheduler.answer_quick(call, lambda call: read(call, image), cost + call.elements)
+            self._scheduler.submit_quick(call, lambda call: read(call, image), cost + call.elements)
 
     def _create_topics(self, call: Call, image: MetadataImage, create_topic: Callable[[str], None]) -> None:
-        def make_all(names: list[str]) -> None:
+        def create_all(names: list[str]) -> None:
             for name in names:
                 create_topic(name)
 
         find = partial(self._topics_to_create, call, image)
         if call.uses_workers and call.elements > SLOW_PARTITIONS:
-            Worker.DECODER.submit(find, make_all)  # the next large request waits for it, which bounds these
+            Worker.DECODER.submit(find, create_all)  # the next large request waits for it, which bounds these
         else:
-            make_all(find())
+            create_all(find())
 
     def _topics_to_create(self, call: Call, image: MetadataImage) -> list[str]:
-        permits = self._reader.authorizer.permits(call)
+        permits = self._context.authorizer.permits(call)
         names = unknown_names(image, call.request, permits)
         allowed = (name for name in names if may_create(permits, name, log_if_denied=False))
         return [*itertools.islice(allowed, MAX_AUTO_CREATED_TOPICS)]
 
     def _creates_topics(self, request: cluster.MetadataRequest) -> bool:
-        return self._reader.creates_topics and request.allow_auto_topic_creation
+        return self._context.creates_topics and request.allow_auto_topic_creation
 
     def _metadata(self, call: Call, image: MetadataImage) -> Any:
-        permits = self._reader.authorizer.permits(call)
-        not_made: frozenset[str] = frozenset()
+        permits = self._context.authorizer.permits(call)
+        denied: frozenset[str] = frozenset()
         if permits is not permit_everything and self._creates_topics(call.request):
             names = unknown_names(image, call.request, permits)
-            not_made = frozenset(name for name in names if not may_create(permits, name))
+            denied = frozenset(name for name in names if not may_create(permits, name))
         return metadata_response(
             image,
             call.request,
-            self._reader.viewpoint(call),
+            self._context.viewpoint(call),
             call.api_version,
             permits,
-            may_not_create=not_made,
+            may_not_create=denied,
         )
 
     def _describe_cluster(self, call: Call, image: MetadataImage) -> Any:
-        reader = self._reader
+        context = self._context
         return describe_cluster_response(
-            image, call.request, reader.viewpoint(call), reader.authorizer.permits(call)
+            image, call.request, context.viewpoint(call), context.authorizer.permits(call)
         )
 
     def _describe_topic_partitions(self, call: Call, image: MetadataImage) -> Any:
-        reader = self._reader
+        context = self._context
         return topic_partitions_response(
-            image, call.request, reader.viewpoint(call), reader.authorizer.permits(call)
+            image, call.request, context.viewpoint(call), context.authorizer.permits(call)
         )
 
     def _describe_configs(self, call: Call, image: MetadataImage) -> Any:
-        node = self._reader.describing
+        node = self._context.describing
         if call.forwarded_by is not None:
-            node = node.standing_for(call.forwarded_by.broker_id, call.forwarded_by.configs)
-        return describe_configs_response(image, call.request, node, self._reader.authorizer.permits(call))
+            node = node.on_behalf_of(call.forwarded_by.broker_id, call.forwarded_by.configs)
+        return describe_configs_response(image, call.request, node, self._context.authorizer.permits(call))
 
     def _describe_tokens(self, call: Call, image: MetadataImage) -> Any:
         return describe_tokens_response(
@@ -166,8 +168,8 @@ class ImageReads:
             call.request,
             principal=call.principal,
             by_token=call.by_token,
-            permits=self._reader.authorizer.permits(call),
-            secret=self._reader.token_secret,
+            permits=self._context.authorizer.permits(call),
+            secret=self._context.token_secret,
         )
 
 

@@ -1,7 +1,7 @@
-"""The answer to Metadata: the nodes, and the topics that were asked for or all of them (pure).
+"""The response to Metadata: the nodes, and the requested topics or all topics (pure).
 
-Facts are those of Kafka's metadata cache: a partition whose leader the client cannot reach has an error and no
-leader, and yet its epoch, replicas and ISR. A topic that is asked for twice is answered once.
+As in Kafka, a partition whose leader the client cannot reach has an error and no leader, but still its epoch, replicas
+and ISR. A topic that is requested twice is listed once.
 """
 
 from collections.abc import Iterator, Set
@@ -40,16 +40,17 @@ def metadata_response(
     *,
     may_not_create: Set[str] = frozenset(),
 ) -> MetadataResponse:
-    """What the image says, as `api_version` sees it, and as far as the caller may know it.
+    """The metadata that the caller may see, in the form of `api_version`.
 
-    A topic that the caller may not DESCRIBE is left out of all topics; asked for by name it is answered like one
-    that does not exist and may not be seen. `may_not_create`: names that would be created on demand, but not for him.
+    A topic that the caller may not DESCRIBE is left out of the list of all topics. If it is requested by name, it gets
+    TOPIC_AUTHORIZATION_FAILED whether it exists or not. `may_not_create`: the missing topics that would be created
+    automatically if the caller had the permission.
 
     Raises:
-        RequestRejected: topics are asked for by id, or without any name, in a version that cannot.
+        RequestRejected: a topic has an id or no name, in a version that does not allow it.
     """
     nodes, controller_id = visible_nodes(image, viewpoint)
-    asked = _Asked(image, request, viewpoint, api_version, permits, may_not_create)
+    describer = _TopicDescriber(image, request, viewpoint, api_version, permits, may_not_create)
     return MetadataResponse(
         brokers=tuple(
             MetadataResponseBroker(node_id=node.id, host=node.host, port=node.port, rack=node.rack)
@@ -57,7 +58,7 @@ def metadata_response(
         ),
         cluster_id=viewpoint.cluster_id,
         controller_id=controller_id,
-        topics=tuple(asked.topics()),
+        topics=tuple(describer.topics()),
         cluster_authorized_operations=(
             operations_on_cluster(permits) if request.include_cluster_authorized_operations else NOT_ASKED
         ),
@@ -67,9 +68,11 @@ def metadata_response(
 def unknown_names(
     image: MetadataImage, request: MetadataRequest, permits: Permits = permit_everything
 ) -> tuple[str, ...]:
-    """The names asked for that could be topics and are none, and of which the caller may know that: what a broker may
-    create on demand. Kafka's internal topics are made by the brokers that keep something in them: they need settings of
-    their own, and a running coordinator goes on with the number of partitions that it knows."""
+    """The requested topics that a broker may create automatically: valid, missing, and visible to the caller.
+
+    Kafka's internal topics are left to the brokers that use them: they need special configs, and a running coordinator
+    keeps the partition count that it started with.
+    """
     names = dict.fromkeys(topic.name for topic in request.topics or () if topic.name)
     return tuple(
         name
@@ -82,13 +85,13 @@ def unknown_names(
 
 
 def may_create(permits: Permits, name: str, *, log_if_denied: bool = True) -> bool:
-    """Whether the caller may have this topic made."""
-    everywhere = permits(Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
-    return everywhere or permits(Operation.CREATE, Resource.TOPIC, name, log_if_denied=log_if_denied)
+    """Whether the caller may create this topic."""
+    on_cluster = permits(Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
+    return on_cluster or permits(Operation.CREATE, Resource.TOPIC, name, log_if_denied=log_if_denied)
 
 
-class _Asked:
-    """The topics of one request."""
+class _TopicDescriber:
+    """Builds the topics of one response."""
 
     def __init__(
         self,
@@ -132,11 +135,11 @@ class _Asked:
             error = unknown_topic(wanted.name or "")
         name = wanted.name if found is None else found.name
         if name is not None and not self._permits(Operation.DESCRIBE, Resource.TOPIC, name):
-            return _not_to_be_seen(wanted)
+            return _unauthorized(wanted)
         if found is not None:
             return self._known(found)
         if wanted.name in self._may_not_make:
-            return _not_to_be_seen(wanted)
+            return _unauthorized(wanted)
         return MetadataResponseTopic(
             error_code=error,
             name=wanted.name,
@@ -183,8 +186,8 @@ class _Asked:
         )
 
 
-def _not_to_be_seen(wanted: MetadataRequestTopic) -> MetadataResponseTopic:
-    """What was asked by is all that the answer says: of a name not the id, of an id not the name."""
+def _unauthorized(wanted: MetadataRequestTopic) -> MetadataResponseTopic:
+    """Repeats only what the request had: a name does not reveal the id, nor an id the name."""
     return MetadataResponseTopic(
         error_code=ErrorCode.topic_authorization_failed, name=wanted.name, topic_id=wanted.topic_id
     )

@@ -14,7 +14,7 @@ from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.server.queries.viewpoint import Viewpoint, visible_endpoint
 
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
-"""Topics that Kafka's brokers keep for themselves."""
+"""The internal topics of Kafka's coordinators."""
 
 _LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]{1,249}")
 
@@ -29,43 +29,43 @@ def unknown_topic(name: str) -> ErrorCode:
 class PartitionView:
     """Partitions of one image from one viewpoint."""
 
-    __slots__ = ("_image", "_leaders", "_viewpoint", "_works")
+    __slots__ = ("_image", "_leaders", "_online", "_viewpoint")
 
     def __init__(self, image: MetadataImage, viewpoint: Viewpoint) -> None:
         self._image = image
         self._viewpoint = viewpoint
         self._leaders: dict[int, ErrorCode] = {}
-        self._works: dict[tuple[int, uuid.UUID], bool] = {}
+        self._online: dict[tuple[int, uuid.UUID], bool] = {}
 
     def leader_error(self, leader: int) -> ErrorCode:
         """`none` if the client can reach the leader; else why not: LISTENER_NOT_FOUND, LEADER_NOT_AVAILABLE."""
         error = self._leaders.get(leader)
         if error is None:
-            error = self._leaders[leader] = self._why_not(leader)
+            error = self._leaders[leader] = self._find_leader_error(leader)
         return error
 
-    def _why_not(self, leader: int) -> ErrorCode:
+    def _find_leader_error(self, leader: int) -> ErrorCode:
         broker = self._image.cluster.broker(leader)
         if broker is None:
             return ErrorCode.leader_not_available
         return ErrorCode.none if visible_endpoint(broker, self._viewpoint) else ErrorCode.listener_not_found
 
     def reachable(self, brokers: tuple[int, ...]) -> tuple[int, ...]:
-        """Those of them that are registered and have the client's listener, in the same order."""
+        """The brokers that are registered and have the client's listener, in the same order."""
         return tuple(one for one in brokers if self.leader_error(one) is ErrorCode.none)
 
     def offline_replicas(self, partition: PartitionRegistration) -> tuple[int, ...]:
-        """Replicas that do not work for the client: no such broker or listener, fenced, or the disk is gone."""
-        works = self._works
+        """The replicas on an unknown, fenced or unreachable broker, or in an offline directory."""
+        online = self._online
         places = zip(partition.replicas, partition.directories, strict=True)
-        return tuple([place[0] for place in places if not (works.get(place) or self._does_work(place))])
+        return tuple([place[0] for place in places if not (online.get(place) or self._is_online(place))])
 
-    def _does_work(self, place: tuple[int, uuid.UUID]) -> bool:
-        found = self._works.get(place)
+    def _is_online(self, place: tuple[int, uuid.UUID]) -> bool:
+        found = self._online.get(place)
         if found is None:
             replica, directory = place
             broker = self._image.cluster.broker(replica)
-            found = self._works[place] = (
+            found = self._online[place] = (
                 broker is not None
                 and not broker.fenced
                 and visible_endpoint(broker, self._viewpoint) is not None

@@ -1,4 +1,4 @@
-"""Answers DescribeQuorum (pure; KIP-595, KIP-836, KIP-853) from the leader's state of its replicas.
+"""The response to DescribeQuorum, from the leader's state of its replicas (pure; KIP-595, KIP-836, KIP-853).
 
 Other controllers return an error, as in Kafka, but with the voters, the epoch, and the leader if known. Without a
 leader that is the only way to find missing voters.
@@ -44,18 +44,18 @@ class QuorumStatus:
     """The quorum as one of its replicas sees it."""
 
     leads: bool = True
-    """Whether this replica is the leader; else it knows of the voters who they are, and nothing else."""
+    """Whether this replica is the leader. Other replicas know only the ids and endpoints of the voters."""
     leader_id: NodeId
-    """-1: it hears of none."""
+    """-1 if this replica is not in contact with a leader."""
     epoch: Epoch
     high_watermark: Offset | None
     """None until the leader knows it."""
     voters: tuple[ReplicaStatus, ...]
     observers: tuple[ReplicaStatus, ...]
     endpoints: Mapping[NodeId, tuple[Endpoint, ...]]
-    """Of the voters."""
+    """The endpoints of the voters."""
     remarks: tuple[str, ...] = ()
-    """What is wrong with it, in sentences for people."""
+    """The problems of the quorum, as messages for operators."""
 
 
 def describe_quorum_response(status: QuorumStatus, request: DescribeQuorumRequest) -> DescribeQuorumResponse:

@@ -1,8 +1,8 @@
-"""What a replica's core knows of the quorum, as the value that DescribeQuorum is answered from (pure).
+"""Reads the `QuorumStatus` for DescribeQuorum from a replica's core (pure).
 
-The core counts by a clock that only runs; its times become the wall clock's at the answer, as ages before now. Were the
-difference of the two clocks taken once, a wall clock set back later would give times in the future, which Kafka's tools
-refuse to print.
+The core uses a monotonic clock. Its times are converted to wall clock times for each response, by their age. With a
+fixed difference between the clocks, a wall clock that is set back would give times in the future, which Kafka's tools
+cannot print.
 """
 
 from quorate.metadata.ids import NodeId, ReplicaKey
@@ -72,7 +72,7 @@ def _idle(core: RaftCore) -> tuple[str, ...]:
 def _full_disk(core: RaftCore) -> tuple[str, ...]:
     if not core.disk_low:
         return ()
-    effect = "refuses writes" if core.leads else "fetches no records"
+    effect = "rejects writes" if core.leads else "fetches no records"
     text = (
         f"The disk of node {core.id} is almost full (below quorate.free.space.floor.bytes), so it {effect}. "
         "Free some space there; the node then continues by itself."
@@ -81,7 +81,7 @@ def _full_disk(core: RaftCore) -> tuple[str, ...]:
 
 
 def live_observers(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
-    """Who follows this leader now and does not vote."""
+    """The observers that fetched from this leader within the fetch timeout."""
     role = core.role
     if not isinstance(role, Leader):
         return frozenset()

@@ -1,4 +1,4 @@
-"""The answer to DescribeClientQuotas (pure; KIP-546)."""
+"""The response to DescribeClientQuotas (pure; KIP-546)."""
 
 import enum
 from typing import Final
@@ -22,13 +22,13 @@ class _Match(enum.IntEnum):
     EXACT = 0
     DEFAULT = 1
     SPECIFIED = 2
-    """Whatever its name, the default included."""
+    """Any name, including the default."""
 
 
 def client_quotas_response(
     image: MetadataImage, request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    """The entities that satisfy every component; with `strict`, that have no other part besides.
+    """The entities that match every component; with `strict`, only those without further parts.
 
     Raises:
         RequestRejected: INVALID_REQUEST, UNSUPPORTED_VERSION (Kafka's code for an entity type that it does not know).
@@ -64,7 +64,8 @@ def _checked(components: tuple[ComponentData, ...]) -> dict[str, ComponentData]:
         found[one.entity_type] = one
     if "ip" in found and len(found) > 1:
         raise RequestRejected(
-            ErrorCode.invalid_request, "Invalid entity filter component combination: an ip stands alone."
+            ErrorCode.invalid_request,
+            "Invalid entity filter component combination: ip must be the only type.",
         )
     return found
 

@@ -1,4 +1,4 @@
-"""The answer to ListPartitionReassignments (pure; KIP-455): the partitions that are on their way to other brokers."""
+"""The response to ListPartitionReassignments: the partitions that are being reassigned (pure; KIP-455)."""
 
 from collections.abc import Iterable, Iterator
 
@@ -15,7 +15,7 @@ from quorate.metadata.protocol.topics import (
 def partition_reassignments_response(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
-    """Those of the partitions asked for, or of all; what does not exist or does not move is left out."""
+    """The reassignments of the requested partitions, or of all. Unknown partitions are left out."""
     found = _everywhere(image) if request.topics is None else _named(image, request)
     return ListPartitionReassignmentsResponse(
         topics=tuple(

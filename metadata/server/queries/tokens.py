@@ -1,4 +1,7 @@
-"""The answer to DescribeDelegationToken (pure; KIP-48, KIP-373), the HMACs included: who may see a token may use it."""
+"""The response to DescribeDelegationToken (pure; KIP-48, KIP-373).
+
+It includes the HMACs, so a client that may describe a token can also log in with it.
+"""
 
 from quorate.metadata.acls.permissions import Permits
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -27,8 +30,9 @@ def describe_tokens_response(
     permits: Permits,
     secret: str | None,
 ) -> DescribeDelegationTokenResponse:
-    """The tokens that an asked owner owns or may renew, as far as the caller may see them; expired ones until they are
-    removed.
+    """The tokens that a requested owner owns or may renew, and that the caller may describe.
+
+    Expired tokens are listed until they are removed.
 
     Raises:
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, DELEGATION_TOKEN_AUTH_DISABLED.

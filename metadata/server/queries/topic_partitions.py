@@ -1,7 +1,7 @@
-"""The answer to DescribeTopicPartitions (pure; KIP-966): topics in the order of their names, in pages of bounded size.
+"""The response to DescribeTopicPartitions: topics in the order of their names, in pages (pure; KIP-966).
 
-A page ends at a limit of partitions, and its cursor says where the next one begins. The image may have changed in
-between: a cursor is a place in the order of names, not a promise that something is there.
+A page ends at a limit of partitions, and its cursor says where the next one begins. The image may change between pages,
+so a cursor is a position in the order of names; the topic need not exist.
 """
 
 from typing import Final
@@ -58,19 +58,19 @@ def topic_partitions_response(
 
 
 class _Page:
-    """A page on its way."""
+    """Builds one page."""
 
     def __init__(self, image: MetadataImage, viewpoint: Viewpoint, limit: int, permits: Permits) -> None:
         self.topics: list[DescribeTopicPartitionsResponseTopic] = []
         self.next_cursor: Cursor | None = None
         self._image = image
         self._view = PartitionView(image, viewpoint)
-        self._room = limit
+        self._remaining = limit
         self._permits = permits
 
     def add(self, name: str, first: int) -> bool:
-        """Puts a topic's partitions from the number `first` on the page; False: the page is full."""
-        if self._room == 0:
+        """Adds a topic's partitions from the index `first` on; returns False if the page is full."""
+        if self._remaining == 0:
             self.next_cursor = Cursor(topic_name=name, partition_index=0)
             return False
         if not self._permits(Operation.DESCRIBE, Resource.TOPIC, name):
@@ -87,7 +87,7 @@ class _Page:
             )
             return True
         shown, following = self._take(topic, first)
-        self._room -= len(shown)
+        self._remaining -= len(shown)
         self.topics.append(
             DescribeTopicPartitionsResponseTopic(
                 name=topic.name,
@@ -104,13 +104,13 @@ class _Page:
     def _take(
         self, topic: TopicImage, first: int
     ) -> tuple[tuple[DescribeTopicPartitionsResponsePartition, ...], int | None]:
-        """(the partitions for which there is room, the number of the one after them)."""
+        """The partitions that fit on the page, and the index of the next one."""
         shown: list[DescribeTopicPartitionsResponsePartition] = []
         for index in range(first, len(topic.chunks) * CHUNK_SLOTS):
             partition = topic.partition(index)
             if partition is None:
                 continue
-            if len(shown) == self._room:
+            if len(shown) == self._remaining:
                 return tuple(shown), index
             shown.append(self._partition(index, partition))
         return tuple(shown), None

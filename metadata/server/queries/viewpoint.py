@@ -53,7 +53,7 @@ class VisibleNode:
 
 
 def visible_endpoint(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
-    """Where the client reaches the broker; None if it cannot."""
+    """The endpoint at which the client reaches the broker; None if it cannot."""
     same = broker.listener(viewpoint.listener_name)
     if same is None and isinstance(viewpoint, AtController) and broker.listeners:
         return broker.listeners[0]
@@ -82,9 +82,9 @@ def visible_brokers(
 
 
 def visible_active_controller(image: MetadataImage, viewpoint: AtController) -> VisibleNode | None:
-    """The active controller under the client's listener; before it is registered, where the quorum reaches it.
+    """The active controller's endpoint on the client's listener; before it has registered, its voter endpoint.
 
-    On the listener of the quorum that address counts in any case: it works, and what a registration says is untried.
+    On the quorum's own listener the voter endpoint always wins: it is known to work, and the registered one is not.
     """
     active = viewpoint.leader.leader_id
     reached: Endpoint | BrokerEndpoint | None = viewpoint.leader.endpoint
@@ -111,7 +111,7 @@ def visible_controllers(image: MetadataImage, viewpoint: AtController) -> tuple[
 
 
 def visible_nodes(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[VisibleNode, ...], NodeId]:
-    """(nodes by id, the id of the one that takes writes or -1): what Metadata and DescribeCluster list as brokers."""
+    """The nodes that Metadata and DescribeCluster list as brokers, and the id of the one that takes writes, or -1."""
     brokers = visible_brokers(image, viewpoint)
     match viewpoint:
         case AtBroker():
@@ -126,9 +126,9 @@ def visible_nodes(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[Vis
             assert_never(viewpoint)
 
 
-def _forwarding_broker(brokers: tuple[VisibleNode, ...], answering: NodeId) -> NodeId:
-    """The answering broker; while it is fenced, another one that the client can reach: all of them forward."""
+def _forwarding_broker(brokers: tuple[VisibleNode, ...], responding: NodeId) -> NodeId:
+    """The responding broker; while it is fenced, another one that the client can reach: all of them forward."""
     ids = [broker.id for broker in brokers]
-    if answering in ids:
-        return answering
+    if responding in ids:
+        return responding
     return ids[0] if ids else NO_NODE

@@ -235,7 +235,7 @@ def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
     )
 
     (problem,) = view.problems()
-    assert "2 quorums" in problem
+    assert "2 separate quorums" in problem
     assert "add-controller" in view.remedy
     assert [one["servers"] for one in view.document()["quorums"]] == [["h:1"], ["h:2"]]
 

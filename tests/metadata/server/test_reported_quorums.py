@@ -71,7 +71,7 @@ def test_each_quorum_is_named_with_its_servers() -> None:
     assert describe_conflict(
         group_by_quorum({Address("host", port): answer for port, answer in enumerate(answers, 1)})
     ) == (
-        "these servers are of 2 quorums, which know nothing of each other:\n"
+        "these servers belong to 2 separate quorums:\n"
         "host:2, host:1: controller 1 leads epoch 4; voters: 1, 2\n"
         "host:3: controller 3 leads epoch 4; voters: 3"
     )

@@ -28,16 +28,16 @@ def test_super_users_are_exact_principals_between_semicolons() -> None:
 
 @pytest.mark.parametrize("text", ["alice", "User:alice,bob;bob", ":alice", "User:"])
 def test_what_is_no_principal_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="no principal"):
+    with pytest.raises(ValueError, match="not a principal"):
         parse_super_users(text)
 
 
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("User:a,User:b", "between several: User:a;User:b"),
-        ("User:CN=a,O=b, User:c", "between several: User:CN=a,O=b;User:c"),
-        ("user:alice", "a client's is written User:alice"),
+        ("User:a,User:b", "by semicolons: User:a;User:b"),
+        ("User:CN=a,O=b, User:c", "by semicolons: User:CN=a,O=b;User:c"),
+        ("user:alice", "the type is case-sensitive, so write User:alice"),
     ],
 )
 def test_what_would_be_nobodys_principal_is_refused(text: str, why: str) -> None:

@@ -170,7 +170,7 @@ _OF_ZOOKEEPER: Final = (
 _OF_SECURITY: Final = tuple(Setting(key=key) for key in sorted(SECURITY_KEYS))
 _OF_TOPICS_AND_GROUPS: Final = tuple(Setting(key=key) for key in sorted(inherited_keys()))
 
-_HERE: Final[Mapping[str, str]] = {
+_DESCRIPTIONS: Final[Mapping[str, str]] = {
     "advertised.listeners": "The addresses under which others reach the listeners; by default those of `listeners`.",
     "allow.everyone.if.no.acl.found": "Whether every client may access a resource without ACLs.",
     "alter.config.policy.class.name": "A Python class or entry point that may reject config changes.",
@@ -182,7 +182,7 @@ _HERE: Final[Mapping[str, str]] = {
     "broker.session.timeout.ms": "A broker without a heartbeat for this long is fenced; the controllers' value counts.",
     "cluster.id": "The id of the cluster; a check, because the directory has it too.",
     "config.providers": "The names of the providers that replace `${…}` ([details](security.md#config-providers)).",
-    "connection.failed.authentication.delay.ms": "Wait before a failed login is answered.",
+    "connection.failed.authentication.delay.ms": "Delay of the response to a failed login.",
     "connections.max.idle.ms": "Connections that are idle for longer are closed; negative: never.",
     "connections.max.reauth.ms": "Clients must log in again after this time; 0: never.",
     "controlled.shutdown.enable": "Whether a broker moves its leaderships away before it stops.",
@@ -237,13 +237,13 @@ _HERE: Final[Mapping[str, str]] = {
     "process.roles": "The role of the node. A broker in ZooKeeper mode leaves it out.",
     "quorate.controlled.shutdown.grace.ms": "How long a broker waits for the controller before it stops anyway.",
     "quorate.free.space.floor.bytes": (
-        "With less free space on the metadata disk a leader refuses writes and hands over."
+        "With less free space on the metadata disk, a leader rejects writes and hands over."
     ),
     "quorate.log.format": "Format of the log: for people, or one JSON object a line.",
     "quorate.log.level": "Lowest level that is logged.",
     "quorate.max.connections": "Connections in all; further clients are [refused](operations.md#open-files).",
     "quorate.max.frame.bytes": "Largest request; the connection of a larger one is closed.",
-    "quorate.max.in.flight.requests.per.connection": "Unanswered requests of a connection; then its reading pauses.",
+    "quorate.max.in.flight.requests.per.connection": "Pending requests of a connection; then reading pauses.",
     "quorate.max.parked.requests": "Requests that wait for their commit; further ones are rejected as busy.",
     "quorate.max.queued.requests": "Requests that wait for their turn; further ones are rejected as busy.",
     "quorate.max.records.per.operation": "Changes in one request; a larger request is rejected.",
@@ -337,9 +337,9 @@ def _row(one: Setting, *role: str) -> tuple[str, ...]:
 
 
 def sentence(one: Setting) -> str:
-    """What the key is for: our own word, or the first sentence of Kafka's."""
-    if one.key in _HERE:
-        return _HERE[one.key]
+    """The key's description: the one in `_DESCRIPTIONS`, or the first sentence of Kafka's."""
+    if one.key in _DESCRIPTIONS:
+        return _DESCRIPTIONS[one.key]
     text = one.definition.documentation
     if one.own is not None:
         return text

@@ -55,10 +55,12 @@ def test_letters_of_another_encoding_count_only_outside_of_comments(tmp_path: pa
 
     for name in ("a.properties", "a.toml"):
         assert read(tmp_path, name, comment.encode("latin-1")) == {"node.id": "1"}
-        assert f"{name}:3: broker.rack\n    A letter there is not UTF-8" in refusal(
+        assert f"{name}:3: broker.rack\n    It contains a byte that is not valid UTF-8" in refusal(
             tmp_path, name, value.encode("latin-1")
         )
-    assert "UTF-16 without its mark" in refusal(tmp_path, "a.properties", PROPERTIES.encode("utf-16-le"))
+    assert "UTF-16 without a byte order mark" in refusal(
+        tmp_path, "a.properties", PROPERTIES.encode("utf-16-le")
+    )
 
 
 def test_a_text_of_any_form_has_letters_that_are_known(tmp_path: pathlib.Path) -> None:
@@ -114,10 +116,10 @@ def test_a_backslash_with_a_blank_behind_it_continues_nothing(tmp_path: pathlib.
 
 
 def test_invisible_characters_are_reported(tmp_path: pathlib.Path) -> None:
-    assert "a.properties:2: node.id\u00a0\n    The key has an invisible letter in it" in refusal(
+    assert "a.properties:2: node.id\u00a0\n    The key contains an invisible character" in refusal(
         tmp_path, "a.properties", "a=1\nnode.id\u00a0= 1"
     )
-    assert "There are invisible letters in it" in refusal(tmp_path, "a.toml", "a = 1\nnode.id\u00a0= 1")
+    assert "The file contains invisible characters" in refusal(tmp_path, "a.toml", "a = 1\nnode.id\u00a0= 1")
 
 
 def test_each_key_knows_its_line(tmp_path: pathlib.Path) -> None:

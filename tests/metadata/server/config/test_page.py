@@ -8,7 +8,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
-from tests.metadata.server.config.page import _HERE, PAGE, REFERENCE, declared, page
+from tests.metadata.server.config.page import _DESCRIPTIONS, PAGE, REFERENCE, declared, page
 
 
 def test_the_page_is_written_from_the_declarations() -> None:
@@ -36,5 +36,5 @@ def test_a_key_is_listed_for_every_role_that_reads_it() -> None:
 def test_no_sentence_is_about_a_key_that_is_gone() -> None:
     text = page()
 
-    assert [key for key in _HERE if f"| `{key}` | " not in text] == []
+    assert [key for key in _DESCRIPTIONS if f"| `{key}` | " not in text] == []
     assert declared().keys() >= {"node.id", "quorate.log.level"}

@@ -59,7 +59,7 @@ def test_what_is_not_there_is_reported(tmp_path: pathlib.Path) -> None:
     assert "has no key password" in problem(f"${{file:{tmp_path}/secrets:password}}")
     assert "cannot be read" in problem(f"${{file:{tmp_path}/nowhere:password}}")
     assert "cannot be read" in problem(f"${{dir:{tmp_path}:password}}")
-    assert "names no path" in problem("${file:password}")
+    assert "has no path; write $" in problem("${file:password}")
     assert "has no path" in problem("${env:a:SECRET}")
 
 
@@ -75,7 +75,7 @@ def test_places_and_variables_may_be_limited(tmp_path: pathlib.Path) -> None:
     assert "allowlist.pattern" in problem(
         "${env:SECRET}", **{"config.providers.env.param.allowlist.pattern": "K_.*"}
     )
-    assert "no name of a file" in problem(f"${{dir:{tmp_path}/in:../out}}")
+    assert "not the name of a file" in problem(f"${{dir:{tmp_path}/in:../out}}")
 
 
 @pytest.mark.parametrize(

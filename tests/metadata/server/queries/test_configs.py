@@ -123,7 +123,7 @@ def test_another_node_must_be_asked_itself(name: str) -> None:
     result = describe(ResourceType.BROKER, name)
     assert result.error_code is ErrorCode.invalid_request
     assert result.error_message is not None
-    assert f"Ask node {name} itself" in result.error_message
+    assert f"Send the request to node {name}" in result.error_message
 
 
 def test_groups_and_metrics_subscriptions_need_not_exist() -> None:

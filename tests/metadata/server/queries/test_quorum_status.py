@@ -120,7 +120,7 @@ def test_the_original_of_a_copy_names_it_as_long_as_it_is_heard() -> None:
 def test_a_node_reports_its_full_disk_in_every_role() -> None:
     leader, other = CoreRig(), CoreRig()
     leader.become_leader()
-    for rig, effect in ((leader, "refuses writes"), (other, "fetches no records")):
+    for rig, effect in ((leader, "rejects writes"), (other, "fetches no records")):
         assert quorum_status(rig.core, rig.now_ms, WALL_MS).remarks == ()
         rig.core.disk_low = True
         (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks

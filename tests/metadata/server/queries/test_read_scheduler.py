@@ -126,7 +126,7 @@ async def test_the_loop_goes_on_while_a_thread_works(reads: ReadScheduler) -> No
         assert may_end.wait(20)
         return MetadataResponse(cluster_id="worked out")
 
-    reads.answer(answers.call(), work)
+    reads.submit_slow(answers.call(), work)
     for _ in range(10):
         await trio.lowlevel.checkpoint()
     assert answers.values == []
@@ -146,7 +146,7 @@ def raising(error: Exception) -> Callable[[], Any]:
 async def test_a_refusal_is_an_answer(reads: ReadScheduler) -> None:
     answers = Answers()
     arrived = answers.arrived
-    reads.answer(answers.call(), raising(RequestRejected(ErrorCode.invalid_request, "no")))
+    reads.submit_slow(answers.call(), raising(RequestRejected(ErrorCode.invalid_request, "no")))
     with trio.fail_after(20):
         await arrived.wait()
     assert answers.values[0].error_code is ErrorCode.invalid_request
@@ -157,7 +157,7 @@ async def test_an_internal_error_is_answered_and_logged(reads: ReadScheduler) ->
     answers = Answers()
     arrived = answers.arrived
     with structlog.testing.capture_logs() as logs, trio.fail_after(20):
-        reads.answer(answers.call(), raising(ValueError("odd")))
+        reads.submit_slow(answers.call(), raising(ValueError("odd")))
         await arrived.wait()
     assert answers.values[0].error_code is ErrorCode.unknown_server_error
     assert [line["event"] for line in logs] == ["unexpected error"]
@@ -167,7 +167,7 @@ async def test_an_internal_error_is_answered_and_logged(reads: ReadScheduler) ->
 async def test_who_has_gone_is_not_worked_for(reads: ReadScheduler) -> None:
     answers, worked = Answers(), []
     call = answers.call()
-    reads.answer(call, lambda: worked.append(1))
+    reads.submit_slow(call, lambda: worked.append(1))
     call.gone()
     await trio.testing.wait_all_tasks_blocked()
     assert (answers.values, worked) == ([], [])
@@ -177,7 +177,7 @@ async def test_an_answer_that_cannot_be_written_is_a_bug_too(reads: ReadSchedule
     answers = Answers()
     with structlog.testing.capture_logs(), trio.fail_after(20):
         arrived = answers.arrived
-        reads.answer(answers.call(), lambda: MetadataResponse(controller_id=2**40))
+        reads.submit_slow(answers.call(), lambda: MetadataResponse(controller_id=2**40))
         await arrived.wait()
     assert answers.values[0].error_code is ErrorCode.unknown_server_error
     assert reads.faults == 1
@@ -204,7 +204,7 @@ class Asker:
         """The number that the answer holds."""
         arrived = self._answers.arrived
         call = self._answers.call(request, next(self._correlation_ids))
-        self._reads.answer(call, work or self.work, sources)
+        self._reads.submit_slow(call, work or self.work, sources)
         with trio.fail_after(20):
             await arrived.wait()
         number: int = self._answers.values[-1].controller_id
@@ -273,7 +273,7 @@ async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: Re
     answers, image = Answers(), LARGE.image()
     call, arrived = answers.call(asking_for("large")), answers.arrived
     alive = [weakref.ref(call.request), weakref.ref(image.topics)]
-    reads.answer(call, MetadataResponse, sources_of(call.request, image, "here"))
+    reads.submit_slow(call, MetadataResponse, sources_of(call.request, image, "here"))
     await arrived.wait()
 
     del call, image
@@ -287,9 +287,9 @@ async def test_beyond_the_limit_reads_are_refused_early() -> None:
     reads = ReadScheduler()  # nobody works
     answers = Answers()
     for _ in range(MAX_WAITING):
-        reads.answer(answers.call(), MetadataResponse)
+        reads.submit_slow(answers.call(), MetadataResponse)
     assert answers.values == []
-    reads.answer(answers.call(), MetadataResponse)
+    reads.submit_slow(answers.call(), MetadataResponse)
     assert [value.error_code for value in answers.values] == [ErrorCode.request_timed_out]
 
 
@@ -297,7 +297,7 @@ async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads:
     answers = Answers()
     calls = [answers.call() for _ in range(10)]
     for call in calls:
-        reads.answer_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
+        reads.submit_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
     calls[-1].gone()
     counts = [len(answers.values)]
 
