@@ -88,8 +88,8 @@ async def client(servers: str, config: pathlib.Path) -> AsyncIterator[ClusterCli
 
 
 async def seen(by: ClusterClient) -> list[str]:
-    answer = await by.call_any(_EVERYTHING, _TIMEOUT_MS)
-    return [topic.name for topic in answer.topics]
+    response = await by.call_any(_EVERYTHING, _TIMEOUT_MS)
+    return [topic.name for topic in response.topics]
 
 
 async def sees(by: ClusterClient, expected: list[str]) -> None:
@@ -125,8 +125,8 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
         for alice in (at_broker, at_controller):
             assert await seen(alice) == []
             for request in _FORBIDDEN:
-                answer = await alice.call_any(request, _TIMEOUT_MS)
-                assert any(holds_error(answer, code) for code in _DENIED), request
+                response = await alice.call_any(request, _TIMEOUT_MS)
+                assert any(holds_error(response, code) for code in _DENIED), request
         assert await seen(admin) == ["orders"]
 
         await admin.call_controller(_MAY_ALTER, _TIMEOUT_MS)

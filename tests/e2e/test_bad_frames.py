@@ -175,9 +175,9 @@ def test_an_unknown_api_versions_version_gets_a_version_0_response(node: Node, o
     client = Client(node.address)
     with client.socket:
         client.socket.sendall(_request(API_VERSIONS, 99))
-        answer = decode_response(API_VERSIONS, 0, client.frame())
-        assert answer.error_code is ErrorCode.unsupported_version
-        (row,) = [row for row in answer.api_keys if row.api_key == API_VERSIONS]
+        response = decode_response(API_VERSIONS, 0, client.frame())
+        assert response.error_code is ErrorCode.unsupported_version
+        (row,) = [row for row in response.api_keys if row.api_key == API_VERSIONS]
         again = client.call(ApiVersionsRequest(), row.max_version)
         assert again.error_code is ErrorCode.none
 
@@ -194,8 +194,8 @@ async def test_a_write_to_a_standby_is_rejected_with_the_leaders_id(
     for id, address in controllers.items():
         if id == leader:
             continue
-        answer = await call_node(address, CreateTopicsRequest(topics=(topic,)), _OPTIONS)
-        (refused,) = answer.topics
+        response = await call_node(address, CreateTopicsRequest(topics=(topic,)), _OPTIONS)
+        (refused,) = response.topics
         assert refused.error_code is ErrorCode.not_controller
         assert f"node {leader}" in refused.error_message
         check_golden("write-to-a-follower", refused.error_message, {f"node {leader}": "node LEADER"})

@@ -111,12 +111,12 @@ async def _make_topics(files: ClusterFiles) -> frozenset[str]:
     names = [f"topic-{number}" for number in range(40)]
     for name in names:  # one batch each
         topic = CreatableTopic(name=name, num_partitions=1, replication_factor=1)
-        answer = await call_node(
+        response = await call_node(
             _address(files.controllers[0]),
             CreateTopicsRequest(topics=(topic,)),
             RequestOptions(timeout_ms=30_000),
         )
-        assert answer.topics[0].error_message is None
+        assert response.topics[0].error_message is None
     return frozenset(names)
 
 
@@ -369,9 +369,9 @@ async def _knows_all(left: KilledNodeDirectory) -> None:
     """Waits until the controller is active: then it has applied every acknowledged write."""
     with trio.fail_after(WITHIN_S):
         while True:
-            answer = await call_node(
+            response = await call_node(
                 _address(left.node), MetadataRequest(topics=None), RequestOptions(timeout_ms=5_000)
             )
-            if not isinstance(answer, Failure) and answer.controller_id == left.node.id:
-                assert {topic.name for topic in answer.topics} == left.topics
+            if not isinstance(response, Failure) and response.controller_id == left.node.id:
+                assert {topic.name for topic in response.topics} == left.topics
                 return

@@ -71,8 +71,8 @@ class Caller:
         shaken = self.call(SaslHandshakeRequest(mechanism=mechanism), 1)
         if shaken is None or shaken.error_code is not ErrorCode.none:
             return None if shaken is None else shaken.error_code
-        answer = self.call(SaslAuthenticateRequest(auth_bytes=token), 2)
-        code: ErrorCode | None = None if answer is None else answer.error_code
+        response = self.call(SaslAuthenticateRequest(auth_bytes=token), 2)
+        code: ErrorCode | None = None if response is None else response.error_code
         return code
 
 
@@ -168,6 +168,6 @@ def _check_that_others_are_served(address: str, guard: Secured) -> None:
     caller = Caller(address, guard.authority)
     with caller.socket:
         assert caller.log_in(_plain(ADMIN.encode(), PASSWORD.encode())) is ErrorCode.none
-        answer = caller.call(_METADATA, 1)
-        assert answer is not None
-        assert answer.brokers
+        response = caller.call(_METADATA, 1)
+        assert response is not None
+        assert response.brokers

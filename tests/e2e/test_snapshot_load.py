@@ -69,8 +69,8 @@ async def _create_all(files: ClusterFiles) -> list[str]:
                 CreatableTopic(name=name, num_partitions=PARTITIONS_EACH, replication_factor=1)
                 for name in names[first : first + _TOPICS_PER_REQUEST]
             )
-            answer = await client.call_controller(CreateTopicsRequest(topics=topics), int(WITHIN_S * 1000))
-            assert {topic.error_message for topic in answer.topics} == {None}
+            response = await client.call_controller(CreateTopicsRequest(topics=topics), int(WITHIN_S * 1000))
+            assert {topic.error_message for topic in response.topics} == {None}
     return names
 
 
@@ -92,8 +92,8 @@ async def _serves(node: NodeFiles, login: ClientSecurity) -> None:
 
 async def _partitions_told_by(node: NodeFiles, login: ClientSecurity) -> dict[str, int]:
     async with open_client([Address(LOOPBACK, node.port)], security=login) as client:
-        answer = await client.call_any(MetadataRequest(topics=None), int(_PATIENCE_S * 1000))
-    return {topic.name: len(topic.partitions) for topic in answer.topics}
+        response = await client.call_any(MetadataRequest(topics=None), int(_PATIENCE_S * 1000))
+    return {topic.name: len(topic.partitions) for topic in response.topics}
 
 
 def _snapshot_that_was_fetched(node: NodeFiles) -> Offset:

@@ -173,14 +173,14 @@ class CoreRig:
 
     def answer_vote(self, asked: tuple[SendRequest, VoteRequest], *, granted: bool) -> None:
         """Responds to one outstanding Vote."""
-        answer = VoteResponse(leader=LeaderAndEpoch(asked[1].epoch), granted=granted)
-        self.step(ResponseReceived(asked[0].correlation, answer))
+        response = VoteResponse(leader=LeaderAndEpoch(asked[1].epoch), granted=granted)
+        self.step(ResponseReceived(asked[0].correlation, response))
 
     def find(self, replica: ReplicaKey, where: Endpoint, incarnation_id: uuid.UUID | None = None) -> None:
         """Responds to the probe of an address with a replica's identity."""
         asked = next(one for one, _ in self.sent(VersionsRequest) if one.peer.endpoint == where)
-        answer = VersionsResponse(kraft_versions=(0, 1), replica=replica, incarnation_id=incarnation_id)
-        self.step(ResponseReceived(asked.correlation, answer))
+        response = VersionsResponse(kraft_versions=(0, 1), replica=replica, incarnation_id=incarnation_id)
+        self.step(ResponseReceived(asked.correlation, response))
 
     def lose(self, where: Endpoint) -> None:
         """No replica responds at the probed address."""

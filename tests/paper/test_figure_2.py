@@ -188,9 +188,9 @@ def test_a_duplicated_response_appends_once() -> None:
     rig = following()
     one, _ = rig.sent(FetchRequest)[0]
     leader = LeaderAndEpoch(rig.epoch, NodeId(2), endpoint(2))
-    answer = ResponseReceived(one.correlation, FetchResponse(leader=leader, batches=(batch(10, 3),)))
-    rig.step(answer)
-    rig.step(answer)
+    response = ResponseReceived(one.correlation, FetchResponse(leader=leader, batches=(batch(10, 3),)))
+    rig.step(response)
+    rig.step(response)
     assert rig.last.append == []
     assert rig.core.log.end.offset == 11
 

@@ -36,9 +36,9 @@ def test_a_follower_rejects_fetch_and_names_the_leader() -> None:
     """KIP-595, Fetch: NOT_LEADER_OR_FOLLOWER with the leader's id and epoch."""
     rig = following(leader=2, epoch=4)
     rig.fetch(3)
-    answer = rig.answered(FetchResponse)
-    assert answer.error is ErrorCode.not_leader_or_follower
-    assert answer.leader == LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
+    response = rig.answered(FetchResponse)
+    assert response.error is ErrorCode.not_leader_or_follower
+    assert response.leader == LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
 
 
 def test_a_fetch_with_an_older_or_newer_epoch_is_rejected() -> None:
@@ -146,8 +146,8 @@ def test_a_fetch_response_with_a_higher_epoch_is_not_applied() -> None:
     rig = following(leader=2, epoch=4)
     one, _ = rig.sent(FetchRequest)[0]
     leader = LeaderAndEpoch(Epoch(6), NodeId(3), endpoint(3))
-    answer = FetchResponse(leader=leader, diverging=OffsetAndEpoch(Offset(1), Epoch(1)))
-    rig.step(ResponseReceived(one.correlation, answer))
+    response = FetchResponse(leader=leader, diverging=OffsetAndEpoch(Offset(1), Epoch(1)))
+    rig.step(ResponseReceived(one.correlation, response))
     assert (rig.epoch, rig.core.log.end.offset) == (6, 10)
     assert rig.last.truncate_to is None
 
@@ -179,9 +179,9 @@ def test_an_observers_parked_fetch_returns_when_the_high_watermark_moves() -> No
     rig.fetch(4, offset=10, last_epoch=3)
     assert not [one for one in rig.last.send if type(one).__name__ == "SendResponse"]
     rig.fetch(2)
-    answer = rig.answered(FetchResponse)
-    assert answer.high_watermark == rig.core.high_watermark
-    assert answer.read is not None
+    response = rig.answered(FetchResponse)
+    assert response.high_watermark == rig.core.high_watermark
+    assert response.read is not None
 
 
 def test_a_new_leader_reports_an_unknown_high_watermark() -> None:
@@ -267,8 +267,8 @@ def test_a_leader_rejects_a_pre_vote_and_the_sender_follows_it() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.receive(rig.vote_request(2, epoch=rig.epoch, pre_vote=True, last=rig.core.log.end))
-    answer = rig.answered(VoteResponse)
-    assert (answer.granted, answer.leader.leader_id) == (False, 1)
+    response = rig.answered(VoteResponse)
+    assert (response.granted, response.leader.leader_id) == (False, 1)
     asker = following()
     asker.step(TimePassed(), 2_000)
     one = next(one for one, _ in asker.sent(VoteRequest) if one.peer.id == 2)

@@ -53,9 +53,9 @@ def test_a_pre_vote_of_a_higher_epoch_raises_the_epoch_before_it_is_decided() ->
 def test_a_pre_vote_of_an_older_epoch_is_fenced() -> None:
     rig = following()
     rig.receive(rig.vote_request(3, epoch=3, pre_vote=True))
-    answer = rig.answered(VoteResponse)
-    assert (answer.error, answer.granted) == (ErrorCode.fenced_leader_epoch, False)
-    assert answer.leader == LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
+    response = rig.answered(VoteResponse)
+    assert (response.error, response.granted) == (ErrorCode.fenced_leader_epoch, False)
+    assert response.leader == LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
 
 
 @pytest.mark.parametrize(("last_epoch", "error"), [(4, ErrorCode.none), (5, ErrorCode.invalid_request)])
@@ -227,8 +227,8 @@ def test_a_pre_vote_can_be_won_although_one_peer_does_not_support_it() -> None:
         rig.step(RequestFailed(asked[NodeId(node)].correlation, PeerFailure.UNSUPPORTED))
     assert rig.role == "prospective"
     for node in (2, 3):
-        answer = VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True)
-        rig.step(ResponseReceived(asked[NodeId(node)].correlation, answer))
+        response = VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True)
+        rig.step(ResponseReceived(asked[NodeId(node)].correlation, response))
     assert rig.role == "candidate"
 
 

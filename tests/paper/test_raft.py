@@ -205,8 +205,8 @@ def test_a_flush_from_before_a_truncation_is_ignored() -> None:
     old = rig.core.log.generation
     answer_fetch(rig, batches=(batch(10, 3),))
     assert rig.core.log.flushed_end == 10
-    answer = LogFlushed(Offset(11), old - 1)
-    rig.step(answer)
+    response = LogFlushed(Offset(11), old - 1)
+    rig.step(response)
     assert rig.core.log.flushed_end == 10
 
 
@@ -225,9 +225,9 @@ def test_a_diverging_follower_learns_where_the_logs_diverge() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.fetch(2, offset=14, last_epoch=2)
-    answer = rig.answered(FetchResponse)
-    assert answer.diverging == OffsetAndEpoch(Offset(0), Epoch(0))
-    assert answer.read is None
+    response = rig.answered(FetchResponse)
+    assert response.diverging == OffsetAndEpoch(Offset(0), Epoch(0))
+    assert response.read is None
 
 
 def test_a_follower_deletes_conflicting_entries() -> None:

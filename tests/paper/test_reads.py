@@ -44,8 +44,8 @@ def read(rig: CoreRig, number: int = 1) -> list[SendRequest]:
 
 def agree(rig: CoreRig, asked: SendRequest, error: ErrorCode = ErrorCode.none) -> None:
     leader = LeaderAndEpoch(rig.epoch, NodeId(1), endpoint(1))
-    answer = BeginQuorumEpochResponse(leader=leader, error=error)
-    rig.step(ResponseReceived(asked.correlation, answer))
+    response = BeginQuorumEpochResponse(leader=leader, error=error)
+    rig.step(ResponseReceived(asked.correlation, response))
 
 
 def answers(rig: CoreRig) -> list[tuple[int, int | None]]:

@@ -295,8 +295,8 @@ def test_a_resigned_leader_repeats_end_quorum_epoch_until_it_is_acknowledged() -
     """KIP-595, EndQuorumEpoch: sent to every voter, and again to each that did not acknowledge it."""
     rig = resigned()
     (first, _), (second, request) = rig.sent(EndQuorumEpochRequest)
-    answer = EndQuorumEpochResponse(leader=LeaderAndEpoch(rig.epoch))
-    rig.step(ResponseReceived(first.correlation, answer))
+    response = EndQuorumEpochResponse(leader=LeaderAndEpoch(rig.epoch))
+    rig.step(ResponseReceived(first.correlation, response))
     rig.step(RequestFailed(second.correlation, PeerFailure.RESET))
     rig.step(TimePassed(), 50)
     assert [(one.peer.id, again) for one, again in rig.sent(EndQuorumEpochRequest)] == [
@@ -321,9 +321,9 @@ def test_a_resigned_leader_reports_no_leader() -> None:
     """KIP-595: NOT_LEADER_OR_FOLLOWER without a leader id, so that replicas stop fetching from it."""
     rig = resigned()
     rig.fetch(2)
-    answer = rig.answered(FetchResponse)
-    assert answer.error is ErrorCode.not_leader_or_follower
-    assert answer.leader == LeaderAndEpoch(Epoch(4))
+    response = rig.answered(FetchResponse)
+    assert response.error is ErrorCode.not_leader_or_follower
+    assert response.leader == LeaderAndEpoch(Epoch(4))
 
 
 def test_a_resigned_leader_ignores_late_votes_of_its_epoch() -> None:
@@ -376,8 +376,8 @@ def test_a_fetch_at_the_log_end_waits_for_its_max_wait() -> None:
     rig.step(TimePassed(), 499)
     assert not [one for one in rig.last.send if isinstance(one, SendResponse)]
     rig.step(TimePassed(), 1)
-    answer = rig.answered(FetchResponse)
-    assert (answer.error, answer.read) == (ErrorCode.none, None)
+    response = rig.answered(FetchResponse)
+    assert (response.error, response.read) == (ErrorCode.none, None)
 
 
 def test_a_new_fetch_replaces_the_replicas_parked_fetch() -> None:
@@ -393,9 +393,9 @@ def test_parked_fetches_are_rejected_when_leadership_ends() -> None:
     rig = leading()
     rig.fetch(2)
     rig.receive(rig.vote_request(3, epoch=9))
-    answer = next(one.response for one in rig.last.send if isinstance(one, SendResponse))
-    assert isinstance(answer, FetchResponse)
-    assert (answer.error, answer.leader) == (ErrorCode.not_leader_or_follower, LeaderAndEpoch(Epoch(9)))
+    response = next(one.response for one in rig.last.send if isinstance(one, SendResponse))
+    assert isinstance(response, FetchResponse)
+    assert (response.error, response.leader) == (ErrorCode.not_leader_or_follower, LeaderAndEpoch(Epoch(9)))
 
 
 def test_a_fetch_with_a_negative_replica_id_is_served_and_not_tracked() -> None:
@@ -455,10 +455,10 @@ def test_an_observer_that_learns_the_leader_fetches_from_it() -> None:
     rig.step(TimePassed())
     one, request = next(iter(rig.core.outstanding.items()))
     assert isinstance(request.request, FetchRequest)
-    answer = FetchResponse(
+    response = FetchResponse(
         leader=LeaderAndEpoch(Epoch(5), NodeId(4), endpoint(4)), error=ErrorCode.fenced_leader_epoch
     )
-    rig.step(ResponseReceived(one, answer))
+    rig.step(ResponseReceived(one, response))
     assert (rig.role, rig.epoch) == ("follower", 5)
     assert rig.sent(FetchRequest)[0][0].peer.id == 4
 

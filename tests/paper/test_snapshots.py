@@ -54,14 +54,14 @@ def fetching() -> CoreRig:
 
 def answer_part(rig: CoreRig, data: bytes, size: int, **changes: object) -> None:
     one, request = rig.sent(FetchSnapshotRequest)[0]
-    answer = FetchSnapshotResponse(
+    response = FetchSnapshotResponse(
         leader=LeaderAndEpoch(rig.epoch, NodeId(2), endpoint(2)),
         snapshot_id=request.snapshot_id,
         position=request.position,
         size=size,
         data=data,
     )
-    rig.step(ResponseReceived(one.correlation, attrs.evolve(answer, **changes)))  # type: ignore[arg-type]
+    rig.step(ResponseReceived(one.correlation, attrs.evolve(response, **changes)))  # type: ignore[arg-type]
 
 
 def installed(rig: CoreRig, voters: tuple[int, ...] = (1, 2, 3)) -> None:
@@ -164,11 +164,11 @@ def test_a_fetch_before_the_log_start_gets_the_newest_snapshot(offset: int, epoc
     """7: "when the leader has already discarded the next log entry"; KIP-630, Fetch: SnapshotId."""
     rig = compacted()
     rig.fetch(2, offset=offset, last_epoch=epoch)
-    answer = rig.answered(FetchResponse)
-    assert answer.snapshot_id == (NEW if sent else None)
+    response = rig.answered(FetchResponse)
+    assert response.snapshot_id == (NEW if sent else None)
     end = rig.core.log.end.offset
-    assert answer.read == (None if sent else LogRead(Offset(offset), end, 1_000_000))
-    assert answer.diverging is None
+    assert response.read == (None if sent else LogRead(Offset(offset), end, 1_000_000))
+    assert response.diverging is None
 
 
 def test_a_log_that_diverges_after_the_log_start_is_truncated_without_a_snapshot() -> None:
@@ -179,8 +179,8 @@ def test_a_log_that_diverges_after_the_log_start_is_truncated_without_a_snapshot
     )
     rig.become_leader()
     rig.fetch(2, offset=9, last_epoch=2)
-    answer = rig.answered(FetchResponse)
-    assert (answer.snapshot_id, answer.diverging) == (None, OffsetAndEpoch(Offset(6), Epoch(1)))
+    response = rig.answered(FetchResponse)
+    assert (response.snapshot_id, response.diverging) == (None, OffsetAndEpoch(Offset(6), Epoch(1)))
 
 
 def test_a_fetch_that_gets_a_snapshot_acknowledges_nothing() -> None:
@@ -197,9 +197,9 @@ def test_the_formatted_snapshot_is_never_sent() -> None:
     rig = CoreRig(snapshots=(LOG_START,))
     rig.become_leader()
     rig.fetch(2, offset=0, last_epoch=0)
-    answer = rig.answered(FetchResponse)
-    assert answer.snapshot_id is None
-    assert answer.read is not None
+    response = rig.answered(FetchResponse)
+    assert response.snapshot_id is None
+    assert response.read is not None
     rig.receive(request_part(rig, snapshot_id=LOG_START))
     assert rig.answered(FetchSnapshotResponse).error is ErrorCode.snapshot_not_found
 
@@ -211,8 +211,8 @@ def test_fetch_snapshot_reads_at_the_requested_position() -> None:
     """KIP-630, FetchSnapshot: by position, with a limit in bytes."""
     rig = compacted()
     rig.receive(request_part(rig, position=50))
-    answer = rig.answered(FetchSnapshotResponse)
-    assert (answer.error, answer.read) == (ErrorCode.none, SnapshotRead(NEW, 50, 100))
+    response = rig.answered(FetchSnapshotResponse)
+    assert (response.error, response.read) == (ErrorCode.none, SnapshotRead(NEW, 50, 100))
 
 
 @pytest.mark.parametrize(
@@ -231,18 +231,18 @@ def test_fetch_snapshot_rejects_invalid_requests_and_names_the_leader(
     """KIP-630, FetchSnapshot errors. A position beyond the end is detected when the bytes are read."""
     rig = compacted()
     rig.receive(request_part(rig, **change))
-    answer = rig.answered(FetchSnapshotResponse)
-    assert (answer.error, answer.read) == (expected, None)
-    assert answer.leader == LeaderAndEpoch(Epoch(4), NodeId(1), endpoint(1))
+    response = rig.answered(FetchSnapshotResponse)
+    assert (response.error, response.read) == (expected, None)
+    assert response.leader == LeaderAndEpoch(Epoch(4), NodeId(1), endpoint(1))
 
 
 def test_a_follower_rejects_fetch_snapshot_and_names_the_leader() -> None:
     """KIP-630, FetchSnapshot: NOT_LEADER_OR_FOLLOWER, and who leads."""
     rig = following()
     rig.receive(request_part(rig))
-    answer = rig.answered(FetchSnapshotResponse)
-    assert answer.error is ErrorCode.not_leader_or_follower
-    assert answer.leader.leader_id == 2
+    response = rig.answered(FetchSnapshotResponse)
+    assert response.error is ErrorCode.not_leader_or_follower
+    assert response.leader.leader_id == 2
 
 
 def test_fetch_snapshot_counts_for_check_quorum() -> None:
@@ -311,8 +311,8 @@ def test_a_newer_leader_ends_the_snapshot_fetch() -> None:
     rig = fetching()
     one, _ = rig.sent(FetchSnapshotRequest)[0]
     newer = LeaderAndEpoch(Epoch(6), NodeId(3), endpoint(3))
-    answer = FetchSnapshotResponse(leader=newer, snapshot_id=FETCHED, position=0, size=3, data=b"abc")
-    rig.step(ResponseReceived(one.correlation, answer))
+    response = FetchSnapshotResponse(leader=newer, snapshot_id=FETCHED, position=0, size=3, data=b"abc")
+    rig.step(ResponseReceived(one.correlation, response))
     assert rig.last.snapshot_chunk is None
     assert rig.last.install_snapshot is None
     assert [(one.peer.id, request.epoch) for one, request in rig.sent(FetchRequest)] == [(3, 6)]

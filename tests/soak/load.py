@@ -95,11 +95,11 @@ class Load:
     async def _ask(self, client: ClusterClient, request: object) -> bool:
         """Whether the request succeeded, now or in an earlier attempt."""
         try:
-            answer = await client.call_controller(request, _TIMEOUT_MS)
+            response = await client.call_controller(request, _TIMEOUT_MS)
         except NoResponse:  # its outcome may be unknown: then the next one finds out
             self.failures += 1
             return False
-        results = answer.topics if isinstance(request, CreateTopicsRequest) else answer.responses
+        results = response.topics if isinstance(request, CreateTopicsRequest) else response.responses
         if results[0].error_code not in (ErrorCode.none, ErrorCode.topic_already_exists):
             self.failures += 1
             await trio.sleep(0.05)

@@ -88,12 +88,12 @@ def credentials(admin: AdminClient, user: str) -> list[list[object]]:
 
 def described(admin: AdminClient, user: str) -> list[object]:
     try:
-        answer = admin.describe_user_scram_credentials([user])[user].result()
+        response = admin.describe_user_scram_credentials([user])[user].result()
     except KafkaException as error:
         if error.args[0].code() != KafkaError.RESOURCE_NOT_FOUND:
             raise
         return []
-    return [[one.mechanism.name, one.iterations] for one in answer.scram_credential_infos]
+    return [[one.mechanism.name, one.iterations] for one in response.scram_credential_infos]
 
 
 def configs(admin: AdminClient, topic: str, keys: list[str]) -> dict[str, str]:

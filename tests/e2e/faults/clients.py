@@ -248,16 +248,16 @@ class Client:
         self._record.end(operation, Ending.UNKNOWN, name, where)
 
     def _conclude(self, operation: Operation, node: int, answers: list[Any], name: str, where: str) -> None:
-        before, answer, after = answers
+        before, response, after = answers
         if isinstance(before, cluster.MetadataResponse) and before.controller_id in self._controllers:
             self._active = before.controller_id
-        seen = None if isinstance(answer, Failure) else seen_in(answer)
+        seen = None if isinstance(response, Failure) else seen_in(response)
         if seen is None:
             self._record.end(operation, Ending.UNKNOWN, name, where)
             return
         operation.seen, operation.observed = seen.state, seen.observed
-        if isinstance(answer, cluster.MetadataResponse):
-            operation.stale = answer.controller_id != node or node in self._brokers
+        if isinstance(response, cluster.MetadataResponse):
+            operation.stale = response.controller_id != node or node in self._brokers
         else:
             epoch = led_epoch(before, node)
             operation.stale = epoch is None or epoch != led_epoch(after, node)
@@ -363,8 +363,8 @@ async def _pipelined(connection: Connection, questions: Sequence[Any], timeout_m
     answers: dict[int, Any] = {}
     done = trio.Event()
 
-    def take(number: int, answer: Any) -> None:
-        answers[number] = answer
+    def take(number: int, response: Any) -> None:
+        answers[number] = response
         if len(answers) == len(questions):
             done.set()
 
@@ -374,18 +374,18 @@ async def _pipelined(connection: Connection, questions: Sequence[Any], timeout_m
     return [answers[number] for number in range(len(questions))]
 
 
-def led_epoch(answer: Any, node: int) -> int | None:
+def led_epoch(response: Any, node: int) -> int | None:
     """The epoch that this node reports to lead, or None."""
-    if not isinstance(answer, raft.DescribeQuorumResponse) or answer.error_code is not ErrorCode.none:
+    if not isinstance(response, raft.DescribeQuorumResponse) or response.error_code is not ErrorCode.none:
         return None
-    partition = answer.topics[0].partitions[0]
+    partition = response.topics[0].partitions[0]
     leads = partition.error_code is ErrorCode.none and partition.leader_id == node
     return partition.leader_epoch if leads else None
 
 
-def seen_in(answer: Any) -> Seen | None:
+def seen_in(response: Any) -> Seen | None:
     """None for an error that says nothing about the topic."""
-    match answer:
+    match response:
         case cluster.MetadataResponse(topics=(one,)) | topics.DescribeTopicPartitionsResponse(topics=(one,)):
             return _seen(one.error_code, (len(one.partitions), ""), Observed.PARTITIONS)
         case configs.DescribeConfigsResponse(results=(one,)):

@@ -92,8 +92,8 @@ class Jvm:
     def run(self, tool: str, args: Sequence[str]) -> Ran:
         """A tool by its script's name, until it exits."""
         names = [package + CLASSES[tool] for package in _PACKAGES]
-        answer = self._ask(main=names, args=list(args))
-        return Ran(exit=answer["exit"], out=answer["out"], err=answer["err"])
+        response = self._ask(main=names, args=list(args))
+        return Ran(exit=response["exit"], out=response["out"], err=response["err"])
 
     def start(self, main: str, *args: str) -> None:
         """A server in the background; it ends with the JVM."""
@@ -101,14 +101,14 @@ class Jvm:
 
     def said(self) -> str:
         """The servers' output since the last call."""
-        answer = self._ask(output=True)
-        return str(answer["out"] + answer["err"])
+        response = self._ask(output=True)
+        return str(response["out"] + response["err"])
 
     def _ask(self, **question: object) -> dict[str, Any]:
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps(question).encode() + b"\n")
-        answer: dict[str, Any] = json.loads(self._read())
-        return answer
+        response: dict[str, Any] = json.loads(self._read())
+        return response
 
     def _read(self) -> bytes:
         assert self._process.stdout is not None

@@ -163,10 +163,10 @@ class KafkaCluster:
         )
 
     async def _ask(self, node: NodeProcess, request: Any) -> Any:
-        answer = await call_node(
+        response = await call_node(
             Address("127.0.0.1", node.files.port), request, RequestOptions(timeout_ms=3_000)
         )
-        return None if failure_text(answer) is not None else answer
+        return None if failure_text(response) is not None else response
 
     # ---- faults -------------------------------------------------------------------------------------
 

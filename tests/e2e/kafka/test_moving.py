@@ -292,9 +292,7 @@ if full():  # it takes minutes
     @pytest.mark.parametrize(
         ("version", "static"), [("4.4.0", False), ("4.3.1", False), ("4.3.1", True), ("3.9.2", True)]
     )
-    async def test_a_kafka_cluster_moves_to_quorate_and_back_with_its_data(
-        tmp_path: pathlib.Path, version: str, static: bool
-    ) -> None:
+    async def test_brokers_keep_data_in_a_move(tmp_path: pathlib.Path, version: str, static: bool) -> None:
         needs("java")
         needs("mvn")
         rng = random.Random()

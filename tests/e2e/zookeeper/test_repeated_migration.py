@@ -66,8 +66,8 @@ class TopicCreator:
                 )
                 while True:
                     with contextlib.suppress(NoResponse):
-                        answer = await client.call_controller(request, 5_000)
-                        if answer.topics[0].error_code in _DONE:
+                        response = await client.call_controller(request, 5_000)
+                        if response.topics[0].error_code in _DONE:
                             break
                     await trio.sleep(0.05)
                 self.acknowledged.append(name)
