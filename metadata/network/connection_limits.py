@@ -6,11 +6,12 @@ client that exceeds one is disconnected or must wait; the node's memory stays bo
 Clients and peers share a listener, and only a request tells them apart. So a full node accepts some spare connections,
 and decides at the first request after ApiVersions and authentication. A peer takes the place of the connection that is
 missed least. A client takes only the place of a connection that has been silent since it was opened; otherwise it is
-refused.
+refused. The limit of one address works alike, among the connections of that address; but no peer displaces a peer.
 """
 
 import enum
 from collections import Counter
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 import attrs
@@ -24,6 +25,7 @@ _FIRST_REQUEST_MS: Final = 3_000
 _FULL_PAUSE_MS: Final = 2
 """Between two accepted connections while no spare one is left: each has time for its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
+TOO_MANY_OF_ADDRESS: Final = "too many connections of one client; its new ones are closed"
 MADE_ROOM: Final = "too many connections; idle ones are closed"
 
 
@@ -103,6 +105,7 @@ class ConnectionLimiter:
         self._pipelines = 0
         """Connections with more than one request in progress."""
         self._by_address: Counter[str] = Counter()
+        """The admitted connections."""
         self._connections: dict[LimitedConnection, str] = {}
         self._admitted: dict[LimitedConnection, Standing] = {}
         self._silent: dict[LimitedConnection, int] = {}
@@ -130,33 +133,33 @@ class ConnectionLimiter:
     def refusal(self, address: str) -> Refusal | None:
         """Why no other connection from this address is accepted; None if it is."""
         self._credit -= 1
-        if self._is_full() and not self.limits.spare_connections:
+        if self.limits.spare_connections:
+            return None  # its first request decides
+        if self._is_full():
             first, self._full_logged = not self._full_logged, True
             return Refusal(TOO_MANY, self.limits.connections, first)
-        limit = self.limits.connections_per_address
-        if self._by_address[address] >= limit:
+        if self._is_address_full(address):
             first = address not in self._logged_addresses
             self._logged_addresses.add(address)
-            return Refusal("too many connections of one client; its new ones are closed", limit, first)
+            return Refusal(TOO_MANY_OF_ADDRESS, self.limits.connections_per_address, first)
         return None
 
     def add(self, connection: LimitedConnection, address: str, now_ms: int = 0) -> None:
         self._connections[connection] = address
-        self._by_address[address] += 1
         self._spare[connection] = now_ms
         self._admit_spare()
         if len(self._spare) > self.limits.spare_connections:
-            self._close(next(iter(self._spare)), TOO_MANY)
+            self._refuse(next(iter(self._spare)))
 
     def identify(self, connection: LimitedConnection, standing: Standing, now_ms: int) -> bool:
         """A request has shown what the connection is. False: it has no place, and is closed."""
         if connection in self._spare:
-            idle = self._missed_least() if standing is Standing.PEER else self._long_silent(now_ms)
+            idle = self._displaced_by(connection, standing, now_ms)
             if idle is None:
-                self._close(connection, TOO_MANY)
+                self._refuse(connection)
                 return False
-            self._close(idle, MADE_ROOM)
-            del self._spare[connection]
+            self._close(idle, MADE_ROOM, self._reached_limit(connection)[1])
+            self._admit(connection)
         elif connection not in self._admitted:
             return False
         self._silent.pop(connection, None)
@@ -167,45 +170,75 @@ class ConnectionLimiter:
         """Closes the spare connections whose first request is overdue."""
         for connection, accepted_ms in list(self._spare.items()):
             if now_ms - accepted_ms >= _FIRST_REQUEST_MS:
-                self._close(connection, TOO_MANY)
+                self._refuse(connection)
 
     def _is_full(self) -> bool:
         return len(self._admitted) >= self.limits.connections
 
-    def _admit_spare(self) -> None:
-        if self._spare and not self._is_full():
-            oldest = next(iter(self._spare))
-            self._silent[oldest] = self._spare.pop(oldest)
-            self._admitted[oldest] = Standing.SILENT
+    def _is_address_full(self, address: str) -> bool:
+        return self._by_address[address] >= self.limits.connections_per_address
 
-    def _long_silent(self, now_ms: int) -> LimitedConnection | None:
-        oldest = next(iter(self._silent), None)
+    def _admit_spare(self) -> None:
+        if not self._is_full():
+            for connection in self._spare:
+                if not self._is_address_full(self._connections[connection]):
+                    self._admit(connection)
+                    return
+
+    def _admit(self, connection: LimitedConnection) -> None:
+        self._silent[connection] = self._spare.pop(connection)
+        self._admitted[connection] = Standing.SILENT
+        self._by_address[self._connections[connection]] += 1
+
+    def _displaced_by(
+        self, connection: LimitedConnection, standing: Standing, now_ms: int
+    ) -> LimitedConnection | None:
+        """The admitted connection whose place a spare one may take."""
+        admitted, address = self._admitted, self._connections[connection]
+        candidates: Iterable[LimitedConnection] = admitted if standing is Standing.PEER else self._silent
+        if self._is_address_full(address):
+            candidates = (
+                one
+                for one in candidates
+                if self._connections[one] == address and admitted[one] is not Standing.PEER
+            )
+        if standing is Standing.PEER:
+            return min(
+                candidates,
+                key=lambda one: (admitted[one].value, one.in_progress > 0, one.active_ms),
+                default=None,
+            )
+        oldest = next(iter(candidates), None)
         return oldest if oldest is not None and now_ms - self._silent[oldest] >= _FIRST_REQUEST_MS else None
 
-    def _missed_least(self) -> LimitedConnection | None:
-        admitted = self._admitted
-        return min(
-            admitted, key=lambda one: (admitted[one].value, one.in_progress > 0, one.active_ms), default=None
-        )
+    def _reached_limit(self, connection: LimitedConnection) -> tuple[str, int]:
+        """Why a spare connection has no place: the warning and the limit."""
+        if self._is_address_full(self._connections[connection]):
+            return TOO_MANY_OF_ADDRESS, self.limits.connections_per_address
+        return TOO_MANY, self.limits.connections
 
-    def _close(self, connection: LimitedConnection, why: str) -> None:
+    def _refuse(self, connection: LimitedConnection) -> None:
+        self._close(connection, *self._reached_limit(connection))
+
+    def _close(self, connection: LimitedConnection, why: str, limit: int) -> None:
         self._free_place(connection)
-        connection.refuse(Refusal(why, self.limits.connections, first=True))
+        connection.refuse(Refusal(why, limit, first=True))
 
     def _free_place(self, connection: LimitedConnection) -> None:
-        self._admitted.pop(connection, None)
+        if self._admitted.pop(connection, None) is not None:
+            address = self._connections[connection]
+            self._by_address[address] -= 1
+            if not self._by_address[address]:
+                del self._by_address[address]
         self._silent.pop(connection, None)
         self._spare.pop(connection, None)
 
     def remove(self, connection: LimitedConnection) -> None:
-        address = self._connections.pop(connection)
         self._free_place(connection)
+        address = self._connections.pop(connection)
         self._admit_spare()
         self._full_logged = False
         self._logged_addresses.discard(address)
-        self._by_address[address] -= 1
-        if not self._by_address[address]:
-            del self._by_address[address]
         self.release_unread(connection, connection.unread_bytes)
         self.pipelined -= max(0, connection.in_progress - 1)
         self._pipelines -= connection.in_progress > 1

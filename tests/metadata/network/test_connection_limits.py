@@ -5,6 +5,7 @@ import attrs
 from quorate.metadata.network.connection_limits import (
     MADE_ROOM,
     TOO_MANY,
+    TOO_MANY_OF_ADDRESS,
     ConnectionLimiter,
     Limits,
     Refusal,
@@ -173,3 +174,40 @@ def test_spare_connection_takes_the_place_that_another_leaves() -> None:
 
     assert limiter.identify(spare, Standing.CLIENT, 600_000)
     assert spare.why is None
+
+
+def full_address(*standings: Standing) -> tuple[ConnectionLimiter, list[Client]]:
+    """Address "a" is at its limit, the node is not."""
+    limiter = ConnectionLimiter(Limits(connections_per_address=len(standings), spare_connections=2))
+    clients = [entering(limiter, "a") for _ in standings]
+    for client, standing in zip(clients, standings, strict=True):
+        assert limiter.identify(client, standing, 0)
+    return limiter, clients
+
+
+def test_peer_replaces_a_client_of_its_full_address_but_no_peer_and_no_other_address() -> None:
+    limiter, (peer, client) = full_address(Standing.PEER, Standing.CLIENT)
+    elsewhere = entering(limiter, "b")
+    first, second = entering(limiter, "a"), entering(limiter, "a")
+
+    assert limiter.identify(first, Standing.PEER, 0)
+    assert not limiter.identify(second, Standing.PEER, 0)
+    assert [one.why for one in (peer, client, elsewhere, second)] == [
+        None,
+        MADE_ROOM,
+        None,
+        TOO_MANY_OF_ADDRESS,
+    ]
+
+
+def test_client_of_a_full_address_is_refused_and_delays_no_other_address() -> None:
+    limiter, (kept,) = full_address(Standing.CLIENT)
+    excess, elsewhere = entering(limiter, "a"), entering(limiter, "b")
+
+    assert limiter.identify(elsewhere, Standing.CLIENT, 0)
+    assert not limiter.identify(excess, Standing.CLIENT, 0)
+    assert (kept.why, excess.why) == (None, TOO_MANY_OF_ADDRESS)
+    limiter.remove(excess)
+    waiting = entering(limiter, "a")
+    limiter.remove(kept)
+    assert limiter.identify(waiting, Standing.CLIENT, 0)

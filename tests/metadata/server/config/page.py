@@ -219,7 +219,7 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "listener.security.protocol.map": "The security protocol of each listener, as `NAME:PROTOCOL`.",
     "listeners": "Where the node listens, as `NAME://host:port`; an empty host is every interface.",
     "max.connection.creation.rate": "Connections accepted in a second; further ones wait.",
-    "max.connections.per.ip": "Connections from one address; further ones are closed.",
+    "max.connections.per.ip": "Connections from one address. Further clients are refused; a node replaces a client.",
     "metadata.log.dir": "The directory of the metadata log; one of this and `log.dirs` is required.",
     "metadata.log.max.record.bytes.between.snapshots": "A snapshot is written after this many bytes of records.",
     "metadata.log.max.snapshot.interval.ms": (
