@@ -17,7 +17,8 @@ import trio
 _MOST_RESERVED: Final = 128
 _MOST_SPARE: Final = 64
 _ACCEPT_PAUSE_S: Final = 0.1
-_WARN_EVERY_S: Final = 10.0
+_WINDOW_S: Final = 10.0
+_CLOSED_PER_WINDOW: Final = 30
 
 NODES_IN_PROCESS: Final = contextvars.ContextVar("nodes_in_process", default=1)
 """How many nodes share the limit of open files of this process. Their launcher sets it."""
@@ -58,20 +59,35 @@ def connection_budget() -> ConnectionBudget:
 
 
 class RateLimitedWarnings:
-    """Logs each of a fixed set of warnings at most once in ten seconds, with the number of those left out."""
+    """Logs each of a fixed set of warnings a limited number of times in ten seconds, with the number left out."""
 
     def __init__(self, listener: str) -> None:
         self._listener = listener
-        self._last: dict[str, tuple[float, int]] = {}
+        self._windows: dict[str, _Window] = {}
 
     def warn(self, event: str, **fields: Any) -> None:
-        now = trio.current_time()
-        logged_at, omitted = self._last.get(event, (now - 2 * _WARN_EVERY_S, 0))
-        if now - logged_at < _WARN_EVERY_S:
-            self._last[event] = (logged_at, omitted + 1)
-            return
-        self._last[event] = (now, 0)
-        _log.warning(event, listener=self._listener, **fields, **({"omitted": omitted} if omitted else {}))
+        """For a state of the node: one line tells all."""
+        self._log_if_allowed(event, 1, fields)
+
+    def connection_closed(self, client: str, why: str) -> None:
+        """For a client's error, such as a failed handshake: an operator needs to see several clients and reasons."""
+        self._log_if_allowed("connection closed", _CLOSED_PER_WINDOW, {"client": client, "why": why})
+
+    def _log_if_allowed(self, event: str, limit: int, fields: dict[str, Any]) -> None:
+        now, window = trio.current_time(), self._windows.get(event)
+        if window is None or now - window.began_s >= _WINDOW_S:
+            if window is not None and window.count > limit:
+                fields["omitted"] = window.count - limit
+            window = self._windows[event] = _Window(now)
+        window.count += 1
+        if window.count <= limit:
+            _log.warning(event, listener=self._listener, **fields)
+
+
+@attrs.define
+class _Window:
+    began_s: float
+    count: int = 0
 
 
 async def accept(source: trio.abc.Listener[Stream], warnings: RateLimitedWarnings) -> Stream:

@@ -185,9 +185,7 @@ class Listener:
             await connection.run(self._security)
         except RemoteProtocolError as error:
             self.cut += 1
-            _log.warning(
-                "connection closed", listener=self.name, client=connection.client_host, why=str(error)
-            )
+            self._warnings.connection_closed(connection.client_host, str(error))
         except Exception as error:  # noqa: BLE001  `survive` decides
             survive(f"serving {connection.client_host} on {self.name}", error)
         finally:

@@ -149,7 +149,7 @@ class Endpoint:
                 await _HttpConnection(stream, self._respond, self._limits).run()
         except RemoteProtocolError as error:
             self.cut += 1
-            _log.warning("connection closed", listener=self.name, client=client, why=str(error))
+            self._warnings.connection_closed(client, str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client disconnected
         except Exception as error:  # noqa: BLE001  a bug here must not end the node

@@ -84,3 +84,18 @@ async def test_who_leaves_most_unread_is_closed_and_its_memory_given_back() -> N
         answer(served.desk.calls[50])
         assert (await good.answer(UNREGISTER, 0))[0] == 99
         await slow.stream.aclose()
+
+
+async def test_warnings_about_closed_connections_are_rate_limited(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    async with serving() as served:
+        with structlog.testing.capture_logs() as logs:
+            for pause_s in (*[0] * 99, 10, 0):
+                client = served.connect()
+                await client.stream.send_all(b"\x16\x03\x01\x02\x00")
+                assert await client.is_closed()
+                await trio.sleep(pause_s)
+            await settled(lambda: served.listener.cut == 101)
+
+    assert [line.get("omitted") for line in logs] == [*[None] * 30, 70]
