@@ -19,7 +19,7 @@ leader commits or replaces these (`purgatory`). `faults` has the table of errors
 import random
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final, assert_never
+from typing import Any, Final, NamedTuple, assert_never
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import activate, is_new
@@ -69,14 +69,24 @@ LATE_MS: Final = 500
 _REFUSED_PER_UNIT: Final = 10
 """The elements of an error response that cost as much as one record."""
 _WATCH_MS: Final = 100
-"""The interval of turns while a long request runs. They only notice pauses of the process."""
+"""The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
 _IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
+
+
+class _MissedDeadline(NamedTuple):
+    """A turn is overdue."""
+
+    due_ms: int
+    last_step_ms: int
+    """The last time before that at which this process is known to have run."""
 
 
 class _Leadership(Operations[UncommittedState]):
     """State that exists only while this node is the active controller."""
 
     activated = False
+    idle_until_ms = 0
+    """No task is due before this time. Each full turn sets it; heartbeats only postpone tasks, or reset it."""
     running: LongRequest | None = None
     """The first request of the queue, while a worker thread has it."""
     long_requests_wait_until_ms = 0
@@ -131,10 +141,18 @@ class _Leadership(Operations[UncommittedState]):
 
         self.running = LongRequest(context, prepare)
 
+    def tasks_wait(self, now_ms: int) -> bool:
+        """Whether tasks wait for a long request, because their records would make its result obsolete."""
+        running = self.running
+        if running is None or running.is_done or running.context.next_offset != self.uncommitted.next_offset:
+            return False
+        expiry_ms = self.sessions.next_expiry_ms()
+        return expiry_ms is None or now_ms < expiry_ms
+
     def finish_long_request(
         self, done: LongRequest, outcome: Outcome
     ) -> tuple[PendingRequest, OutboundResponse] | None:
-        """Adds its records as batches of their own. None: Raft has appended records meanwhile, so it runs again."""
+        """Adds its records as batches of their own. None: other records were appended meanwhile; it runs again."""
         self.running, context = None, done.context
         self.long_requests_wait_until_ms = 2 * outcome.now_ms - context.now_ms
         if context.next_offset != self.uncommitted.next_offset:
@@ -208,10 +226,8 @@ class ActiveController:
         self._leader = LeaderAndEpoch(Epoch(0))
         self._leadership: _Leadership | None = None
         self._now_ms = 0
-        self._asked_for_ms: int | None = None
-        """The deadline that `next_deadline` last returned."""
-        self._asked_ms = 0
-        """When it did: the last time at which this process is known to have run."""
+        self._last_turn_ms = 0
+        self._missed: _MissedDeadline | None = None
 
     # ---- properties ----------------------------------------------------------------------------------------
 
@@ -254,20 +270,18 @@ class ActiveController:
         return len(self._purgatory)
 
     def next_deadline(self) -> int | None:
-        """When the next Turn is due without another event. A later Turn counts as a pause of this process."""
-        self._asked_for_ms = self._due_ms()
-        self._asked_ms = self._now_ms
-        return self._asked_for_ms
-
-    def _due_ms(self) -> int | None:
+        """When the next Turn is due without another event. A much later Turn counts as a pause of this process."""
         unresolved_ms = self._purgatory.next_deadline_ms()
         leadership = self._leadership
         if leadership is None:
             return unresolved_ms
         if leadership.running is not None and not leadership.running.is_done:
-            return self._now_ms + _WATCH_MS
+            is_failing_over = leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms)
+            return self._now_ms + (1 if is_failing_over else _WATCH_MS)
         if leadership.queue or not leadership.activated:
             return self._now_ms
+        if self._now_ms < leadership.idle_until_ms:
+            return leadership.idle_until_ms
         task_ms = leadership.tasks.next_deadline_ms(self._now_ms)
         return task_ms if unresolved_ms is None else min(task_ms, unresolved_ms)
 
@@ -279,12 +293,16 @@ class ActiveController:
         Raises:
             InvariantViolated: a committed record cannot be replayed, or Raft's guarantees are broken. The process ends.
         """
-        self._now_ms = max(self._now_ms, now_ms)
+        if now_ms - self._last_turn_ms >= LATE_MS:
+            self._note_missed_deadline(now_ms)
+        if now_ms > self._now_ms:
+            self._now_ms = now_ms
         match event:
             case Submitted():
                 return self._on_submitted(event.pending, now_ms)
             case Turn():
-                if self._has_nothing_to_do(now_ms):
+                self._last_turn_ms = now_ms
+                if self._missed is None and self._has_nothing_to_do(now_ms):
                     return NOTHING
                 return self._on_turn(event, now_ms)
             case Committed():
@@ -292,7 +310,7 @@ class ActiveController:
             case LeaderChanged():
                 return self._on_leader_changed(event.leader)
             case BecameActive():
-                self._asked_for_ms = None
+                self._missed = None
                 return self._on_became_active(event, now_ms)
             case SnapshotLoaded():
                 return self._on_snapshot_loaded(event)
@@ -343,7 +361,9 @@ class ActiveController:
             return pending.reject(refusal)
         if found.writes:
             return None
-        leadership.tasks.directories_reported(broker_id, request.offline_log_dirs, context.image)
+        if request.offline_log_dirs:
+            leadership.tasks.directories_reported(broker_id, request.offline_log_dirs, context.image)
+            leadership.idle_until_ms = 0
         self.counters.heartbeats_without_records += 1
         return pending.respond(found.response)
 
@@ -372,22 +392,25 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return len(self._purgatory) == 0
-        due_ms = self._asked_for_ms
-        return not leadership.queue and leadership.activated and due_ms is not None and now_ms < due_ms
+        return not leadership.queue and now_ms < leadership.idle_until_ms
 
     # ---- a turn --------------------------------------------------------------------------------------------
 
     def _on_turn(self, turn: Turn, now_ms: int) -> ControllerEffects:
         outcome = Outcome(now_ms, turn.wall_ms)
         outcome.responses += self._purgatory.expire(now_ms)
-        leadership = self._leadership
+        leadership, missed, self._missed = self._leadership, self._missed, None
         if leadership is None:
             return ControllerEffects(responses=tuple(outcome.responses))
-        running = leadership.running
+        if missed is not None:
+            self._extend_sessions(leadership, missed, outcome)
+        running, leadership.idle_until_ms = leadership.running, 0
         try:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
             return self._give_up(leadership, outcome, Fault("the controller's turn", error))
+        if leadership.running is None:
+            leadership.idle_until_ms = self.next_deadline() or 0
         return ControllerEffects(
             append=batches,
             responses=tuple(outcome.responses),
@@ -399,19 +422,19 @@ class ActiveController:
 
     def _work(self, leadership: _Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
         leadership.voters = turn.voters
-        self._forgive_lateness(leadership, outcome)
         leadership.uncommitted.follow_log_end(turn.log_end)
         if not leadership.activated:
             leadership.activate(self._bootstrap, self._committed.transaction_open, outcome)
-        if leadership.running is not None:
-            if not leadership.running.is_done:
+        if (running := leadership.running) is not None:
+            if leadership.tasks_wait(outcome.now_ms):
                 return ()
-            if (finished := leadership.finish_long_request(leadership.running, outcome)) is not None:
+            if running.is_done and (finished := leadership.finish_long_request(running, outcome)) is not None:
                 self._send_or_park(leadership, *finished, outcome)
         image = leadership.uncommitted.image
         if not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
-        self._run_requests(leadership, outcome)
+        if leadership.running is None:
+            self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None:
             idle = leadership.tasks.no_op_due(outcome.now_ms)
             if idle is not None:
@@ -457,23 +480,28 @@ class ActiveController:
         else:
             outcome.responses.append(pending.respond_unless_replaced(answer.response, self._leader_hint()))
 
-    def _forgive_lateness(self, leadership: _Leadership, outcome: Outcome) -> None:
+    def _note_missed_deadline(self, now_ms: int) -> None:
+        """Runs before an event changes the deadline: the first step after a pause need not be a turn."""
+        if self._missed is None and self._leadership is not None:
+            due_ms = self.next_deadline()
+            if due_ms is not None and due_ms <= now_ms:
+                self._missed = _MissedDeadline(max(due_ms, self._last_turn_ms), self._now_ms)
+
+    def _extend_sessions(self, leadership: _Leadership, missed: _MissedDeadline, outcome: Outcome) -> None:
         """Extends the sessions by a pause of this process: heartbeats may wait in its sockets.
 
-        The pause may have begun right after the last `next_deadline`, so it is counted from there. Counted from the
-        deadline, a session that ends at that deadline would still expire.
+        The pause may have begun right after the last step, so it is counted from there. Counted from the deadline, a
+        session that ends at that deadline would still expire.
         """
-        late_ms = 0 if self._asked_for_ms is None else outcome.now_ms - self._asked_for_ms
+        late_ms = outcome.now_ms - missed.due_ms
         if late_ms >= LATE_MS:
-            silence_ms = outcome.now_ms - self._asked_ms
-            leadership.sessions.forgive(silence_ms)
-            self.counters.sessions_extended_ms += silence_ms
+            pause_ms = outcome.now_ms - missed.last_step_ms
+            leadership.sessions.forgive(pause_ms)
+            self.counters.sessions_extended_ms += pause_ms
             outcome.notes.append(
-                f"the controller's turn was {late_ms} ms late, {silence_ms} ms after the previous one; the brokers' "
+                f"the controller's turn was {late_ms} ms late, {pause_ms} ms after the previous one; the brokers' "
                 "sessions are extended by that time"
             )
-        if late_ms > 0:  # a busy node takes its next turn without asking for a deadline
-            self._asked_for_ms = self._asked_ms = outcome.now_ms
 
     def _give_up(self, leadership: _Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
         """Resigns: the uncommitted image may have records that the log does not have."""

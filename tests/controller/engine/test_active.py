@@ -466,6 +466,28 @@ def test_a_process_that_stood_still_fences_nobody_for_it(node: SteppedController
     assert node.is_fenced(1)
 
 
+@pytest.mark.parametrize("first_event", ["turn", "write", "commit"])
+def test_pause_is_detected_without_a_call_of_next_deadline(node: SteppedController, first_event: str) -> None:
+    node.now_ms += 60_000
+    {"turn": node.turn, "write": lambda: node.submit(create("t")), "commit": node.commit}[first_event]()
+
+    node.turn()
+
+    assert not node.is_fenced(1)
+    assert node.controller.counters.sessions_extended_ms == 60_000
+
+
+def test_turn_delayed_by_a_stream_of_requests_counts_as_a_pause(node: SteppedController) -> None:
+    for number in range(100):
+        node.now_ms += 100
+        node.submit(create(f"t{number}"))
+        node.controller.next_deadline()
+
+    node.turn()
+
+    assert not node.is_fenced(1)
+
+
 def test_turn_after_turn_without_a_rest_is_no_pause(node: SteppedController) -> None:
     assert node.controller.next_deadline() is not None
     for _ in range(300):

@@ -66,9 +66,52 @@ def test_nothing_is_appended_while_a_long_request_runs(node: SteppedController) 
     node.turn()
     batches = len(node.log)
 
-    node.pass_time(20_000)
+    for _ in range(10):
+        node.pass_time(2_000)
+        node.submit(node.heartbeat(1))
 
     assert len(node.log) == batches
+
+
+def test_heartbeats_queued_behind_a_long_request_keep_their_broker_unfenced(node: SteppedController) -> None:
+    node.submit(create("t", partitions=LONG), timeout_ms=10**6)
+    running = node.turn().run
+
+    for _ in range(5):
+        queued = node.submit(node.heartbeat(1, want_shut_down=True), timeout_ms=1_000)
+        node.pass_time(4_500)  # after half a session a broker sends it again
+        assert queued not in node.responses
+    running.run()
+    node.turn()
+
+    assert not node.is_fenced(1)
+
+
+def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
+    node.call(create("old", partitions=20))
+    node.broker(2)
+    token = node.submit(create("t", partitions=LONG), timeout_ms=10**6)
+    running = node.turn().run
+    for _ in range(3):
+        assert not node.is_fenced(1)
+        node.submit(node.heartbeat(2))
+        node.pass_time(2_999)
+
+    node.pass_time(200)
+
+    old = node.controller.committed_image.topics.by_name("old")
+    assert node.is_fenced(1)
+    assert {old.partition(index).leader for index in range(20)} == {-1}
+    running.run()
+    node.turn().run.run()
+    node.turn()
+    node.commit()
+    new = node.controller.committed_image.topics.by_name("t")
+    assert node.responses[token].topics[0].error_code is ErrorCode.none
+    assert {new.partition(index).leader for index in range(LONG)} == {2}
 
 
 def test_a_long_request_runs_again_after_raft_has_appended_records(node: SteppedController) -> None:
