@@ -27,6 +27,7 @@ from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
@@ -133,7 +134,13 @@ class ControllerMachine(ImageMachine):
 
     def run_in_worker(self, request: LongRequest) -> None:
         """Runs the request outside the event loop; a turn follows its end."""
-        Worker.WRITES.submit(request.run, lambda _: self.node.request_turn())
+
+        def failed(error: Exception) -> None:
+            survive("running a long request", error)
+            request.fail(error)
+            self.node.request_turn()
+
+        Worker.WRITES.submit(request.run, lambda _: self.node.request_turn(), failed)
 
     def _step(self, event: ControllerEvent, now_ms: int) -> ControllerEffects:
         effects = self.active.step(event, now_ms)

@@ -1,7 +1,10 @@
 """A request whose handler runs outside the event loop.
 
-The handler and the replay of its records read immutable values only. The controller runs no other operation meanwhile,
-so the result still fits when it arrives. Raft, reads, and heartbeats that change nothing go on.
+The handler and the replay of its records read immutable values only. Other requests and tasks wait meanwhile, so the
+result still fits when it arrives. Raft, reads, and heartbeats that change nothing go on.
+
+Fencing a broker does not wait. Its records, like those that Raft appends, make the result obsolete: it is discarded,
+and the request runs again.
 """
 
 from collections.abc import Callable
@@ -28,6 +31,10 @@ class LongRequest:
             self._result = self._prepare()
         except Exception as error:  # noqa: BLE001  `result` raises it in the controller's turn
             self._result = error
+
+    def fail(self, error: Exception) -> None:
+        """The shell could not run it: the request fails as if its handler had raised the error."""
+        self._result = error
 
     @property
     def is_done(self) -> bool:

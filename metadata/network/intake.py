@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 import trio
 
+from quorate.metadata.network.workers import NO_FULL_COLLECTIONS
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 
 SMALL_REQUEST_BYTES: Final = 512
@@ -22,6 +23,9 @@ MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
 """Of requests that are not decoded yet; at least four frames."""
 _MAX_CHARGE_BYTES: Final = ROOM_BYTES // 4
 """A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
+_HUGE_BYTES: Final = 256 * 1024
+"""Full garbage collections wait while a larger request is in progress. Its objects make one due as soon as it is
+decoded, and visiting a million of them stops the event loop for a fifth of a second."""
 
 
 class Sender(Protocol):
@@ -64,10 +68,14 @@ class Intake:
             while self._used_bytes + charge > ROOM_BYTES:
                 await self._freed.park()
             self._used_bytes += charge
+        if frame_bytes > _HUGE_BYTES:
+            NO_FULL_COLLECTIONS.hold()
 
     def give_room_back(self, frame_bytes: int) -> None:
         self._used_bytes -= min(frame_bytes, _MAX_CHARGE_BYTES)
         self._freed.unpark()
+        if frame_bytes > _HUGE_BYTES:
+            NO_FULL_COLLECTIONS.release()
 
     def set_received(self, sender: Sender, count: int) -> None:
         """The undecoded bytes of a connection. Above the limit of all, the connection with most is closed."""

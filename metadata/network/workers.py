@@ -7,14 +7,13 @@ A thread shares the interpreter with the loop. While one works, the interpreter 
 call the loop waits for one switch. Full garbage collections wait too, since they visit every object in one step.
 """
 
-import contextlib
 import contextvars
 import enum
 import gc
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
 
 import trio
 
@@ -54,22 +53,17 @@ class Worker(enum.Enum):
         return work()  # no thread can be started: a stall of the loop costs less than the node
 
     def submit(
-        self,
-        work: Callable[[], T],
-        then: Callable[[T], None],
-        failed: Callable[[Exception], None] | None = None,
+        self, work: Callable[[], T], then: Callable[[T], None], failed: Callable[[Exception], None]
     ) -> None:
         """Calls `then` in the event loop with the result of `work`.
 
-        `failed` gets an exception of either. Without it, the exception ends the process.
+        `failed` gets an exception of either. What it raises ends the process: see `supervision.survive`.
         """
 
         async def run() -> None:
             try:
                 then(await self.run(work))
-            except Exception as error:
-                if failed is None:
-                    raise
+            except Exception as error:  # noqa: BLE001  `failed` decides
                 failed(error)
 
         trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
@@ -78,35 +72,40 @@ class Worker(enum.Enum):
 _LIMITERS: Final[trio.lowlevel.RunVar[dict[Worker, trio.CapacityLimiter]]] = trio.lowlevel.RunVar("workers")
 
 
-class _Interpreter:
-    """The interpreter's settings while any worker of this process works."""
+class _SharedSetting:
+    """A setting of the interpreter that is changed while anybody holds it. Any thread may use it."""
 
-    def __init__(self) -> None:
+    def __init__(self, get: Callable[[], Any], set_: Callable[[Any], None], value: Any) -> None:
+        self._get, self._set, self._value = get, set_, value
         self._lock = threading.Lock()
-        self._working = 0
-        self._usual = sys.getswitchinterval(), gc.get_threshold()
+        self._holders = 0
+        self._usual = get()
 
-    @contextlib.contextmanager
-    def shared(self) -> Iterator[None]:
+    def hold(self) -> None:
         with self._lock:
-            if not self._working:
-                self._usual = sys.getswitchinterval(), gc.get_threshold()
-                sys.setswitchinterval(_SWITCH_INTERVAL_S)
-                gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
-            self._working += 1
-        try:
-            yield
-        finally:
-            with self._lock:
-                self._working -= 1
-                if not self._working:
-                    sys.setswitchinterval(self._usual[0])
-                    gc.set_threshold(*self._usual[1])
+            if not self._holders:
+                self._usual = self._get()
+                self._set(self._value)
+            self._holders += 1
+
+    def release(self) -> None:
+        with self._lock:
+            self._holders -= 1
+            if not self._holders:
+                self._set(self._usual)
 
 
-_INTERPRETER: Final = _Interpreter()
+_FREQUENT_SWITCHES: Final = _SharedSetting(sys.getswitchinterval, sys.setswitchinterval, _SWITCH_INTERVAL_S)
+NO_FULL_COLLECTIONS: Final = _SharedSetting(
+    lambda: gc.get_threshold()[2], lambda count: gc.set_threshold(*gc.get_threshold()[:2], count), _NEVER
+)
 
 
 def _work(work: Callable[[], T]) -> T:
-    with _INTERPRETER.shared():
+    _FREQUENT_SWITCHES.hold()
+    NO_FULL_COLLECTIONS.hold()
+    try:
         return work()
+    finally:
+        NO_FULL_COLLECTIONS.release()
+        _FREQUENT_SWITCHES.release()

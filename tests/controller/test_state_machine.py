@@ -1,21 +1,30 @@
 """The controller's shell: answers that nothing was written for wait until this node is known to lead still; when ACLs
 count, and what the log says of them."""
 
+import random
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any, cast
 
 import attrs
 import pytest
 import structlog
+import trio
+import trio.testing
 
+from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import ControllerEffects
-from quorate.controller.engine.requests import OutboundResponse
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
+from quorate.controller.handlers.cost import LONG
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.acls.permissions import Operation, Permission
+from quorate.metadata.errors import ErrorCode, FatalError
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.network import workers
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
-from tests.controller.cluster_state import ClusterState
+from tests.controller.cluster_state import CLUSTER_ID, ClusterState
+from tests.controller.stepped_controller import SteppedController, create
 from tests.metadata.network.security.rights import acl_records, on_topic
 
 
@@ -127,3 +136,46 @@ async def test_the_log_names_hosts_of_acls_that_match_nobody_once() -> None:
 
     (line,) = logs
     assert line["event"].startswith("ACLs deny nothing for the host '10.0.0.0/99'")
+
+
+def machine_with_broken_worker(monkeypatch: pytest.MonkeyPatch, error: Exception) -> tuple[Any, Token]:
+    """A long write has been handed to a worker whose thread raises the error."""
+
+    def broken(_work: object) -> None:
+        raise error
+
+    monkeypatch.setattr(workers, "_work", broken)
+    stepped = SteppedController()
+    stepped.controller = ActiveController(
+        config=stepped.config, cluster_id=CLUSTER_ID, rng=random.Random(1), has_worker=True
+    )
+    stepped.lead().broker(1)
+    machine, token = ControllerMachine(stepped.controller, wall_ms=lambda: 0), Token()
+    machine.node = cast(Any, SimpleNamespace(voters=NO_VOTERS, now_ms=lambda: stepped.now_ms))
+    machine.node.confirm_read = lambda tell: tell(True)
+    machine.node.request_turn = lambda: machine.take_turn(stepped.log_end, stepped.now_ms)
+    request = create("t", partitions=LONG)
+    machine.submit(PendingRequest(request=request, token=token, deadline_ms=10**9, api_version=7))
+    return machine, token
+
+
+async def test_error_of_the_write_worker_costs_only_its_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine, token = machine_with_broken_worker(monkeypatch, MemoryError())
+
+    with trio.fail_after(60):
+        while not token.said:
+            await trio.testing.wait_all_tasks_blocked(0.001)
+
+    assert token.said[0].topics[0].error_code is ErrorCode.unknown_server_error
+    assert (machine.active.active_epoch, machine.active.queue_length) == (1, 0)
+
+
+def test_fatal_error_of_the_write_worker_ends_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        machine_with_broken_worker(monkeypatch, FatalError("the disk is gone"))
+        await trio.sleep(60)
+
+    with pytest.raises(trio.TrioInternalError) as raised:
+        trio.run(main)
+
+    assert "the disk is gone" in repr(raised.value.__cause__)

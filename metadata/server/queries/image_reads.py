@@ -13,6 +13,7 @@ import attrs
 from quorate.metadata.acls.permissions import permit_everything
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, described_by
+from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import cluster, configs, tokens, topics
 from quorate.metadata.protocol.acls import DescribeAclsRequest
@@ -116,7 +117,8 @@ class ImageReads:
 
         find = partial(self._topics_to_create, call, image)
         if call.uses_workers and call.elements > SLOW_PARTITIONS:
-            Worker.DECODER.submit(find, create_all)  # the next large request waits for it, which bounds these
+            # The next large request waits for it, which bounds these.
+            Worker.DECODER.submit(find, create_all, partial(survive, "creating topics automatically"))
         else:
             create_all(find())
 

@@ -1,5 +1,6 @@
 """Large requests and responses: none is decoded or encoded in the event loop, and their memory is bounded."""
 
+import gc
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -196,3 +197,15 @@ async def test_one_turn_decodes_a_limited_number_of_bytes() -> None:
     assert fitting == intake.TURN_BYTES // sizes.LARGE_REQUEST_BYTES
     assert shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES)
     assert not shared.fits_this_turn(sizes.LARGE_REQUEST_BYTES + 1)
+
+
+async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress() -> None:
+    usual = gc.get_threshold()
+    async with serving() as served:
+        await served.connect().send(creating(30_000), 7, 1)
+        await until(lambda: len(served.desk.calls) == 1)
+        assert gc.get_threshold()[2] > 10**9
+
+        served.desk.calls[0].respond(created(1))
+
+        await until(lambda: gc.get_threshold() == usual)
