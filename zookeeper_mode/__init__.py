@@ -5,5 +5,5 @@
                                                  v
                  multi: check(/controller_epoch), znodes -> ZooKeeper -> new image -> response
 
-A broker has no image, so the controller answers all requests on behalf of the broker that received them.
+A broker has no image, so the controller responds to all requests on behalf of the broker that received them.
 """

@@ -86,7 +86,7 @@ async def run_zookeeper_broker(
         monitoring = _Monitoring(metrics, certificates)
         await monitoring.start(nursery, stop)
         async with connect() as zookeeper:
-            await _live(
+            await _serve(
                 config, certificates, zookeeper, make_controller, bound, monitoring, stop, task_status
             )
     _log.info("stopped", node=config.node_id)
@@ -129,7 +129,7 @@ class _Monitoring:
         }
 
 
-async def _live(
+async def _serve(
     config: ZooKeeperBrokerConfig,
     certificates: NodeCertificates,
     zookeeper: ZooKeeper,
@@ -140,7 +140,7 @@ async def _live(
     task_status: trio.TaskStatus[Running],
 ) -> None:
     rng = random.Random()
-    cluster_id = await _found(config, zookeeper, rng)
+    cluster_id = await _join_cluster(config, zookeeper, rng)
     directory_id = claim_directory(config, cluster_id, rng)
     broker = _ZooKeeperBroker(
         config, certificates, zookeeper, make_controller, cluster_id, directory_id, bound, rng
@@ -160,7 +160,7 @@ async def _live(
         raise failure
 
 
-async def _found(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng: random.Random) -> str:
+async def _join_cluster(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng: random.Random) -> str:
     """The cluster id, after creating the required znodes.
 
     Raises:
@@ -173,7 +173,7 @@ async def _found(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng: rando
         raise CannotRegister(
             f"Broker {config.node_id} cannot find its cluster in ZooKeeper: {error}\n"
             f"  where: {config.zookeeper_connect}\n"
-            "  what to do: see that the servers are up and let this client write, and start the broker again"
+            "  what to do: check that the servers run and that this client may write, then start the broker again"
         ) from error
 
 
@@ -267,7 +267,7 @@ class _ZooKeeperBroker:
             await stop_listeners(self.listeners)
 
     def _controller_changed(self, leader: LeaderAndEpoch) -> None:
-        _log.info("controller", node=leader.leader_id, at=str(leader.endpoint))
+        _log.info("the controller has changed", node=leader.leader_id, at=str(leader.endpoint))
         self._forwarder.leader_changed(leader)
 
 

@@ -50,14 +50,14 @@ class ZooKeeperBrokerConfig(BrokerConfig):
         zookeeper.CONNECT,
         ConfigType.STRING,
         "",
-        "The ZooKeeper servers as host:port,host:port, and behind the last one the path below which the cluster lies.",
+        "The ZooKeeper servers as host:port,host:port, followed by an optional chroot such as /kafka.",
         convert=_connect,
     )
     zookeeper_set_acl: bool = plugin_setting(
         SET_ACL,
         ConfigType.BOOLEAN,
         "false",
-        "Whether only brokers may write to the znodes that they make, and read those with secrets.",
+        "Whether only brokers may write to the znodes that they create, and read those with secrets.",
     )
     migrates: bool = plugin_setting(
         zookeeper.MIGRATION,

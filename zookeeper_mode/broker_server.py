@@ -1,6 +1,6 @@
 """Request handling of a broker in ZooKeeper mode (shell).
 
-The broker has no image. It answers ApiVersions and DescribeLogDirs, and forwards all else in an Envelope to the
+The broker has no image. It handles ApiVersions and DescribeLogDirs, and forwards all else in an Envelope to the
 controller: itself, another broker, or during a migration the active controller of a quorum. Envelopes from other
 brokers go to this broker's `ZooKeeperController`.
 """
@@ -71,11 +71,11 @@ class ZooKeeperBrokerServer:
 
 
 class ForwardingContext:
-    """What the controller needs to know of this broker to answer on its behalf."""
+    """What the controller needs to know of this broker to respond on its behalf."""
 
     def __init__(self, config: ZooKeeperBrokerConfig) -> None:
         self._node_id = config.node_id
-        self._configs = _shown(config.static, type(config).own_keys())
+        self._configs = _public_configs(config.static, type(config).own_keys())
 
     def __call__(self, call: Call) -> ForwardingBroker:
         describes = isinstance(call.request, configs.DescribeConfigsRequest)
@@ -86,7 +86,7 @@ class ForwardingContext:
         )
 
 
-def _shown(static: Mapping[str, str], own_keys: Mapping[str, ConfigKey]) -> Mapping[str, str]:
+def _public_configs(static: Mapping[str, str], own_keys: Mapping[str, ConfigKey]) -> Mapping[str, str]:
     """The configs of the broker's file, with sensitive values blanked."""
 
     def is_public(name: str) -> bool:
@@ -117,7 +117,7 @@ class LocalControllerFirst:
             links.send(endpoint, request, on_response, timeout_ms=timeout_ms)
             return
         envelope = Call(
-            _Reply(on_response),
+            _LocalResponse(on_response),
             encode_request(request, 0, 0, None)[_LENGTH_BYTES:],
             principal="User:ANONYMOUS",
             client_host="127.0.0.1",
@@ -129,14 +129,14 @@ class LocalControllerFirst:
         self._controller.handle(envelope, own=True)
 
 
-class _Reply:
+class _LocalResponse:
     """Passes the response to the sender of the Envelope."""
 
     def __init__(self, on_response: OnResponse) -> None:
-        self._on_reply = on_response
+        self._on_response = on_response
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self._on_reply(response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:]))
+        self._on_response(response or decode_response(call.api_key, call.api_version, data[_LENGTH_BYTES:]))
 
     def abandon(self, call: Call) -> None:
-        self._on_reply(EnvelopeResponse(error_code=ErrorCode.unknown_server_error))
+        self._on_response(EnvelopeResponse(error_code=ErrorCode.unknown_server_error))

@@ -58,10 +58,10 @@ async def claim_controller(
     holder = await _holder(zookeeper, watch)
     if holder is not None:
         if holder.stat.ephemeral_owner != zookeeper.session_id:
-            return Taken(why=_words(holder))
+            return Taken(why=_describe(holder))
         ops.append(Delete(CONTROLLER, holder.stat.version))
-    seat = ControllerZnode(broker_id=broker_id, timestamp_ms=wall_ms)
-    ops.append(Create(CONTROLLER, encode_controller(seat), ephemeral=True))
+    znode = ControllerZnode(broker_id=broker_id, timestamp_ms=wall_ms)
+    ops.append(Create(CONTROLLER, encode_controller(znode), ephemeral=True))
     try:
         return await previous.take_over(zookeeper, previous.epoch + 1, ops)
     except MultiFailed as error:
@@ -104,16 +104,16 @@ async def _holder(zookeeper: ZooKeeper, watch: Watcher) -> Znode | None:
         raise
 
 
-def _words(holder: Znode) -> str:
+def _describe(holder: Znode) -> str:
     try:
-        seat = decode_controller(holder.data)
+        znode = decode_controller(holder.data)
     except ZnodeFormatError as error:
         return f"{CONTROLLER} cannot be parsed ({error}); remove it if no controller is active"
-    if seat.kraft_epoch != NO_KRAFT_EPOCH:
-        return f"controller {seat.broker_id} of a quorum is active, in epoch {seat.kraft_epoch}"
+    if znode.kraft_epoch != NO_KRAFT_EPOCH:
+        return f"controller {znode.broker_id} of a quorum is active, in epoch {znode.kraft_epoch}"
     if holder.stat.ephemeral_owner == 0:
         return (
-            f"{CONTROLLER} names broker {seat.broker_id} and belongs to no session, so it never expires: was this tree "
-            "copied? Remove that znode if no controller is active"
+            f"{CONTROLLER} names broker {znode.broker_id} and belongs to no session, so it never expires. "
+            "The tree may have been copied. Remove that znode if no controller is active"
         )
-    return f"broker {seat.broker_id} is the controller"
+    return f"broker {znode.broker_id} is the controller"

@@ -51,20 +51,20 @@ from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.controller_server import ZooKeeperControllerServer
 from quorate.zookeeper_mode.core import Turn, ZooKeeperCore
 from quorate.zookeeper_mode.loading import Loaded, is_left_out, load
-from quorate.zookeeper_mode.watcher import Watcher
-from quorate.zookeeper_mode.writes import KnownZnodes, Unwritable, check_room, multis
+from quorate.zookeeper_mode.watcher import TreeWatcher
+from quorate.zookeeper_mode.writes import KnownZnodes, Unwritable, check_new_topics, multis
 
 _Plan = list[list[Op]]
 """The multis of a turn."""
 
 CANDIDATES: Final = "/quorate/candidates"
 """Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
-LOOK_AGAIN_S: Final = 5.0
+POLL_S: Final = 5.0
 """Interval for checking `/controller` again, should a watch be missed."""
 FIRST_PAUSE_S: Final = 0.1
 LONGEST_PAUSE_S: Final = 5.0
 """Backoff between failed claims, and between reloads of the metadata."""
-READ_APART: Final = 20_000
+LOAD_IN_THREAD_ZNODES: Final = 20_000
 """Above this many znodes the image is built in a thread: in the event loop it would take seconds."""
 _RESIGN_S: Final = 2.0
 _DEPOSED: Final = "another controller was elected"
@@ -92,7 +92,7 @@ class _Active:
     scope: trio.CancelScope
     wanted: trio.Event = attrs.Factory(trio.Event)
     """Set when a turn is due."""
-    asked: trio.Event = attrs.Factory(trio.Event)
+    read_waiting: trio.Event = attrs.Factory(trio.Event)
     """Set when a read waits."""
     reads: deque[Call] = attrs.Factory(deque)
     ended: _End | None = None
@@ -148,7 +148,7 @@ class ZooKeeperController:
 
     @property
     def serves(self) -> Set[int]:
-        """Keys of the APIs that the active controller answers in Envelopes."""
+        """Keys of the APIs that the active controller handles in Envelopes."""
         return self._server.serves
 
     @property
@@ -200,7 +200,7 @@ class ZooKeeperController:
         await self._done.wait()
 
     def handle(self, envelope: Call, *, own: bool = False) -> None:
-        """Answers an Envelope, now or later; NOT_CONTROLLER unless this broker is the controller.
+        """Responds to an Envelope, now or later; NOT_CONTROLLER unless this broker is the controller.
 
         `own`: sent by this broker itself; others need CLUSTER_ACTION.
         """
@@ -222,7 +222,7 @@ class ZooKeeperController:
             self._submit(self._server.pending(call))
         else:
             active.reads.append(call)
-            active.asked.set()
+            active.read_waiting.set()
 
     # ---- election ----------------------------------------------------------------------------------------
 
@@ -264,8 +264,8 @@ class ZooKeeperController:
         if isinstance(claim, Taken):
             if claim.why != self._taken_why:
                 self._taken_why = claim.why
-                _log.info("first candidate, but /controller is taken", why=claim.why)
-            with trio.move_on_after(LOOK_AGAIN_S):
+                _log.info("this broker is the first candidate, but /controller is taken", why=claim.why)
+            with trio.move_on_after(POLL_S):
                 await changed.wait()
             return True
         self._taken_why = ""
@@ -301,12 +301,12 @@ class ZooKeeperController:
                     _log.info("resigned as the controller", epoch=claim.epoch, why=end.why)
                     return served
                 _log.info("reloading the metadata", epoch=claim.epoch, why=end.why)
-                calm = trio.current_time() - began_s > LONGEST_PAUSE_S
-                pause_s = FIRST_PAUSE_S if calm else min(2 * pause_s, LONGEST_PAUSE_S)
+                stable = trio.current_time() - began_s > LONGEST_PAUSE_S
+                pause_s = FIRST_PAUSE_S if stable else min(2 * pause_s, LONGEST_PAUSE_S)
                 await trio.sleep(pause_s)
         finally:
-            for answer in () if former is None else former.leave():
-                answer.token.respond(answer.response)
+            for outgoing in () if former is None else former.leave():
+                outgoing.token.respond(outgoing.response)
 
     async def _load(self, claim: Fence) -> tuple[ZooKeeperCore, Loaded]:
         """Reads the znodes, and completes what former controllers and tools left unfinished.
@@ -331,7 +331,7 @@ class ZooKeeperController:
                 if one is not None
             ),
         )
-        if len(tree) > READ_APART:
+        if len(tree) > LOAD_IN_THREAD_ZNODES:
             loaded = await trio.to_thread.run_sync(loading)
         else:
             loaded = loading()
@@ -340,7 +340,7 @@ class ZooKeeperController:
             await self._zookeeper.multi([claim.check, *ops])
         image = loaded.image
         _log.info(
-            "controller in ZooKeeper mode",
+            "this broker is the active controller in ZooKeeper mode",
             node=self._config.node_id,
             epoch=claim.epoch,
             topics=image.topics.topic_count,
@@ -371,7 +371,7 @@ class ZooKeeperController:
         active = _Active(claim, core, loaded.known, self._write_options(claim, loaded.kept), scope)
         if self._zookeeper.state is not SessionState.CONNECTED:
             return _End("the ZooKeeper session was lost", resigned=True)
-        watcher = Watcher(
+        watcher = TreeWatcher(
             self._zookeeper,
             image=lambda: core.image,
             children=loaded.children,
@@ -385,7 +385,7 @@ class ZooKeeperController:
             with scope:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(watcher.run, claim)
-                    nursery.start_soon(self._answer_reads, active)
+                    nursery.start_soon(self._serve_reads, active)
                     nursery.start_soon(self._take_turns, active, watcher)
         finally:
             self._active = None
@@ -400,22 +400,22 @@ class ZooKeeperController:
     def _submit(self, pending: PendingRequest) -> None:
         active = self._serving
         if active is None:
-            answer = pending.reject_for(Situation.NOT_ACTIVE)
+            outgoing = pending.reject_for(Situation.NOT_ACTIVE)
         else:
-            refused = active.core.submit(pending)
+            rejected = active.core.submit(pending)
             active.wanted.set()
-            if refused is None:
+            if rejected is None:
                 return
-            answer = refused
-        answer.token.respond(answer.response)
+            outgoing = rejected
+        outgoing.token.respond(outgoing.response)
 
-    async def _take_turns(self, active: _Active, watcher: Watcher) -> None:
+    async def _take_turns(self, active: _Active, watcher: TreeWatcher) -> None:
         """Runs one turn at a time until serving ends; checks for writes by other clients between turns."""
         core = active.core
         while True:
             active.wanted = trio.Event()
             try:
-                await watcher.look()
+                await watcher.check()
             except ZooKeeperError as error:
                 active.end(f"cannot read from ZooKeeper: {error}", resigned=True)
             if active.is_over:
@@ -427,9 +427,9 @@ class ZooKeeperController:
                 continue
             wait_s = max(0, core.next_deadline_ms(now_ms()) - now_ms() + 0.5) / 1000
             with trio.move_on_after(min(wait_s, watcher.due_in_s())):
-                await watcher.or_wanted(active.wanted)
+                await watcher.wait_for_event_or(active.wanted)
 
-    async def _take_long_turn(self, active: _Active, watcher: Watcher) -> bool:
+    async def _take_long_turn(self, active: _Active, watcher: TreeWatcher) -> bool:
         """Runs the next request in a worker thread if it is a long one; returns whether it was."""
         long_turn = None if active.is_over else active.core.long_turn(now_ms(), wall_ms())
         if long_turn is None:
@@ -439,7 +439,9 @@ class ZooKeeperController:
         await self._write(active, turn, plan, watcher)  # pyright: ignore[reportPossiblyUnboundVariable]  shielded
         return True
 
-    async def _write(self, active: _Active, turn: Turn, plan: Callable[[], _Plan], watcher: Watcher) -> None:
+    async def _write(
+        self, active: _Active, turn: Turn, plan: Callable[[], _Plan], watcher: TreeWatcher
+    ) -> None:
         """Writes a turn and sends its responses, or ends serving."""
         _log_turn(turn)
         claim = active.claim
@@ -447,12 +449,12 @@ class ZooKeeperController:
             planned = plan()
         except Unwritable as error:
             active.end(str(error), resigned=False)
-            self._retry_alone(active, turn, RequestRejected(error.code, f"{error}. Nothing was done."))
+            self._retry_alone(active, turn, RequestRejected(error.code, f"{error}. Nothing was changed."))
             return
         except Exception as error:  # noqa: BLE001  a bug; the image is ahead of what can be written: reload
-            _log.error("unexpected error", operation="finding what to write to ZooKeeper", exc_info=error)
+            _log.error("unexpected error", operation="planning the writes to ZooKeeper", exc_info=error)
             active.end("a change cannot be written", resigned=False)
-            _refuse_all(turn, Situation.FAULT)
+            _reject_all(turn, Situation.FAULT)
             return
         done = settled = False
         try:
@@ -461,11 +463,11 @@ class ZooKeeperController:
                 done = True
             if done or await claim.holds(self._zookeeper):
                 active.core.written(turn)
-                for answer in turn.responses:
-                    answer.token.respond(answer.response)
+                for outgoing in turn.responses:
+                    outgoing.token.respond(outgoing.response)
             else:
                 active.end(_DEPOSED, resigned=True)
-                _refuse_all(turn, Situation.NOT_ACTIVE)
+                _reject_all(turn, Situation.NOT_ACTIVE)
             settled = True
         except MultiFailed as error:
             settled = self._not_written(active, turn, error, nothing_done=not done)
@@ -474,27 +476,27 @@ class ZooKeeperController:
         finally:
             if not settled:
                 # Also when cancelled during a write: callers must not conclude that nothing was written.
-                _refuse_all(turn, Situation.OUTCOME_UNKNOWN if planned else Situation.NOT_ACTIVE)
+                _reject_all(turn, Situation.OUTCOME_UNKNOWN if planned else Situation.NOT_ACTIVE)
 
     def _not_written(self, active: _Active, turn: Turn, error: MultiFailed, *, nothing_done: bool) -> bool:
-        """Handles a failed multi. True: all callers were answered, or will be."""
+        """Handles a failed multi. True: all callers have got a response, or will get one."""
         if error.index == 0:
             active.end(_DEPOSED, resigned=True)
             if nothing_done:
-                _refuse_all(turn, Situation.NOT_ACTIVE)
+                _reject_all(turn, Situation.NOT_ACTIVE)
             return nothing_done
-        active.end(f"ZooKeeper refused a write: {error}", resigned=False)
+        active.end(f"ZooKeeper rejected a write: {error}", resigned=False)
         if not nothing_done:
             return False
-        why = f"ZooKeeper refuses to write it: {error}. Nothing was done."
+        why = f"ZooKeeper rejected the write: {error}. Nothing was changed."
         self._retry_alone(active, turn, RequestRejected(ErrorCode.unknown_server_error, why))
         return True
 
     def _retry_alone(self, active: _Active, turn: Turn, why: RequestRejected) -> None:
         """After a turn of which nothing was written: retries each request in its own turn, or fails the only one."""
         if len(turn.waiting) == 1 and len(turn.steps) <= 1:
-            answer = turn.waiting[0].reject(why)
-            answer.token.respond(answer.response)
+            outgoing = turn.waiting[0].reject(why)
+            outgoing.token.respond(outgoing.response)
         else:
             active.core.take_back(turn.waiting)
 
@@ -506,12 +508,12 @@ class ZooKeeperController:
             kept=kept,
         )
 
-    async def _answer_reads(self, active: _Active) -> None:
+    async def _serve_reads(self, active: _Active) -> None:
         """Until cancelled. One round trip to ZooKeeper serves all reads that wait when it begins."""
         while True:
             if not active.reads:
-                active.asked = trio.Event()
-                await active.asked.wait()
+                active.read_waiting = trio.Event()
+                await active.read_waiting.wait()
             waiting = len(active.reads)
             try:
                 still_controller = await active.claim.holds(self._zookeeper)
@@ -530,15 +532,15 @@ ControllerFactory = Callable[[ZooKeeper, str], ZooKeeperController]
 """(session, cluster id) -> the broker's controller."""
 
 
-def _refuse_all(turn: Turn, situation: Situation) -> None:
+def _reject_all(turn: Turn, situation: Situation) -> None:
     for pending in turn.waiting:
-        answer = pending.reject_for(situation)
-        answer.token.respond(answer.response)
+        outgoing = pending.reject_for(situation)
+        outgoing.token.respond(outgoing.response)
 
 
 def _plan(active: _Active, turn: Turn) -> _Plan:
     """Raises: Unwritable."""
-    check_room(turn.steps, active.known)
+    check_new_topics(turn.steps, active.known)
     return [
         *multis(turn.steps, active.known, active.options, active.claim.check, active.core.limits.znode_bytes)
     ]

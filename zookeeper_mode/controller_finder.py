@@ -21,27 +21,27 @@ from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, Znode, Zo
 from quorate.zookeeper_mode.migrating_broker import QuorumFollower
 
 RETRY_S: Final = 0.2
-LOOK_AGAIN_S: Final = 5.0
+POLL_S: Final = 5.0
 """Interval for reading `/controller` again, should a watch be missed."""
 
 _log = structlog.get_logger("broker")
 
 
 class ControllerFinder:
-    """Calls `tell` at each change of the controller; with no `leader_id` while none is known."""
+    """Calls `on_controller` at each change of the controller; with no `leader_id` while none is known."""
 
     def __init__(
         self,
         zookeeper: ZooKeeper,
         listener: str,
-        tell: Callable[[LeaderAndEpoch], None],
+        on_controller: Callable[[LeaderAndEpoch], None],
         *,
         quorum: QuorumFollower | None = None,
     ) -> None:
         """`listener`: the inter-broker one. `quorum`: None unless this broker migrates."""
         self._zookeeper = zookeeper
         self._listener = listener
-        self._tell = tell
+        self._on_controller = on_controller
         self._quorum = quorum
         self._known: LeaderAndEpoch | None = None
         self._wake = trio.Event()
@@ -56,12 +56,12 @@ class ControllerFinder:
     async def _follow(self) -> None:
         while True:
             self._wake = wake = trio.Event()
-            wait_s = LOOK_AGAIN_S
+            wait_s = POLL_S
             if self._zookeeper.state is SessionState.CONNECTED:
                 try:
-                    node = await self._seat(wake)
-                    found = await self._holder(node)
-                    self._say(found)
+                    node = await self._controller_znode(wake)
+                    found = await self._controller_in(node)
+                    self._report(found)
                     if node is not None and found.leader_id is None:
                         wait_s = RETRY_S
                 except ZooKeeperError as error:
@@ -70,7 +70,7 @@ class ControllerFinder:
             with trio.move_on_after(wait_s):
                 await wake.wait()
 
-    async def _seat(self, wake: trio.Event) -> Znode | None:
+    async def _controller_znode(self, wake: trio.Event) -> Znode | None:
         """`/controller`, watched."""
         if await self._zookeeper.exists(paths.CONTROLLER, lambda _: wake.set()) is None:
             return None
@@ -81,15 +81,15 @@ class ControllerFinder:
                 raise
             return None
 
-    async def _holder(self, seat: Znode | None) -> LeaderAndEpoch:
+    async def _controller_in(self, znode: Znode | None) -> LeaderAndEpoch:
         """The epoch is the czxid of `/controller`: it increases with each election."""
-        if seat is None:
+        if znode is None:
             return LeaderAndEpoch(Epoch(0))
-        epoch = Epoch(seat.stat.czxid)
+        epoch = Epoch(znode.stat.czxid)
         try:
-            found = decode_controller(seat.data)
+            found = decode_controller(znode.data)
             if found.kraft_epoch != NO_KRAFT_EPOCH:
-                return self._of_quorum(seat)
+                return self._of_quorum(znode)
             broker_id = found.broker_id
             node = await self._zookeeper.get(f"{paths.BROKER_IDS}/{broker_id}")
             broker = decode_broker(node.data)
@@ -103,20 +103,22 @@ class ControllerFinder:
         for one in broker.listeners:
             if one.name == self._listener:
                 return LeaderAndEpoch(epoch, NodeId(broker_id), Endpoint(one.name, one.host, one.port))
-        _log.warning("the controller has no listener of that name", listener=self._listener, node=broker_id)
+        _log.warning(
+            "the controller does not have the inter-broker listener", listener=self._listener, node=broker_id
+        )
         return LeaderAndEpoch(epoch)
 
-    def _of_quorum(self, seat: Znode) -> LeaderAndEpoch:
+    def _of_quorum(self, znode: Znode) -> LeaderAndEpoch:
         if self._quorum is None:
             _log.warning(
                 "the controller belongs to a quorum, and this broker has no quorum configured: set "
                 "zookeeper.metadata.migration.enable and controller.quorum.bootstrap.servers",
-                path=seat.path,
+                path=znode.path,
             )
-            return LeaderAndEpoch(Epoch(seat.stat.czxid))
+            return LeaderAndEpoch(Epoch(znode.stat.czxid))
         return self._quorum.active
 
-    def _say(self, found: LeaderAndEpoch) -> None:
+    def _report(self, found: LeaderAndEpoch) -> None:
         if found != self._known:
             self._known = found
-            self._tell(found)
+            self._on_controller(found)

@@ -1,7 +1,7 @@
 """Request handling of the controller in ZooKeeper mode (shell).
 
 Brokers have no image, and forward all requests in Envelopes (`request.ForwardingBroker`). Changes go to the core. Reads
-are answered from its image on behalf of the forwarding broker, once this broker is confirmed to be the controller.
+are served from its image on behalf of the forwarding broker, once this broker is confirmed to be the controller.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ from quorate.metadata.server.queries.viewpoint import AtBroker
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.core import CHANGES
 
-MAX_MADE_AT_ONCE: Final = 100
+MAX_AUTO_CREATIONS: Final = 100
 """Concurrent auto-creations of topics; beyond it the client retries."""
 
 Submit = Callable[[PendingRequest], None]
@@ -35,7 +35,7 @@ _log = structlog.get_logger("controller")
 
 
 class ZooKeeperControllerServer:
-    """The caller decides when a request may be answered."""
+    """The caller decides when a request may be served."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class ZooKeeperControllerServer:
         self.authorizer: Final = RequestAuthorizer(config.authorizer, image, at_controller=False)
         self._config = config
         self._cluster_id = cluster_id
-        self._making: set[str] = set()
+        self._creating: set[str] = set()
         self._reads = ImageReads(
             ReadContext(
                 authorizer=self.authorizer,
@@ -84,9 +84,9 @@ class ZooKeeperControllerServer:
         )
 
     def read(self, call: Call, image: MetadataImage, submit: Submit) -> None:
-        """Answers from the image. `submit` takes the auto-creation of missing topics: the client gets
+        """Responds from the image. `submit` takes the auto-creation of missing topics: the client gets
         UNKNOWN_TOPIC_OR_PARTITION, and retries."""
-        self._reads.serve(call, image, lambda name: self._make_topic(name, call, submit))
+        self._reads.serve(call, image, lambda name: self._auto_create(name, call, submit))
 
     def _viewpoint(self, call: Call) -> AtBroker:
         forwarded_by = call.forwarded_by
@@ -96,10 +96,10 @@ class ZooKeeperControllerServer:
             listener_name=call.listener_name if forwarded_by is None else forwarded_by.listener_name,
         )
 
-    def _make_topic(self, name: str, call: Call, submit: Submit) -> None:
-        if name in self._making or len(self._making) >= MAX_MADE_AT_ONCE:
+    def _auto_create(self, name: str, call: Call, submit: Submit) -> None:
+        if name in self._creating or len(self._creating) >= MAX_AUTO_CREATIONS:
             return
-        self._making.add(name)
+        self._creating.add(name)
         topic = CreatableTopic(
             name=name,
             num_partitions=self._config.num_partitions,
@@ -109,7 +109,7 @@ class ZooKeeperControllerServer:
             attrs.evolve(
                 self.pending(call),
                 request=CreateTopicsRequest(topics=(topic,), timeout_ms=DEFAULT_TIMEOUT_MS),
-                token=_OnDemand(name, self._making),
+                token=_AutoCreation(name, self._creating),
                 deadline_ms=now_ms() + DEFAULT_TIMEOUT_MS,
                 api_version=NEWEST_API_VERSION,
                 size_bytes=0,
@@ -118,15 +118,15 @@ class ZooKeeperControllerServer:
         )
 
 
-class _OnDemand:
+class _AutoCreation:
     """Receives the response to an auto-creation, and logs errors: no client waits for it."""
 
-    def __init__(self, name: str, making: set[str]) -> None:
+    def __init__(self, name: str, creating: set[str]) -> None:
         self._name = name
-        self._making = making
+        self._creating = creating
 
     def respond(self, response: CreateTopicsResponse) -> None:
-        self._making.discard(self._name)
+        self._creating.discard(self._name)
         for topic in response.topics:
             if topic.error_code not in (ErrorCode.none, ErrorCode.topic_already_exists):
                 _log.warning(

@@ -2,7 +2,7 @@
 znodes (pure).
 
     submitted ─▶ queue ──turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ steps ─▶ writes to znodes
-                                                     response ─▶ waits ──written──▶ answer
+                                                     response ─▶ waits ──written──▶ sent
 
 One turn is in progress at a time. It produces an uncommitted image. Once all of it is written, that image becomes
 current and the responses are sent. If a write fails, this object is dropped, and the metadata is read again from
@@ -98,7 +98,7 @@ class Turn:
     responses: tuple[OutboundResponse, ...]
     """Sent once the turn is written and this broker is confirmed to be still the controller."""
     waiting: tuple[PendingRequest, ...]
-    """The requests of `answers`, in the same order."""
+    """The requests of `responses`, in the same order."""
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     faults: tuple[Fault, ...] = ()
@@ -180,7 +180,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
     # ---- events ------------------------------------------------------------------------------------------
 
     def submit(self, pending: PendingRequest) -> OutboundResponse | None:
-        """Queues a request; returns a response if it is refused at once."""
+        """Queues a request; returns a response if it is rejected at once."""
         if self.queue.is_full(self._config.max_queued_requests):
             self.counters.requests_over_limit += 1
             return pending.reject_for(Situation.TOO_BUSY)
@@ -289,11 +289,11 @@ class ZooKeeperCore(Operations[_Unwritten]):
         known = self.uncommitted.image.cluster.brokers
         for broker_id in sorted(known):
             if broker_id not in live or live[broker_id].broker_epoch != known[broker_id].epoch:
-                yield Task(f"broker {broker_id} is gone", partial(_change, isr.unregister, broker_id))
+                yield Task(f"unregistering broker {broker_id}", partial(_change, isr.unregister, broker_id))
         for broker_id in sorted(live):
             if self.uncommitted.image.cluster.broker(broker_id) is None:
-                yield Task(f"broker {broker_id} is here", partial(_register, live[broker_id]))
-                yield Task(f"broker {broker_id} may lead", partial(_change, isr.unfence, broker_id))
+                yield Task(f"registering broker {broker_id}", partial(_register, live[broker_id]))
+                yield Task(f"unfencing broker {broker_id}", partial(_change, isr.unfence, broker_id))
 
 
 def _register(record: RegisterBrokerRecord, _: Context) -> ControllerResult[None]:

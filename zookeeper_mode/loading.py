@@ -102,15 +102,15 @@ def load(
         notes.append(note)
     reading = read(known, ReadOptions(metadata_version=metadata_version, secrets=secrets))
     live = registrations(reading.brokers, metadata_version)
-    records = _Defaulted(known, set(reading.defaulted), frozenset(live), epoch)
+    records = _InitialStates(known, set(reading.defaulted), frozenset(live), epoch)
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all(features.format_records(metadata_version))
     delta.replay_all(live.values())
-    delta.replay_all(records.settled(reading.records()))
+    delta.replay_all(records.with_states(reading.records()))
     repairs += records.repairs
     if records.repairs:
         notes.append(f"{len(records.repairs)} partitions had no state")
-    family = ChildIndex(known)
+    child_index = ChildIndex(known)
     there = KnownZnodes(tree, (one.path for one in reading.issues if _would_be_lost(one)))
     for ops in repairs:
         there.apply(ops)
@@ -121,13 +121,13 @@ def load(
         issues=reading.issues,
         kept=reading.kept,
         known=there,
-        children={path: frozenset(family.children(path)) for path in (paths.TOPICS, *NOTIFICATIONS)},
+        children={path: frozenset(child_index.children(path)) for path in (paths.TOPICS, *NOTIFICATIONS)},
     )
 
 
 def _would_be_lost(issue: Issue) -> bool:
-    """Whether a write to the znode would lose data that the image lacks. Not for topics: `check_room` looks for their
-    znodes before one is created. Not for partition states: an undecodable one is no loss."""
+    """Whether a write to the znode would lose data that the image lacks. Not for topics: `check_new_topics` looks
+    for their znodes before one is created. Not for partition states: an undecodable one is no loss."""
     return is_left_out(issue) and issue.category not in (Category.TOPICS, Category.PARTITIONS)
 
 
@@ -171,12 +171,16 @@ def registration(
 
 def _deletions(tree: dict[str, Znode], delete_topics: bool) -> Iterator[tuple[tuple[Op, ...], str]]:
     """In Kafka's order: the topic, its configs, the marker. Removes them from `tree`."""
-    family = ChildIndex(dict(tree))
-    for name in family.children(paths.DELETE_TOPICS):
+    child_index = ChildIndex(dict(tree))
+    for name in child_index.children(paths.DELETE_TOPICS):
         marker = f"{paths.DELETE_TOPICS}/{name}"
         gone = [marker]
         if delete_topics:
-            gone = [*family.below(paths.topic(name)), *family.below(paths.topic_config(name)), marker]
+            gone = [
+                *child_index.below(paths.topic(name)),
+                *child_index.below(paths.topic_config(name)),
+                marker,
+            ]
         for path in gone:
             del tree[path]
         word = "was deleted" if len(gone) > 1 else "was marked for deletion, and is not deleted"
@@ -198,7 +202,7 @@ def _topic_ids(tree: dict[str, Znode], rng: random.Random) -> Iterator[tuple[tup
             yield (SetData(path, data, node.stat.version),), f"topic {name} had no id"
 
 
-class _Defaulted:
+class _InitialStates:
     """Creates the initial state of partitions that have none."""
 
     def __init__(self, tree: Tree, which: set[tuple[str, int]], live: frozenset[NodeId], epoch: int) -> None:
@@ -209,7 +213,7 @@ class _Defaulted:
         self._epoch = epoch
         self._made: set[str] = set()
 
-    def settled(self, records: Iterator[AnyDataRecord]) -> Iterator[AnyDataRecord]:
+    def with_states(self, records: Iterator[AnyDataRecord]) -> Iterator[AnyDataRecord]:
         names: dict[UUID, str] = {}
         for record in records:
             if isinstance(record, TopicRecord):
@@ -217,11 +221,11 @@ class _Defaulted:
             elif isinstance(record, PartitionRecord):
                 name = names[record.topic_id]
                 if (name, record.partition_id) in self._which:
-                    yield self._settle(name, record)
+                    yield self._with_state(name, record)
                     continue
             yield record
 
-    def _settle(self, name: str, record: PartitionRecord) -> PartitionRecord:
+    def _with_state(self, name: str, record: PartitionRecord) -> PartitionRecord:
         """Without a live replica the partition is leaderless; Kafka creates no state until there is one."""
         living = tuple([one for one in record.replicas if one in self._live])
         isr = living or record.replicas

@@ -2,7 +2,7 @@
 
 It registers as a migrating ZK broker, and supports only the metadata.version that equals its
 inter.broker.protocol.version: so the quorum rejects brokers that could not read what it writes to ZooKeeper. It sends
-heartbeats like any broker, but replicates no metadata log: the controller answers its clients.
+heartbeats like any broker, but replicates no metadata log: the controller serves its clients.
 """
 
 import random
@@ -28,10 +28,10 @@ from quorate.metadata.records import features
 from quorate.metadata.server.startup import BoundListener, registered_listeners
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 
-ASK_S: Final = 1.0
-_ASK_TIMEOUT_MS: Final = 3_000
+POLL_S: Final = 1.0
+_POLL_TIMEOUT_MS: Final = 3_000
 _LEAVE_S: Final = 5.0
-_FOR_EVER_MS: Final = 2**53
+_NO_TIMEOUT_MS: Final = 2**53
 """The quorum may start long after the brokers, and rejects them until the migration begins."""
 
 _log = structlog.get_logger("broker")
@@ -52,8 +52,8 @@ class QuorumFollower:
         self.active = LeaderAndEpoch(Epoch(0))
         """The epoch counts the changes seen here: responses have no epoch."""
 
-    def on_change(self, tell: Callable[[LeaderAndEpoch], None]) -> None:
-        self._listeners.append(tell)
+    def on_change(self, callback: Callable[[LeaderAndEpoch], None]) -> None:
+        self._listeners.append(callback)
 
     async def run(self) -> None:
         """Until cancelled. Each poll uses a new client with the bootstrap servers: once the quorum is gone, a client
@@ -62,14 +62,14 @@ class QuorumFollower:
             async with open_client(
                 self._servers, client_id=self._client_id, security=self._security
             ) as client:
-                await self._ask(client)
-            await trio.sleep(ASK_S)
+                await self._poll(client)
+            await trio.sleep(POLL_S)
 
-    async def _ask(self, client: ClusterClient) -> None:
+    async def _poll(self, client: ClusterClient) -> None:
         try:
-            found = (await client.describe(_ASK_TIMEOUT_MS)).controller
+            found = (await client.describe(_POLL_TIMEOUT_MS)).controller
         except (NoResponse, CallFailed) as error:
-            _log.debug("no controller of the quorum answers", why=str(error))
+            _log.debug("no controller of the quorum responds", why=str(error))
             return
         if found is None:
             return
@@ -77,13 +77,13 @@ class QuorumFollower:
         if (self.active.leader_id, self.active.endpoint) == (found.id, where):
             return
         self._changes += 1
-        self.now(LeaderAndEpoch(Epoch(self._changes), NodeId(found.id), where))
+        self.set_active(LeaderAndEpoch(Epoch(self._changes), NodeId(found.id), where))
 
-    def now(self, active: LeaderAndEpoch) -> None:
+    def set_active(self, active: LeaderAndEpoch) -> None:
         """Sets the active controller."""
         self.active = active
-        for tell in self._listeners:
-            tell(self.active)
+        for callback in self._listeners:
+            callback(self.active)
 
 
 class HybridMembership:
@@ -106,7 +106,7 @@ class HybridMembership:
         identity = _identity(config, cluster_id, directory_id, bound, rng)
         self.life = LifecycleManager(
             identity,
-            attrs.evolve(lifecycle_settings(config), initial_registration_timeout_ms=_FOR_EVER_MS),
+            attrs.evolve(lifecycle_settings(config), initial_registration_timeout_ms=_NO_TIMEOUT_MS),
             self._links,
             rng,
             follows_log=False,

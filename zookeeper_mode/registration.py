@@ -57,8 +57,8 @@ async def ensure_paths(zookeeper: ZooKeeper) -> None:
         await ensure_path(zookeeper, path, b"" if path in _EMPTY else None)
 
 
-async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, named: str | None = None) -> str:
-    """The cluster id, created by the first broker. `named`: `cluster.id` of this broker's file.
+async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: str | None = None) -> str:
+    """The cluster id, created by the first broker. `configured`: `cluster.id` of this broker's file.
 
     Raises:
         CannotRegister: the znode has no cluster id, or another one.
@@ -68,7 +68,7 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, named: str |
         await ensure_path(zookeeper, paths.parent(paths.CLUSTER_ID))
         try:
             await zookeeper.create(
-                paths.CLUSTER_ID, encode_cluster_id(named or uuid_to_text(random_uuid(rng)))
+                paths.CLUSTER_ID, encode_cluster_id(configured or uuid_to_text(random_uuid(rng)))
             )
         except ZooKeeperError as error:
             if error.code is not ErrorCode.NODE_EXISTS:
@@ -79,12 +79,12 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, named: str |
     except ZnodeFormatError as error:
         raise CannotRegister(
             f"{paths.CLUSTER_ID} holds no cluster id: {error}\n"
-            "  what to do: see that zookeeper.connect names the right path behind its hosts"
+            "  what to do: check that zookeeper.connect names the right path (chroot) after its hosts"
         ) from None
-    if named not in (None, found):
+    if configured not in (None, found):
         raise CannotRegister(
-            f"This ZooKeeper is that of cluster {found}, and the broker's file says cluster.id={named}\n"
-            "  what to do: correct the one of zookeeper.connect and cluster.id that is wrong"
+            f"This ZooKeeper holds cluster {found}, but the broker's file says cluster.id={configured}\n"
+            "  what to do: correct either zookeeper.connect or cluster.id"
         )
     return found
 
@@ -120,7 +120,7 @@ class Registration:
         self._wake = trio.Event()
         self._leaves = False
 
-    def was_session(self, session_id: int) -> None:
+    def add_own_session(self, session_id: int) -> None:
         """Adds a session of this process: its znode may be replaced."""
         self._sessions.add(session_id)
 
@@ -166,7 +166,7 @@ class Registration:
 
     async def _ensure_registered(self) -> None:
         session = self._zookeeper.session_id
-        self.was_session(session)
+        self.add_own_session(session)
         wake = self._wake
         stat = await self._zookeeper.exists(self._path, lambda _: wake.set())
         if stat is None:
@@ -204,13 +204,13 @@ class Registration:
         gone = trio.Event()
         if await self._zookeeper.exists(self._path, lambda _: gone.set()) is None:
             return
-        _log.info("another session holds this broker's id; waiting for its end", node=self._broker_id)
+        _log.info("another session holds this broker's id; waiting for it to expire", node=self._broker_id)
         with trio.move_on_after(self._patience_s):
             await gone.wait()
             return
         raise CannotRegister(
             f"Broker {self._broker_id} is registered already, by the ZooKeeper session 0x{stat.ephemeral_owner:x}.\n"
             f"  where: {self._path}\n"
-            "  why: another process runs with this id, or a former one's session is not over yet\n"
+            "  why: another process runs with this id, or the session of an earlier one has not expired yet\n"
             "  what to do: stop the other process, or give this broker another broker.id"
         )

@@ -38,8 +38,8 @@ def metadata_version_of(protocol: str) -> int:
     level = parse_metadata_version(protocol.strip())
     if not METADATA_VERSIONS[level].name.startswith(f"{_LAST_RELEASE}-"):
         raise ValueError(
-            f"ZooKeeper mode is that of Kafka {_LAST_RELEASE} here. Leave the key out, or say {_LAST_RELEASE}, once "
-            "every broker is of this release"
+            f"ZooKeeper mode supports only {_LAST_RELEASE}. Upgrade all brokers to this release, then remove the key "
+            f"or set it to {_LAST_RELEASE}"
         )
     return level
 
@@ -50,7 +50,7 @@ def protocol_setting() -> Any:
         PROTOCOL,
         ConfigType.STRING,
         _LAST_RELEASE,
-        "Plays the part of metadata.version; what all brokers of the cluster speak.",
+        "The protocol version of all brokers; it replaces metadata.version in ZooKeeper mode.",
         convert=metadata_version_of,
     )
 
@@ -80,7 +80,7 @@ def split_connect(text: str) -> tuple[str, str]:
     chroot = (slash + path).rstrip("/")
     if "//" in chroot or "," in chroot:
         raise ValueError(
-            f"{slash + path} is no path; give one chroot, after the last host: a:2181,b:2181/kafka"
+            f"{slash + path} is not a valid path; give one chroot, after the last host: a:2181,b:2181/kafka"
         )
     return hosts, chroot
 
@@ -93,8 +93,8 @@ def check_zookeeper_place(reader: Reader, host_name: str | None) -> None:
             "broker.id", f"It must be the same as node.id, which is {node_id.value}; leave one of them out."
         )
     if node_id is not None and node_id.value.strip().startswith("-"):
-        reader.problem("broker.id", "Ids are not given by ZooKeeper here. Name one, from 0 on.")
-    migrates = reader.values.get(MIGRATION) is True or _says_true(reader.raw, MIGRATION)
+        reader.problem("broker.id", "Broker ids are not generated. Set an id of 0 or more.")
+    migrates = reader.values.get(MIGRATION) is True or _is_true(reader.raw, MIGRATION)
     if migrates:
         _check_migration(reader)
     else:
@@ -103,14 +103,14 @@ def check_zookeeper_place(reader: Reader, host_name: str | None) -> None:
             if text is not None and text.value.strip():
                 reader.problem(
                     key,
-                    f"A broker in ZooKeeper mode knows no controllers unless it migrates. Remove this key, or add "
+                    f"A broker in ZooKeeper mode uses controllers only in a migration. Remove this key, or add "
                     f"{MIGRATION} = true.",
                 )
     check_listeners(reader, "broker", host_name)
     _check_inter_broker_listener(reader)
 
 
-def _says_true(raw: RawSettings, key: str) -> bool:
+def _is_true(raw: RawSettings, key: str) -> bool:
     text = raw.texts.get(key)
     return text is not None and text.value.strip().lower() == "true"
 
@@ -119,18 +119,18 @@ def _check_migration(reader: Reader) -> None:
     if not reader.values.get(_SERVERS):
         reader.problem(
             _SERVERS,
-            "It is missing. A broker that migrates names host:port of the controllers that take over.",
+            "It is missing. A migrating broker needs host:port of the controllers that take over.",
         )
     if not reader.values.get(_NAMES):
         reader.problem(
             _NAMES,
-            "It is missing. A broker that migrates names the controllers' listener, such as CONTROLLER.",
+            "It is missing. A migrating broker needs the controllers' listener, such as CONTROLLER.",
         )
     if reader.values.get("metadata.log.dir") is None:
         reader.problem(
             "metadata.log.dir",
             "It is missing. A broker that migrates registers with the directory that it will use in KRaft mode; an "
-            "empty one is made ready at the first start.",
+            "empty one is formatted at the first start.",
         )
 
 
@@ -151,7 +151,7 @@ def _check_inter_broker_listener(reader: Reader) -> None:
     else:
         reader.problem(
             _LISTENER,
-            f"The brokers talk to each other on the listener {wanted}, and there is none of that name "
+            f"The inter-broker listener {wanted} is not among the listeners "
             f"({', '.join(names)}). Name one of them here.",
         )
 

@@ -25,7 +25,7 @@ from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 
 GATHER_S: Final = 0.05
 RETRY_S: Final = 0.5
-_NEWS: Final = (paths.CONFIG_CHANGES, paths.TOKEN_CHANGES)
+_NOTIFICATIONS: Final = (paths.CONFIG_CHANGES, paths.TOKEN_CHANGES)
 _USERS: Final = (paths.USERS, paths.TOKENS)
 
 _log = structlog.get_logger("broker")
@@ -58,7 +58,7 @@ class UserFollower:
             self._wake = wake = trio.Event()
             if self._zookeeper.state is SessionState.CONNECTED:
                 try:
-                    for path in _NEWS:
+                    for path in _NOTIFICATIONS:
                         await self._children(path, wake)
                     self.image = users_in(await self._read())
                 except ZooKeeperError as error:

@@ -23,7 +23,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import BrokerNode
 from quorate.metadata.zookeeper.znodes import ErrorCode, Result, ZooKeeperError
 from quorate.zookeeper_mode.loading import NOTIFICATIONS, registrations
 
-LOOK_PAUSE_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 """Minimum interval between reads of one list: it may be long, and most changes are the controller's own."""
 KEEP_NOTIFICATIONS_S: Final = 15 * 60.0
 """Retention of notifications, as in Kafka."""
@@ -31,7 +31,7 @@ KEEP_NOTIFICATIONS_S: Final = 15 * 60.0
 _log = structlog.get_logger("controller")
 
 
-class Watcher:
+class TreeWatcher:
     """Lasts from one load of the metadata to the next."""
 
     def __init__(
@@ -53,7 +53,7 @@ class Watcher:
         self._lost = lost
         self._changed: set[str] = {paths.TOPICS, paths.DELETE_TOPICS, *NOTIFICATIONS}
         self._not_before_s: dict[str, float] = {}
-        self._stirred = trio.Event()
+        self._notified = trio.Event()
         self._left_out = children[paths.TOPICS] - {topic.name for topic in image().topics}
         now_s = trio.current_time()
         self._notifications = {f"{path}/{name}": now_s for path in NOTIFICATIONS for name in children[path]}
@@ -75,19 +75,19 @@ class Watcher:
             if isinstance(result, str) and paths.parent(result) in NOTIFICATIONS:
                 self._notifications[result] = now_s
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Checks for foreign writes. Call it between turns, when image and znodes are equal otherwise.
 
         Raises:
             ZooKeeperError: the read failed.
         """
-        self._stirred = trio.Event()
+        self._notified = trio.Event()
         now_s = trio.current_time()
         due = sorted(path for path in self._changed if self._not_before_s.get(path, now_s) <= now_s)
         self._changed.difference_update(due)
         for path in due:
-            self._not_before_s[path] = now_s + LOOK_PAUSE_S
-            await self._look_at(path)
+            self._not_before_s[path] = now_s + CHECK_INTERVAL_S
+            await self._check_path(path)
 
     def due_in_s(self) -> float:
         """Seconds until the next delayed check."""
@@ -95,42 +95,42 @@ class Watcher:
         waits = (self._not_before_s.get(path, now_s) - now_s for path in self._changed)
         return max(0.0, min(waits, default=float("inf")))
 
-    async def or_wanted(self, wanted: trio.Event) -> None:
+    async def wait_for_event_or(self, wanted: trio.Event) -> None:
         """Waits for a watch event or `wanted`."""
         async with trio.open_nursery() as nursery:
 
-            async def stirred() -> None:
-                await self._stirred.wait()
+            async def notified() -> None:
+                await self._notified.wait()
                 nursery.cancel_scope.cancel()
 
-            nursery.start_soon(stirred)
+            nursery.start_soon(notified)
             await wanted.wait()
             nursery.cancel_scope.cancel()
 
-    async def _look_at(self, path: str) -> None:
+    async def _check_path(self, path: str) -> None:
         names = await self._children(path, self._watcher(path))
         if path == paths.TOPICS:
-            self._look_at_topics(names)
+            self._check_topics(names)
         elif path != paths.DELETE_TOPICS:
-            self._look_at_notifications(path, names)
+            self._check_notifications(path, names)
         elif names:
             self._reload(f"another client marked topics for deletion: {', '.join(sorted(names)[:5])}")
 
     def _watcher(self, path: str) -> Callable[[object], None]:
-        def stir(_: object) -> None:
+        def notify(_: object) -> None:
             self._changed.add(path)
-            self._stirred.set()
+            self._notified.set()
 
-        return stir
+        return notify
 
-    def _look_at_topics(self, names: Sequence[str]) -> None:
+    def _check_topics(self, names: Sequence[str]) -> None:
         topics = self._image().topics
         known = {topic.name for topic in topics}
-        strange = known.symmetric_difference(names) - self._left_out
-        if strange:
-            self._reload(f"another client created or deleted topics: {', '.join(sorted(strange)[:5])}")
+        differing = known.symmetric_difference(names) - self._left_out
+        if differing:
+            self._reload(f"another client created or deleted topics: {', '.join(sorted(differing)[:5])}")
 
-    def _look_at_notifications(self, path: str, names: Sequence[str]) -> None:
+    def _check_notifications(self, path: str, names: Sequence[str]) -> None:
         if any(f"{path}/{name}" not in self._notifications for name in names):
             self._reload(f"another client changed metadata, as notified in {path}")
 

@@ -40,8 +40,8 @@ from quorate.zookeeper_mode.core import Step
 
 MAX_OPS: Final = 1_000
 MAX_BYTES: Final = 512 * 1024
-"""Of a multi; ZooKeeper's servers refuse a request above 1 MiB (jute.maxbuffer)."""
-_THERE: Final = Znode("", None, Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
+"""Of a multi; ZooKeeper's servers close the connection of a request above 1 MiB (jute.maxbuffer)."""
+_EXISTING: Final = Znode("", None, Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
 """Placeholder for an existing znode."""
 
 
@@ -53,9 +53,9 @@ class Unwritable(Exception):
         self.code: Final = code
 
 
-def in_the_way(path: str) -> Unwritable:
+def _unreadable_topic(path: str) -> Unwritable:
     """The znode of a new topic exists and could not be decoded: it is not overwritten."""
-    why = f"{path} is there already, and this controller cannot read it"
+    why = f"{path} already exists, and this controller cannot decode it"
     return Unwritable(ErrorCode.unknown_server_error, why)
 
 
@@ -91,13 +91,13 @@ class KnownZnodes:
         for path in (*write.paths, *announced):
             while path != "/" and path not in found:
                 if path in self._names:
-                    found[path] = _THERE
+                    found[path] = _EXISTING
                 path = paths.parent(path)
         waiting = list(write.removes)
         while waiting:
             path = waiting.pop()
             if path in self._names:
-                found[path] = _THERE
+                found[path] = _EXISTING
                 waiting += [f"{path}/{name}" for name in self._names[path]]
         return found
 
@@ -157,14 +157,14 @@ def _operations(
                 if op.path in known.unreadable and _loses(op):
                     raise Unwritable(
                         ErrorCode.invalid_request,
-                        f"{op.path} holds something that this controller cannot read and would lose: its log says "
-                        "what, and what to do",
+                        f"{op.path} holds data that this controller cannot decode, and the write would lose it. "
+                        "See the controller's log",
                     )
                 if op_bytes(op) > znode_bytes:
                     raise Unwritable(
                         ErrorCode.invalid_request,
-                        f"{shortened(op.path)} would have {op_bytes(op)} bytes, and ZooKeeper takes no more than "
-                        f"{znode_bytes} of one znode: a topic has all its replicas in one. Make it smaller, or move "
+                        f"{shortened(op.path)} would have {op_bytes(op)} bytes, but ZooKeeper accepts at most "
+                        f"{znode_bytes} in one znode, which holds all replicas of a topic. Make it smaller, or move "
                         "to a quorum",
                     )
                 changed = states.pop(op.path, None) if isinstance(op, SetData) else None
@@ -186,7 +186,7 @@ def _loses(op: Op) -> bool:
     return isinstance(op, SetData)
 
 
-def check_room(steps: Iterable[Step], known: KnownZnodes) -> None:
+def check_new_topics(steps: Iterable[Step], known: KnownZnodes) -> None:
     """Call it before `multis`.
 
     Raises:
@@ -198,7 +198,7 @@ def check_room(steps: Iterable[Step], known: KnownZnodes) -> None:
         for name in step.changes.created_topics.values():
             path = paths.topic(name)
             if path in known and path not in gone:
-                raise in_the_way(path)
+                raise _unreadable_topic(path)
 
 
 def _changed_states(

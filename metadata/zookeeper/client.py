@@ -105,7 +105,7 @@ async def connected(
 ) -> AsyncIterator["KazooZooKeeper"]:
     """A session for the duration of the block.
 
-    `tls`: a node's checked certificates. Without them kazoo reads the files for each connection, whatever they hold.
+    `tls`: a node's checked certificates. Without them kazoo reads the files, unchecked, for each connection.
 
     Raises:
         CannotConnect: timeout, or authentication failed.
@@ -207,18 +207,18 @@ class MultiRead(NamedTuple):
         return results
 
 
-def _windows(paths: Sequence[str]) -> Iterator[list[str]]:
-    """The paths for each request: so few and so short that a server takes it."""
-    window: list[str] = []
+def _batches(paths: Sequence[str]) -> Iterator[list[str]]:
+    """The paths for each request: few and short enough for a server's limit."""
+    batch: list[str] = []
     size = 0
     for path in paths:
-        if window and (len(window) == READS_PER_REQUEST or size + path_bytes(path) > _PATH_BYTES_PER_REQUEST):
-            yield window
-            window, size = [], 0
-        window.append(path)
+        if batch and (len(batch) == READS_PER_REQUEST or size + path_bytes(path) > _PATH_BYTES_PER_REQUEST):
+            yield batch
+            batch, size = [], 0
+        batch.append(path)
         size += path_bytes(path)
-    if window:
-        yield window
+    if batch:
+        yield batch
 
 
 def _flags(ephemeral: bool, sequential: bool) -> int:
@@ -234,8 +234,8 @@ class KazooZooKeeper:
         self._token = trio.lowlevel.current_trio_token()
         self._listeners: list[Callable[[SessionState], None]] = []
         self._state = SessionState.LOST
-        self._moved = trio.Event()
-        self._refused = False
+        self._state_changed = trio.Event()
+        self._auth_failed = False
         """Whether authentication failed. kazoo does not retry then."""
         self._multi_reads = True
         """False once the ensemble has rejected one."""
@@ -282,8 +282,8 @@ class KazooZooKeeper:
     async def _authenticated(self) -> None:
         """Waits for an authenticated session. kazoo reports CONNECTED before authentication."""
         while True:
-            moved = self._moved = trio.Event()
-            if self._refused:
+            changed = self._state_changed = trio.Event()
+            if self._auth_failed:
                 raise CannotConnect(
                     f"No ZooKeeper session at {self._settings.hosts}.",
                     why="authentication failed",
@@ -295,7 +295,7 @@ class KazooZooKeeper:
                 with contextlib.suppress(ZooKeeperError):
                     await self.exists("/")
                     return
-            await moved.wait()
+            await changed.wait()
 
     async def ensure_chroot(self) -> None:
         """Creates the chroot if it is missing, as Kafka's brokers do."""
@@ -356,10 +356,10 @@ class KazooZooKeeper:
         self, path: str, data: bytes | None = None, *, ephemeral: bool = False, sequential: bool = False
     ) -> str:
         [acl] = await self._acls([Create(path, data)])
-        made: str = await self._call(
+        created: str = await self._call(
             path, self._client.create_async, path, data, acl, ephemeral=ephemeral, sequence=sequential
         )
-        return made
+        return created
 
     async def set(self, path: str, data: bytes | None, version: int = ANY_VERSION) -> Stat:
         return Stat(*await self._call(path, self._client.set_async, path, data, version))
@@ -375,7 +375,9 @@ class KazooZooKeeper:
         for op, acl in zip(ops, await self._acls(ops), strict=True):
             transaction.add(op, acl)
         results = await self._call("", transaction.commit_async)
-        return [self._result(op, result) for op, result in zip(ops, _inspected(ops, results), strict=True)]
+        return [
+            self._result(op, result) for op, result in zip(ops, _raise_first_error(ops, results), strict=True)
+        ]
 
     async def sync(self, path: str = "/") -> None:
         await self._call(path, self._client.sync_async, path)
@@ -386,7 +388,7 @@ class KazooZooKeeper:
         rule = self._settings.acl
         ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
         parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
-        found = await self._side_by_side(self._client.get_acls_async, parents) if parents else []
+        found = await self._pipelined(self._client.get_acls_async, parents) if parents else []
         known = {
             path: OPEN if one is None else _our_acl(one[0]) for path, one in zip(parents, found, strict=True)
         }
@@ -411,7 +413,7 @@ class KazooZooKeeper:
         ended = trio.Event()
         with _translated(path):
             pending = start(*args, **kwargs)
-        pending.rawlink(partial(self._tell, ended.set))
+        pending.rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
         with _translated(path):
             return pending.get_nowait()
@@ -420,16 +422,16 @@ class KazooZooKeeper:
         """In order; None: no such znode. Uses multi-reads if the ensemble supports them (since 3.6), otherwise
         pipelined single reads."""
         found: list[Any] = []
-        for window in _windows(paths):
+        for batch in _batches(paths):
             if self._multi_reads:
                 try:
-                    found += await self._multi_read(kind, window)
+                    found += await self._multi_read(kind, batch)
                     continue
                 except ZooKeeperError as e:
                     if e.code is not ErrorCode.UNIMPLEMENTED:
                         raise
                     self._multi_reads = False
-            found += await self._side_by_side(start, window)
+            found += await self._pipelined(start, batch)
         return found
 
     async def _multi_read(self, kind: int, paths: Sequence[str]) -> list[Any]:
@@ -442,7 +444,7 @@ class KazooZooKeeper:
             found.append(None if isinstance(result, int) else result)
         return found
 
-    async def _side_by_side(self, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+    async def _pipelined(self, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
         if self._state is not SessionState.CONNECTED:
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, paths[0])
         ended = trio.Event()
@@ -451,7 +453,7 @@ class KazooZooKeeper:
             with _translated(path):
                 pending.append(start(path))
         # responses arrive in order: after the last one all are complete
-        pending[-1].rawlink(partial(self._tell, ended.set))
+        pending[-1].rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
         found: list[Any] = []
         for path, one in zip(paths, pending, strict=True):
@@ -471,30 +473,30 @@ class KazooZooKeeper:
         def fired(event: Any) -> None:
             kind = _EVENTS.get(event.type)
             if kind is not None:  # NONE: the connection is lost, and with it the watch
-                self._tell(partial(watch, WatchEvent(kind, event.path)))
+                self._run_in_loop(partial(watch, WatchEvent(kind, event.path)))
 
         return fired
 
     def _on_kazoo_state(self, state: Any) -> None:
         """Runs in kazoo's connection thread; uses the same queue as responses."""
         if self._client.client_state == KeeperState.AUTH_FAILED:  # kazoo resets this state at once
-            self._refused = True
-        tell = partial(self._tell, partial(self._changed, _STATES[state]))
+            self._auth_failed = True
+        notify = partial(self._run_in_loop, partial(self._changed, _STATES[state]))
         if self._handler.running:
-            self._handler.completion_queue.put(tell)
+            self._handler.completion_queue.put(notify)
         else:
-            tell()
+            notify()
 
-    def _tell(self, what: Callable[[], None], *_: object) -> None:
+    def _run_in_loop(self, what: Callable[[], None], *_: object) -> None:
         with contextlib.suppress(trio.RunFinishedError):
             self._token.run_sync_soon(_run_callback, what)
 
     def _changed(self, state: SessionState) -> None:
         if state is not self._state:
             self._state = state
-            self._moved.set()
-            for tell in list(self._listeners):
-                _run_callback(partial(tell, state))
+            self._state_changed.set()
+            for listener in list(self._listeners):
+                _run_callback(partial(listener, state))
 
     def _result(self, op: Op, result: Any) -> Result:
         match op:
@@ -514,7 +516,7 @@ def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
     return tuple(Acl(one.perms, one.id.scheme, one.id.id) for one in acl)
 
 
-def _inspected(ops: Sequence[Op], results: list[Any]) -> list[Any]:
+def _raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
     """kazoo returns errors as results.
 
     Raises:

@@ -38,77 +38,78 @@ IGNORED: Final = frozenset({
 SECRET: Final = frozenset({DIGEST, _SASL_PREFIX + "password", "zookeeper.ssl.keystore.password"})
 _NOT_PEM: Final = (".jks", ".p12", ".pfx")
 
-Refuse = Callable[[str, str], None]
+ReportProblem = Callable[[str, str], None]
 """(key, why its value is invalid)"""
 
 
-def connect_settings(hosts: str, texts: Mapping[str, str], refuse: Refuse) -> ConnectSettings:
-    """Reads `KEYS`, ignores others. Invalid values are passed to `refuse`, and replaced by defaults."""
-    timeouts = [_timeout(texts, key, refuse) for key in _TIMEOUTS]
+def connect_settings(hosts: str, texts: Mapping[str, str], report: ReportProblem) -> ConnectSettings:
+    """Reads `KEYS`, ignores others. Invalid values are passed to `report`, and replaced by defaults."""
+    timeouts = [_timeout(texts, key, report) for key in _TIMEOUTS]
     session_ms = timeouts[0] or ConnectSettings(hosts=hosts).session_timeout_ms
-    files = {key: _file(texts, f"{_PREFIX}{key}.location", refuse) for key in ("truststore", "keystore")}
+    files = {key: _file(texts, f"{_PREFIX}{key}.location", report) for key in ("truststore", "keystore")}
     digest = texts.get(DIGEST)
     if digest is not None and ":" not in digest:
-        refuse(DIGEST, "it is NAME:PASSWORD")
-    made = ConnectSettings(
+        report(DIGEST, "it must have the form NAME:PASSWORD")
+    settings = ConnectSettings(
         hosts=hosts,
         session_timeout_ms=session_ms,
         connect_timeout_ms=timeouts[1] or session_ms,
         digest=digest,
-        sasl=_sasl(texts, refuse),
-        tls=_flag(texts, "zookeeper.ssl.client.enable", refuse),
+        sasl=_sasl(texts, report),
+        tls=_flag(texts, "zookeeper.ssl.client.enable", report),
         ca_file=files["truststore"],
         cert_file=files["keystore"],
         key_file=files["keystore"],
         key_password=texts.get("zookeeper.ssl.keystore.password"),
         verify_host=texts.get("zookeeper.ssl.endpoint.identification.algorithm", "HTTPS") != "",
-        acl=KafkaAcls(set_acl=_flag(texts, SET_ACL, refuse)),
+        acl=KafkaAcls(set_acl=_flag(texts, SET_ACL, report)),
     )
-    if hosts and made.acl == KafkaAcls(set_acl=True) and not _logs_in(made):
-        refuse(
+    if hosts and settings.acl == KafkaAcls(set_acl=True) and not _authenticates(settings):
+        report(
             SET_ACL,
             f"it requires authentication to ZooKeeper: add {DIGEST}, {_SASL_PREFIX}username and .password, "
             "or a certificate (zookeeper.ssl.keystore.location)",
         )
-    return made
+    return settings
 
 
-def _logs_in(settings: ConnectSettings) -> bool:
+def _authenticates(settings: ConnectSettings) -> bool:
     by_certificate = settings.tls and settings.cert_file is not None
     return by_certificate or settings.digest is not None or settings.sasl is not None
 
 
-def _timeout(texts: Mapping[str, str], key: str, refuse: Refuse) -> int | None:
+def _timeout(texts: Mapping[str, str], key: str, report: ReportProblem) -> int | None:
     text = texts.get(key)
     if text is None:
         return None
     if not text.isdecimal() or not 0 < int(text) < 2**31:
-        refuse(key, "it is a number of milliseconds")
+        report(key, "it must be a positive number of milliseconds")
         return None
     return int(text)
 
 
-def _flag(texts: Mapping[str, str], key: str, refuse: Refuse) -> bool:
+def _flag(texts: Mapping[str, str], key: str, report: ReportProblem) -> bool:
     text = texts.get(key, "false").lower()
     if text not in ("true", "false"):
-        refuse(key, "it is true or false")
+        report(key, "it must be true or false")
     return text == "true"
 
 
-def _file(texts: Mapping[str, str], key: str, refuse: Refuse) -> str | None:
+def _file(texts: Mapping[str, str], key: str, report: ReportProblem) -> str | None:
     path = texts.get(key)
     if path is not None and path.lower().endswith(_NOT_PEM):
-        refuse(
-            key, "it must be a PEM file: `openssl pkcs12 -in FILE -nodes -out FILE.pem` makes one of PKCS12"
+        report(
+            key,
+            "it must be a PEM file: `openssl pkcs12 -in FILE -nodes -out FILE.pem` converts a PKCS12 file",
         )
     return path
 
 
-def _sasl(texts: Mapping[str, str], refuse: Refuse) -> Mapping[str, str] | None:
+def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] | None:
     found = {name: texts[_SASL_PREFIX + name] for name in _SASL if _SASL_PREFIX + name in texts}
     if not found:
         return None
     for name in ("username", "password"):
         if name not in found:
-            refuse(_SASL_PREFIX + name, "SASL authentication requires it")
+            report(_SASL_PREFIX + name, "SASL authentication requires it")
     return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **found}

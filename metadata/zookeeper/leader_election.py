@@ -46,7 +46,7 @@ class Candidacy:
         self,
         zookeeper: ZooKeeper,
         queue: str,
-        tell: Callable[[Leading | None], None],
+        on_change: Callable[[Leading | None], None],
         *,
         data: bytes | None = None,
         nonce: Callable[[], str] = lambda: uuid.uuid4().hex,
@@ -60,10 +60,10 @@ class Candidacy:
         self.leading: Leading | None = None
         self._zookeeper: Final = zookeeper
         self._queue: Final = queue
-        self._tell: Final = tell
+        self._on_change: Final = on_change
         self._data: Final = data
         self._nonce: Final = nonce
-        self._mark = ""
+        self._prefix = ""
         self._session = 0
         self._wake = trio.Event()
         self._follows_state = False
@@ -83,7 +83,7 @@ class Candidacy:
             while True:
                 self._wake = trio.Event()
                 wake = self._wake
-                if self._zookeeper.state is SessionState.CONNECTED and not await self._in_turn():
+                if self._zookeeper.state is SessionState.CONNECTED and not await self._check_position():
                     continue
                 await wake.wait()
         finally:
@@ -92,10 +92,10 @@ class Candidacy:
                 leave.shield = True
                 await self._leave()
 
-    async def _in_turn(self) -> bool:
+    async def _check_position(self) -> bool:
         """False: the queue changed meanwhile, retry."""
         try:
-            return await self._take_place()
+            return await self._find_position()
         except ZooKeeperError as e:
             self._become(None)
             if e.code in (ErrorCode.NO_AUTH, ErrorCode.INVALID_ACL, ErrorCode.AUTH_FAILED):
@@ -104,20 +104,20 @@ class Candidacy:
             await trio.sleep(_PAUSE_S)
             return False
 
-    async def _take_place(self) -> bool:
+    async def _find_position(self) -> bool:
         zookeeper, changes = self._zookeeper, self._changes
-        mine = await self._find_mine() or await self._queue_up()
+        mine = await self._find_mine() or await self._enqueue()
         names = await self._candidates()
         if mine not in names:
             return False
-        place = names.index(mine)
-        if place:
+        position = names.index(mine)
+        if position:
             self._become(None)
-            before = await zookeeper.exists(child_of(self._queue, names[place - 1]), self._woken)
+            before = await zookeeper.exists(child_of(self._queue, names[position - 1]), self._on_watch)
             return before is not None
         path = child_of(self._queue, mine)
         stat = await zookeeper.exists(
-            path, self._woken
+            path, self._on_watch
         )  # an operator may depose a leader by deleting its znode
         if stat is None or changes != self._changes:
             return False
@@ -125,18 +125,18 @@ class Candidacy:
         return True
 
     async def _find_mine(self) -> str | None:
-        if self._session != self._zookeeper.session_id or not self._mark:
+        if self._session != self._zookeeper.session_id or not self._prefix:
             # a candidate of an older session expires by itself
-            self._session, self._mark = self._zookeeper.session_id, f"{self._nonce()}-n-"
+            self._session, self._prefix = self._zookeeper.session_id, f"{self._nonce()}-n-"
         for name in await self._candidates():
-            if name.startswith(self._mark):
+            if name.startswith(self._prefix):
                 return name
         return None
 
-    async def _queue_up(self) -> str:
-        path = child_of(self._queue, self._mark)
-        made = await self._zookeeper.create(path, self._data, ephemeral=True, sequential=True)
-        return made.rpartition("/")[2]
+    async def _enqueue(self) -> str:
+        path = child_of(self._queue, self._prefix)
+        created = await self._zookeeper.create(path, self._data, ephemeral=True, sequential=True)
+        return created.rpartition("/")[2]
 
     async def _candidates(self) -> list[str]:
         """Names in order of their sequence numbers, since prefixes differ."""
@@ -145,32 +145,32 @@ class Candidacy:
         except ZooKeeperError as e:
             if e.code is not ErrorCode.NO_NODE:
                 raise
-            await self._make(self._queue)
+            await self._create_path(self._queue)
             return []
         numbered = [(int(found[1]), name) for name in names if (found := _CANDIDATE.fullmatch(name))]
         return [name for _, name in sorted(numbered)]
 
-    async def _make(self, path: str) -> None:
+    async def _create_path(self, path: str) -> None:
         if path == ROOT:
             return
         try:
             await self._zookeeper.create(path)
         except ZooKeeperError as e:
             if e.code is ErrorCode.NO_NODE:
-                await self._make(parent_of(path))
-                await self._make(path)
+                await self._create_path(parent_of(path))
+                await self._create_path(path)
             elif e.code is not ErrorCode.NODE_EXISTS:
                 raise
 
     async def _leave(self) -> None:
-        if not self._mark or self._session != self._zookeeper.session_id:
+        if not self._prefix or self._session != self._zookeeper.session_id:
             return
         with contextlib.suppress(ZooKeeperError):  # otherwise it ends with the session
             for name in await self._candidates():
-                if name.startswith(self._mark):
+                if name.startswith(self._prefix):
                     await self._zookeeper.delete(child_of(self._queue, name))
 
-    def _woken(self, event: WatchEvent) -> None:
+    def _on_watch(self, event: WatchEvent) -> None:
         if self.leading is not None and event.path == self.leading.path:
             self._become(None)
         self._wake.set()
@@ -184,4 +184,4 @@ class Candidacy:
     def _become(self, leading: Leading | None) -> None:
         if leading != self.leading:
             self.leading = leading
-            self._tell(leading)
+            self._on_change(leading)

@@ -39,7 +39,7 @@ ROOTS: Final = (
 """Kafka's top-level znodes; others below the chroot are ignored. Offsets of old consumers may be millions, and no
 migration needs them: they are not read."""
 
-AT_ONCE: Final = 1000
+PROGRESS_INTERVAL: Final = 1000
 """Znodes read between two progress reports."""
 
 
@@ -60,10 +60,10 @@ async def read_tree(zookeeper: ZooKeeper, *, progress: Progress = no_progress) -
         ZooKeeperError: a read failed; nothing was retried.
     """
     await zookeeper.sync()
-    reading = _Reading(zookeeper=zookeeper, progress=progress)
-    await reading.level(["/", *ROOTS])
-    await reading.below([root for root in ROOTS if root in reading.tree])
-    return dict(sorted(reading.tree.items()))
+    traversal = _Traversal(zookeeper=zookeeper, progress=progress)
+    await traversal.level(["/", *ROOTS])
+    await traversal.below([root for root in ROOTS if root in traversal.tree])
+    return dict(sorted(traversal.tree.items()))
 
 
 def differences(first: Tree, second: Tree) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ def differences(first: Tree, second: Tree) -> tuple[str, ...]:
 
 
 @attrs.define(kw_only=True)
-class _Reading:
+class _Traversal:
     """One traversal of the tree."""
 
     zookeeper: ZooKeeper
@@ -97,13 +97,13 @@ class _Reading:
     async def below(self, parents: Sequence[str]) -> None:
         """Reads all descendants of `parents`, which were read already."""
         while parents:
-            having = [
+            with_children = [
                 path for path in parents if self.tree[path].stat.num_children and path != paths.CONSUMERS
             ]
-            lists = await _in_pieces(self.zookeeper.children_many, having)
+            lists = await _in_pieces(self.zookeeper.children_many, with_children)
             found = [
                 f"{path}/{name}"
-                for path, names in zip(having, lists, strict=True)
+                for path, names in zip(with_children, lists, strict=True)
                 for name in sorted(names or ())
             ]
             await self.level(found)
@@ -114,13 +114,13 @@ class _Reading:
         for path in level:
             category = category_of(path)
             self._total[category] = self._total.get(category, 0) + 1
-        for start in range(0, len(level), AT_ONCE):
-            piece = level[start : start + AT_ONCE]
+        for start in range(0, len(level), PROGRESS_INTERVAL):
+            piece = level[start : start + PROGRESS_INTERVAL]
             nodes = await self.zookeeper.get_many(piece)
             self.tree.update({node.path: node for node in nodes if node is not None})
-            self._tell(piece)
+            self._report(piece)
 
-    def _tell(self, piece: Sequence[str]) -> None:
+    def _report(self, piece: Sequence[str]) -> None:
         touched: dict[Category, None] = {}
         for path in piece:
             category = category_of(path)
@@ -130,8 +130,8 @@ class _Reading:
             self.progress(category, self._done[category], self._total[category])
 
 
-async def _in_pieces(ask: Callable[[Sequence[str]], Awaitable[list[T]]], wanted: Sequence[str]) -> list[T]:
+async def _in_pieces(read: Callable[[Sequence[str]], Awaitable[list[T]]], wanted: Sequence[str]) -> list[T]:
     found: list[T] = []
-    for start in range(0, len(wanted), AT_ONCE):
-        found += await ask(wanted[start : start + AT_ONCE])
+    for start in range(0, len(wanted), PROGRESS_INTERVAL):
+        found += await read(wanted[start : start + PROGRESS_INTERVAL])
     return found

@@ -20,15 +20,15 @@ FORBIDDEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00
 def why_invalid(path: str) -> str | None:
     """None: it is a valid path."""
     if not path.startswith("/"):
-        return "a path starts with /"
+        return "a path must start with /"
     if path == ROOT:
         return None
     if path.endswith("/"):
-        return "a path does not end with /"
+        return "a path must not end with /"
     if "//" in path:
         return "a name is empty"
     if "/." in path and any(name in (".", "..") for name in path.split("/")):
-        return "there are no relative paths"
+        return "relative paths are not allowed"
     if found := FORBIDDEN.search(path):
         return f"character U+{ord(found.group()):04X} is not allowed"
     return None

@@ -29,9 +29,9 @@ class SessionTable:
         self.sessions: Final[dict[int, Session]] = {}
         self._buckets: Final[dict[int, dict[int, None]]] = {}
 
-    def granted_timeout_ms(self, asked_ms: int) -> int:
+    def granted_timeout_ms(self, requested_ms: int) -> int:
         """Between 2 and 20 ticks, as in ZooKeeper."""
-        return min(max(asked_ms, 2 * self.tick_ms), 20 * self.tick_ms)
+        return min(max(requested_ms, 2 * self.tick_ms), 20 * self.tick_ms)
 
     def add(self, session: int, timeout_ms: int, password: bytes, now_ms: int) -> None:
         self.sessions[session] = Session(session, timeout_ms, password, 0)

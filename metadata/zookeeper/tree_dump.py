@@ -68,9 +68,9 @@ def _znode(number: int, line: str) -> Znode:
         path, data, stat = row["path"], row["data_b64"], row["stat"]
         numbers = {name: stat[key] for key, name in STAT_KEYS.items()}
         if not isinstance(path, str) or not path.startswith("/"):
-            raise DumpUnreadable(number, f"a path begins with /, and this is {path!r}")
+            raise DumpUnreadable(number, f"the path {path!r} does not begin with /")
         if any(type(value) is not int for value in numbers.values()):
-            raise DumpUnreadable(number, f"{path}: everything in stat is a whole number")
+            raise DumpUnreadable(number, f"{path}: all values of stat must be integers")
         return Znode(path, None if data is None else base64.b64decode(data, validate=True), Stat(**numbers))
     except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
         raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None

@@ -19,8 +19,8 @@ from quorate.metadata.zookeeper.znodes import (
 
 _ATTEMPTS: Final = 8
 _PATHS_AT_ONCE: Final = 5000
-_OPS_OF_A_MULTI: Final = 500
-_BYTES_OF_A_MULTI: Final = 500_000
+_MAX_MULTI_OPS: Final = 500
+_MAX_MULTI_BYTES: Final = 500_000
 """Well below the server's limit of a request."""
 
 Progress = Callable[[int], None]
@@ -45,9 +45,9 @@ async def read_tree(
         for first in range(0, len(level), _PATHS_AT_ONCE):
             paths = level[first : first + _PATHS_AT_ONCE]
             znodes = await zookeeper.get_many(paths)
-            there = {znode.path: znode for znode in znodes if znode is not None}
-            found |= there
-            parents = [path for path, znode in there.items() if znode.stat.num_children]
+            existing = {znode.path: znode for znode in znodes if znode is not None}
+            found |= existing
+            parents = [path for path, znode in existing.items() if znode.stat.num_children]
             for path, names in zip(parents, await zookeeper.children_many(parents), strict=True):
                 below += [child_of(path, name) for name in names or ()]
             progress(len(found))
@@ -110,19 +110,19 @@ async def load_tree(
     Raises:
         ZooKeeperError: NODE_EXISTS: a znode exists; those created before it stay.
     """
-    made = 0
+    created = 0
     batch: list[Op] = []
     size = 0
     for op, is_new in _ops(tree, ephemerals, versions=versions):
-        if batch and (len(batch) >= _OPS_OF_A_MULTI or size + op_bytes(op) > _BYTES_OF_A_MULTI):
+        if batch and (len(batch) >= _MAX_MULTI_OPS or size + op_bytes(op) > _MAX_MULTI_BYTES):
             await zookeeper.multi(batch)
             batch, size = [], 0
-            progress(made)
+            progress(created)
         batch.append(op)
-        made += is_new
+        created += is_new
         size += op_bytes(op)
     await zookeeper.multi(batch)
-    return made
+    return created
 
 
 def _ops(tree: Tree, ephemerals: Ephemerals, *, versions: bool) -> Iterator[tuple[Op, bool]]:

@@ -114,14 +114,14 @@ async def test_while_a_quorum_has_taken_over_its_active_controller_is(
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found, quorum=quorum).run)
     await found.until(1)
     active = LeaderAndEpoch(Epoch(1), NodeId(3000), Endpoint("CONTROLLER", "c", 9093))
-    quorum.now(active)
+    quorum.set_active(active)
     await trio.sleep(1)
     assert found.last[0] == 1  # the quorum has not taken over yet
 
     await session.delete(paths.CONTROLLER)
     await session.create(paths.CONTROLLER, seat(3001, kraft_epoch=4))
     await found.until(3000)
-    quorum.now(LeaderAndEpoch(Epoch(2), NodeId(3001), Endpoint("CONTROLLER", "d", 9093)))
+    quorum.set_active(LeaderAndEpoch(Epoch(2), NodeId(3001), Endpoint("CONTROLLER", "d", 9093)))
     await found.until(3001)
 
     await session.delete(paths.CONTROLLER)

@@ -141,7 +141,7 @@ async def test_controller_loads_again_after_a_bug(
     async with world(brokers=(1,)) as w:
         leader = await w.leader()
         with monkeypatch.context() as patch:
-            patch.setattr("quorate.zookeeper_mode.watcher.Watcher.look", lambda _: 1 / 0)
+            patch.setattr("quorate.zookeeper_mode.watcher.TreeWatcher.check", lambda _: 1 / 0)
             with pytest.raises(Moved), trio.fail_after(600):
                 await leader.create("unlucky", replicas=1)
             await until(lambda: unexpected_errors)

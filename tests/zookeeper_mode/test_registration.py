@@ -125,7 +125,7 @@ async def test_a_znode_of_its_own_former_session_is_replaced_at_once(autojump_cl
     session, leftover = server.connect(), server.connect()
     await ensure_paths(session)
     broker = registration(session)
-    broker.was_session(leftover.session_id)
+    broker.add_own_session(leftover.session_id)
     await leftover.create(PATH, b"old", ephemeral=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.run)

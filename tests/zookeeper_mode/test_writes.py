@@ -20,7 +20,14 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, Op, SetData, Stat, Znode
 from quorate.zookeeper_mode.core import Step
-from quorate.zookeeper_mode.writes import MAX_BYTES, MAX_OPS, KnownZnodes, Unwritable, check_room, multis
+from quorate.zookeeper_mode.writes import (
+    MAX_BYTES,
+    MAX_OPS,
+    KnownZnodes,
+    Unwritable,
+    check_new_topics,
+    multis,
+)
 
 FENCE = Check(paths.CONTROLLER_EPOCH, 7)
 OPTIONS = WriteOptions(controller_epoch=7, entropy=bytes)
@@ -169,12 +176,12 @@ def test_a_config_that_is_there_and_empty_is_set_and_not_created() -> None:
 def test_a_znode_that_could_not_be_read_is_in_the_way_unless_it_goes_first() -> None:
     made = step(empty(), topic(1))
     with pytest.raises(Unwritable, match="is there already"):
-        check_room([made], known(paths.topic("orders")))
+        check_new_topics([made], known(paths.topic("orders")))
 
     removed = step(made.after, [RemoveTopicRecord(topic_id=TOPIC)])
-    check_room([removed, step(removed.after, topic(1))], known(paths.topic("orders")))
+    check_new_topics([removed, step(removed.after, topic(1))], known(paths.topic("orders")))
 
 
 def test_what_no_server_would_take_is_not_sent() -> None:
-    with pytest.raises(Unwritable, match="ZooKeeper takes no more than"):
+    with pytest.raises(Unwritable, match="ZooKeeper accepts at most"):
         sent([step(empty(), topic(9_000, replicas=tuple(range(100_000, 100_020))))], known())

@@ -58,7 +58,7 @@ class Session:
     printer: Printer
 
 
-def asks_zookeeper(
+def zookeeper_command(
     function: Callable[Concatenate[Session, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Makes a command of an async function that uses an ensemble."""
@@ -67,7 +67,7 @@ def asks_zookeeper(
         hosts = common["zookeeper"]
         if not hosts:
             raise WrongUsage(
-                "No ensemble given.",
+                "No ZooKeeper ensemble is given.",
                 remedy="add --zookeeper HOST:PORT or set QUORATE_ZOOKEEPER",
             )
         check_hosts(hosts)
@@ -82,7 +82,7 @@ def asks_zookeeper(
     return make_command(function, _OPTIONS, run)
 
 
-@asks_zookeeper
+@zookeeper_command
 async def dump(session: Session, file: FileArgument) -> None:
     """Dumps the whole tree to a file: paths, data, stats.
 
@@ -106,7 +106,7 @@ async def dump(session: Session, file: FileArgument) -> None:
     )
 
 
-@asks_zookeeper
+@zookeeper_command
 async def load(
     session: Session,
     file: FileArgument,
@@ -128,21 +128,23 @@ async def load(
     """
     tree = _read(file)
     await session.zookeeper.ensure_chroot()
-    there = set(await session.zookeeper.children(ROOT)) - {"zookeeper"}
-    if there:
+    existing = set(await session.zookeeper.children(ROOT)) - {"zookeeper"}
+    if existing:
         raise Refused(
-            f"The target is not empty: {', '.join(sorted(there)[:5])}.",
+            f"The target is not empty: {', '.join(sorted(existing)[:5])}.",
             why="a dump can only be loaded into an empty ensemble or chroot",
             remedy="start another server, or name an empty chroot",
         )
     with session.printer.progress("Loading", total=len(tree)) as progress:
-        made = await load_tree(
+        created = await load_tree(
             session.zookeeper, tree, ephemerals=ephemeral, versions=versions, progress=progress
         )
-    session.printer.show({"file": str(file), "znodes": made}, f"{plural(made, 'znode')} made from {file}")
+    session.printer.show(
+        {"file": str(file), "znodes": created}, f"{plural(created, 'znode')} created from {file}"
+    )
 
 
-@asks_zookeeper
+@zookeeper_command
 async def ls(session: Session, path: PathArgument = ROOT) -> None:
     """Lists the children of a znode, with their stats."""
     names = sorted(await session.zookeeper.children(path))
@@ -167,7 +169,7 @@ async def ls(session: Session, path: PathArgument = ROOT) -> None:
     )
 
 
-@asks_zookeeper
+@zookeeper_command
 async def get(session: Session, path: PathArgument) -> None:
     """Prints a znode's data and stat."""
     znode = await session.zookeeper.get(path)
@@ -205,7 +207,7 @@ def _text(data: bytes | None) -> str | None:
 
 
 def _no_chroot() -> Refused:
-    return Refused("No such chroot.", why="it does not exist in this ensemble")
+    return Refused("The chroot does not exist.", remedy="check the path after the hosts in --zookeeper")
 
 
 def _write(file: pathlib.Path, tree: dict[str, Znode]) -> None:
@@ -223,5 +225,5 @@ def _read(file: pathlib.Path) -> dict[str, Znode]:
     try:
         text = (gzip.decompress(data) if file.suffix == ".gz" else data).decode()
     except (OSError, EOFError, UnicodeDecodeError) as error:
-        raise Refused("Not a dump.", where=str(file), why=str(error)) from None
+        raise Refused("The file is not a dump.", where=str(file), why=str(error)) from None
     return load_lines(text.splitlines())

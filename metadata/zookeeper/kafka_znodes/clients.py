@@ -24,7 +24,7 @@ class Entity:
     """(type, name) of each; None: the default."""
 
     @property
-    def may_log_in(self) -> bool:
+    def is_named_user(self) -> bool:
         (kind, name), *more = self.parts
         return kind == "user" and name is not None and not more
 
@@ -47,14 +47,14 @@ class Kept:
         """Whether the znode, or one below it, must stay."""
         return any(one == path or one.startswith(f"{path}/") for one in self.znodes)
 
-    def beside(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
+    def merged(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
         """The full data of the znode: `settings` from the log, and the kept ones."""
         return {**self.settings.get(path, {}), **settings}
 
     def without(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
         """The znode's settings without the kept ones."""
-        theirs = self.settings.get(path, {})
-        return {key: value for key, value in settings.items() if theirs.get(key) != value}
+        kept = self.settings.get(path, {})
+        return {key: value for key, value in settings.items() if kept.get(key) != value}
 
 
 NOTHING_KEPT: Final = Kept()
@@ -68,50 +68,52 @@ class Clients:
     """Users, clients, (user, client) pairs, IPs: in the order of Kafka's migration, each sorted."""
     malformed: list[tuple[str, ZnodeFormatError]] = attrs.Factory(list)
     """Znodes with invalid names."""
-    second: dict[str, str] = attrs.Factory(dict)
+    duplicates: dict[str, str] = attrs.Factory(dict)
     """Duplicate znode -> the effective one of the same entity: `a b` -> `a%20b`."""
 
 
-def find_clients(family: ChildIndex) -> Clients:
+def find_clients(child_index: ChildIndex) -> Clients:
     """Uses only the names of the znodes."""
     found = Clients()
-    users = list(_named(family, paths.USERS, found))
+    users = list(_named(child_index, paths.USERS, found))
     for node, user in users:
         found.entities.append(Entity(f"{paths.USERS}/{node}", (("user", user),)))
-    for node, client in _named(family, paths.CLIENTS, found):
+    for node, client in _named(child_index, paths.CLIENTS, found):
         found.entities.append(Entity(f"{paths.CLIENTS}/{node}", (("client-id", client),)))
     for above, user in users:
         folder = f"{paths.USERS}/{above}/clients"
-        for node, client in _named(family, folder, found):
+        for node, client in _named(child_index, folder, found):
             found.entities.append(Entity(f"{folder}/{node}", (("user", user), ("client-id", client))))
-    for node, ip in _named(family, paths.IPS, found):
+    for node, ip in _named(child_index, paths.IPS, found):
         found.entities.append(Entity(f"{paths.IPS}/{node}", (("ip", ip),)))
     return found
 
 
-def _named(family: ChildIndex, folder: str, found: Clients) -> Iterator[tuple[str, str | None]]:
+def _named(child_index: ChildIndex, folder: str, found: Clients) -> Iterator[tuple[str, str | None]]:
     """(node, name) of all valid names. Of duplicates only one: in Kafka's spelling, if it exists."""
     nodes: dict[str | None, list[str]] = {}
-    for node in family.children(folder):
+    for node in child_index.children(folder):
         try:
             nodes.setdefault(paths.entity_name(node), []).append(node)
         except ZnodeFormatError as error:
             found.malformed.append((f"{folder}/{node}", error))
     for name, same in nodes.items():
-        counts = paths.entity_node(name) if paths.entity_node(name) in same else same[0]
-        found.second.update({f"{folder}/{one}": f"{folder}/{counts}" for one in same if one != counts})
-        yield counts, name
+        effective = paths.entity_node(name) if paths.entity_node(name) in same else same[0]
+        found.duplicates.update(
+            {f"{folder}/{one}": f"{folder}/{effective}" for one in same if one != effective}
+        )
+        yield effective, name
 
 
-def kept_in(family: ChildIndex, clients: Clients) -> Kept:
+def kept_in(child_index: ChildIndex, clients: Clients) -> Kept:
     """Finds the settings that brokers ignore."""
     settings: dict[str, Mapping[str, str]] = {}
     for entity in clients.entities:
         try:
-            there = decode_config(family.data(entity.path))
+            there = decode_config(child_index.data(entity.path))
         except ZnodeFormatError:
             continue
-        ignored = client_config(there, entity.quota_type, may_log_in=entity.may_log_in).ignored
+        ignored = client_config(there, entity.quota_type, is_named_user=entity.is_named_user).ignored
         if ignored:
             settings[entity.path] = {key: there[key] for key in ignored}
-    return Kept(settings, frozenset({*settings, *clients.second, *clients.second.values()}))
+    return Kept(settings, frozenset({*settings, *clients.duplicates, *clients.duplicates.values()}))

@@ -61,7 +61,7 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
     settings = submap(members, "config")
     for key, value in settings.items():
         if not isinstance(value, str):
-            raise ZnodeFormatError("wrong-type", f"the value of {key!r} is no text: {value!r}")
+            raise ZnodeFormatError("wrong-type", f"the value of {key!r} is not a string: {value!r}")
     return settings
 
 
@@ -77,11 +77,11 @@ def encode_config_change(entity_path: str) -> bytes:
 
 @attrs.frozen
 class BadValue:
-    """A key with an invalid value. `words` contains no secret."""
+    """A key with an invalid value. `message` contains no secret."""
 
     key: str
     code: str
-    words: str
+    message: str
 
 
 @attrs.frozen
@@ -96,10 +96,10 @@ class ClientConfig:
     """Key -> why Kafka's brokers in ZooKeeper mode ignore it."""
 
 
-def client_config(settings: Mapping[str, str], quota_type: str, *, may_log_in: bool) -> ClientConfig:
+def client_config(settings: Mapping[str, str], quota_type: str, *, is_named_user: bool) -> ClientConfig:
     """`quota_type`: of the entity, a key of `QUOTA_KEYS`.
 
-    `may_log_in`: the entity is a user; a credential elsewhere is an error (and stops Kafka's migration).
+    `is_named_user`: the entity is a user; a credential elsewhere is an error (and stops Kafka's migration).
     """
     quotas: dict[str, float] = {}
     ignored: dict[str, str] = {}
@@ -114,7 +114,7 @@ def client_config(settings: Mapping[str, str], quota_type: str, *, may_log_in: b
                     quotas[key] = quota_value(key, value)
                 else:
                     ignored[key] = why
-            elif may_log_in:
+            elif is_named_user:
                 credentials[mechanism] = decode_credential(value)
             else:
                 raise ZnodeFormatError("misplaced-credential", f"{key} is only valid for a named user")
@@ -128,17 +128,17 @@ def _why_ignored(quota_type: str, key: str, value: str) -> str | None:
     `Long.parseLong` and `Integer.parseInt`, which reject `10.5`.
 
     Raises:
-        ZnodeFormatError: no number, or no quota.
+        ZnodeFormatError: it is not a number, or not a quota.
     """
     keys = QUOTA_KEYS[quota_type]
     if key.upper().startswith("SCRAM-"):
         quota_value(key, value)
     if key not in keys:
-        return f"{key} is no quota of Kafka's"
+        return f"{key} is not a quota of Kafka"
     highest, number = keys[key], quota_value(key, value)
     if highest is None or (_WHOLE.fullmatch(value) and -highest - 1 <= int(value) <= highest):
         return None
-    return f"{key} is {value!r} ({number:g}), and brokers take whole numbers there"
+    return f"{key} is {value!r} ({number:g}), but brokers accept only integers for it"
 
 
 def quota_value(key: str, value: str) -> float:
@@ -148,11 +148,11 @@ def quota_value(key: str, value: str) -> float:
         ZnodeFormatError: no finite number.
     """
     if key.upper().startswith("SCRAM-"):
-        raise ZnodeFormatError("unknown-mechanism", f"{key} is no mechanism that Kafka knows")
+        raise ZnodeFormatError("unknown-mechanism", f"{key} is not a SCRAM mechanism of Kafka")
     trimmed = value.strip(_BLANKS)
     number = float(trimmed.rstrip("dDfF")) if _DOUBLE.fullmatch(trimmed) else float("nan")
     if not abs(number) < float("inf"):
-        raise ZnodeFormatError("not-a-number", f"the quota {key} is no finite number: {value!r}")
+        raise ZnodeFormatError("not-a-number", f"the quota {key} is not a finite number: {value!r}")
     return number
 
 
@@ -164,7 +164,7 @@ def quota_text(entity_type: str, key: str, value: float) -> str:
     """
     keys = QUOTA_KEYS[entity_type]
     if key not in keys:
-        raise ZnodeFormatError("unknown-quota", f"Kafka has no quota {key} of an entity with {entity_type}")
+        raise ZnodeFormatError("unknown-quota", f"Kafka has no quota {key} for the entity type {entity_type}")
     highest = keys[key]
     if highest is None:
         return java_double(value)
@@ -172,7 +172,7 @@ def quota_text(entity_type: str, key: str, value: float) -> str:
     whole = max(min(math.floor(value + _EPSILON), highest), -highest - 1)
     if abs(float(whole) - value) > _EPSILON:
         raise ZnodeFormatError(
-            "not-a-whole-number", f"the quota {key} is {value}, and in ZooKeeper it is a whole number"
+            "not-a-whole-number", f"the quota {key} is {value}, but ZooKeeper mode requires a whole number"
         )
     return str(whole)
 
@@ -186,16 +186,16 @@ def decode_credential(value: str) -> ScramCredential:
     parts = {name: part for name, _, part in (one.partition("=") for one in value.split(","))}
     if parts.keys() != {"salt", "stored_key", "server_key", "iterations"} or value.count(",") != 3:
         raise ZnodeFormatError(
-            "bad-credential", "a credential has salt, stored_key, server_key and iterations"
+            "bad-credential", "a credential must have salt, stored_key, server_key and iterations"
         )
     if not _ITERATIONS.fullmatch(parts["iterations"]) or int(parts["iterations"]) > INT32_MAX:
-        raise ZnodeFormatError("bad-credential", "the iterations of a credential are no whole number")
+        raise ZnodeFormatError("bad-credential", "the iteration count of a credential is not an integer")
     try:
         salt, stored, server = (
             base64.b64decode(parts[name], validate=True) for name in ("salt", "stored_key", "server_key")
         )
     except (binascii.Error, ValueError):
-        raise ZnodeFormatError("bad-credential", "a part of a credential is no base64") from None
+        raise ZnodeFormatError("bad-credential", "a part of a credential is not valid base64") from None
     return ScramCredential(
         salt=salt, stored_key=stored, server_key=server, iterations=int(parts["iterations"])
     )

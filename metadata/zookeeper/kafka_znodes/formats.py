@@ -17,8 +17,8 @@ _NULL: Final[Mapping[str, Any]] = {}
 class ZnodeFormatError(Exception):
     """Invalid data in a znode. `code` is the kind of error."""
 
-    def __init__(self, code: str, words: str) -> None:
-        super().__init__(words)
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(message)
         self.code: Final = code
 
 
@@ -36,12 +36,12 @@ def decoded(data: bytes | None) -> Mapping[str, Any]:
         raise ZnodeFormatError("not-json", "its data is not UTF-8") from None
     except (ValueError, RecursionError) as error:
         raise ZnodeFormatError(
-            "not-json", f"its data is no JSON ({error})" if data else "its data is empty"
+            "not-json", f"its data is not valid JSON ({error})" if data else "its data is empty"
         ) from None
     if not isinstance(value, dict):
-        raise ZnodeFormatError("not-json", f"its data is JSON, but no object: {_shown(value)}")
+        raise ZnodeFormatError("not-json", f"its data is JSON, but not an object: {_shown(value)}")
     if b"\\u" in data and _has_lone_surrogate(value):
-        raise ZnodeFormatError("not-json", "a text in its JSON has half a character (a lone surrogate)")
+        raise ZnodeFormatError("not-json", "a string in its JSON contains a lone surrogate")
     return value
 
 
@@ -67,7 +67,7 @@ def version_of(members: Mapping[str, Any], lowest: int, highest: int) -> int:
     version = integer(members, "version")
     if not lowest <= version <= highest:
         known = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
-        raise ZnodeFormatError("unknown-version", f"its version is {version}; versions {known} are known")
+        raise ZnodeFormatError("unknown-version", f"its version is {version}; supported: {known}")
     return version
 
 
@@ -92,31 +92,31 @@ def long(members: Mapping[str, Any], name: str) -> int:
 def _integer(members: Mapping[str, Any], name: str, default: int | None, low: int, high: int) -> int:
     value = members.get(name, default)
     if type(value) is not int or not low <= value <= high:
-        wrong(name, members, f"a whole number from {low} to {high}")
+        raise_wrong_member(name, members, f"an integer from {low} to {high}")
     return value
 
 
 def text(members: Mapping[str, Any], name: str) -> str:
-    """A member that is a text.
+    """A member that is a string.
 
     Raises:
         ZnodeFormatError: missing, or something else.
     """
     value = members.get(name)
     if not isinstance(value, str):
-        wrong(name, members, "a text")
+        raise_wrong_member(name, members, "a string")
     return value
 
 
 def texts(members: Mapping[str, Any], name: str) -> tuple[str, ...]:
-    """A member that is a list of texts.
+    """A member that is a list of strings.
 
     Raises:
         ZnodeFormatError: missing, or something else.
     """
     value = members.get(name)
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-        wrong(name, members, "a list of texts")
+        raise_wrong_member(name, members, "a list of strings")
     return tuple(value)
 
 
@@ -128,7 +128,7 @@ def objects(members: Mapping[str, Any], name: str) -> Sequence[Mapping[str, Any]
     """
     value = members.get(name)
     if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
-        wrong(name, members, "a list of objects")
+        raise_wrong_member(name, members, "a list of objects")
     return value
 
 
@@ -142,7 +142,7 @@ def submap(members: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     if value is None:
         return _NULL
     if not isinstance(value, dict):
-        wrong(name, members, "an object")
+        raise_wrong_member(name, members, "an object")
     return value
 
 
@@ -153,7 +153,7 @@ def brokers(value: Any, where: str) -> tuple[int, ...]:
         ZnodeFormatError: something else.
     """
     if not isinstance(value, list) or not all(type(i) is int and INT32_MIN <= i <= INT32_MAX for i in value):
-        raise ZnodeFormatError("wrong-type", f"{where} is no list of broker ids: {_shown(value)}")
+        raise ZnodeFormatError("wrong-type", f"{where} is not a list of broker ids: {_shown(value)}")
     return tuple(value)
 
 
@@ -164,17 +164,17 @@ def decimal(value: str, where: str, high: int = INT64_MAX) -> int:
         ZnodeFormatError: something else.
     """
     if not _DECIMAL.fullmatch(value) or not -high - 1 <= int(value) <= high:
-        raise ZnodeFormatError("not-a-number", f"{where} is no whole number: {value!r}")
+        raise ZnodeFormatError("not-a-number", f"{where} is not an integer: {value!r}")
     return int(value)
 
 
-def wrong(name: str, members: Mapping[str, Any], wanted: str) -> NoReturn:
+def raise_wrong_member(name: str, members: Mapping[str, Any], wanted: str) -> NoReturn:
     """
     Raises:
         ZnodeFormatError: always.
     """
     if name not in members:
-        raise ZnodeFormatError("missing-member", f"it has no member {name!r}, which is {wanted}")
+        raise ZnodeFormatError("missing-member", f"it lacks the member {name!r}, which must be {wanted}")
     raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {wanted}: {_shown(members[name])}")
 
 
@@ -184,4 +184,4 @@ def _shown(value: object) -> str:
 
 
 def _no_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no JSON number")
+    raise ValueError(f"{name} is not a JSON number")

@@ -53,38 +53,41 @@ class Issue:
 # Remedies for undecodable znodes: what is at stake, and a fix that loses nothing. None removes a znode whose absence
 # Kafka would take for "never existed".
 
-_NEWER: Final = "A newer Kafka wrote it: leave it, and migrate with a release that knows it"
-_SECRET: Final = "Give the password.encoder.secret that the brokers have"
+_NEWER: Final = "A newer Kafka wrote it: leave it, and migrate with a release of Quorate that supports it"
+_SECRET: Final = "Set password.encoder.secret to the value that the brokers have"
 
 DAMAGED: Final[Mapping[Category, str]] = {
-    Category.CLUSTER: "Find out who wrote it before anything is changed",
+    Category.CLUSTER: "Find out which client wrote it before you change anything",
     Category.BROKERS: "Restart the broker: it writes the znode again",
     Category.TOPICS: "Do not remove it: the topic would be gone, and its messages with it. Write the assignment "
     "again, as kafka-topics --describe still shows it",
     Category.PARTITIONS: "Do not remove it: every replica would count as in sync, and acknowledged messages could be "
     "lost. Write it again with the leader and the ISR that kafka-topics --describe shows, and a leader_epoch above the "
     "last one in the leader's leader-epoch-checkpoint",
-    Category.TOPIC_CONFIGS: "Set all configs of the topic again with kafka-configs: without them the defaults hold, "
+    Category.TOPIC_CONFIGS: "Set all configs of the topic again with kafka-configs: without them the defaults apply, "
     "and retention may delete messages",
-    Category.BROKER_CONFIGS: "Set all of these configs again with kafka-configs: without them the brokers' files hold",
-    Category.QUOTAS: "Set everything that it held again with kafka-configs. A user's znode has the password too: "
+    Category.BROKER_CONFIGS: "Set all of these configs again with kafka-configs: without them the brokers' files apply",
+    Category.QUOTAS: "Set all its values again with kafka-configs. A user's znode holds the password too: "
     "without it the user cannot log in",
-    Category.CREDENTIALS: "Set the user's password again with kafka-configs: authentication by this one fails",
-    Category.PRODUCER_IDS: "Do not remove it: producer ids would be given out twice, and messages dropped as "
-    'duplicates. Write a block above every id that was given: {"version":1,"broker":-1,"block_start":"1000000000000",'
+    Category.CREDENTIALS: "Set the user's password again with kafka-configs: authentication with this credential fails",
+    Category.PRODUCER_IDS: "Do not remove it: producer ids would be allocated twice, and messages dropped as "
+    'duplicates. Write a block above all allocated ids: {"version":1,"broker":-1,"block_start":"1000000000000",'
     '"block_end":"1000000000999"}',
     Category.ACLS: 'Write {"version":1,"acls":[]} there, and add the ACLs of the resource again with kafka-acls: until '
     "then nothing is denied there",
-    Category.TOKENS: "Have its owner create another token, then remove this one: authentication by it fails",
+    Category.TOKENS: "Have its owner create another token, then remove this one: authentication with it fails",
 }
 """Default remedies, by category."""
 
 _KNOWN: Final[Mapping[tuple[Category, str], str]] = {
-    (Category.BROKERS, "malformed-name"): "Remove the znode: no broker has made it",
+    (Category.BROKERS, "malformed-name"): "Remove the znode: no broker created it",
     (Category.BROKER_CONFIGS, "malformed-name"): "Remove the znode: no broker reads it",
     (Category.BROKER_CONFIGS, "no-secret"): _SECRET,
     (Category.BROKER_CONFIGS, "unknown-cipher"): "Set the config again, encrypted by AES/CBC or AES/GCM",
-    (Category.BROKER_CONFIGS, "wrong-secret"): f"{_SECRET}; while it is being changed, both",
+    (
+        Category.BROKER_CONFIGS,
+        "wrong-secret",
+    ): f"{_SECRET}; during a rotation, set password.encoder.old.secret too",
     (
         Category.CREDENTIALS,
         "misplaced-credential",

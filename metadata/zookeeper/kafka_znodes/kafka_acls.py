@@ -14,7 +14,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 
 SECRET_ROOTS: Final = (paths.USERS, paths.BROKER_CONFIGS, paths.TOKENS)
 """Credentials, passwords of brokers, delegation tokens."""
-_MAKER: Final = Acl(Permission.ALL, "auth", "")
+_CREATOR: Final = Acl(Permission.ALL, "auth", "")
 """The authenticated identity of the session."""
 _READERS: Final = Acl(Permission.READ, "world", "anyone")
 _HIDDEN: Final = ":x"
@@ -28,20 +28,20 @@ class KafkaAcls:
     set_acl: bool = False
     """`zookeeper.set.acl`."""
 
-    def __call__(self, path: str, above: tuple[Acl, ...]) -> tuple[Acl, ...]:
-        """The ACL of a new znode; `above`: that of its parent."""
+    def __call__(self, path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
+        """The ACL of a new znode; `parent_acl`: that of its parent."""
         if path == paths.CONSUMERS:
             return OPEN  # old consumers write there without authentication
         world = 0
-        for entry in above:
+        for entry in parent_acl:
             world |= entry.permissions if entry.scheme == "world" else 0
         if not self.set_acl and world == Permission.ALL:
             return OPEN
         hidden = Permission.READ if path.startswith(SECRET_ROOTS) else 0
-        if self.set_acl or any(one.scheme == "digest" and one.id.endswith(_HIDDEN) for one in above):
-            return (_MAKER, _READERS) if world & ~hidden & Permission.READ else (_MAKER,)
+        if self.set_acl or any(one.scheme == "digest" and one.id.endswith(_HIDDEN) for one in parent_acl):
+            return (_CREATOR, _READERS) if world & ~hidden & Permission.READ else (_CREATOR,)
         kept = (
             attrs.evolve(one, permissions=one.permissions & ~hidden) if one.scheme == "world" else one
-            for one in above
+            for one in parent_acl
         )
         return tuple(one for one in kept if one.permissions)

@@ -89,7 +89,7 @@ def client_path(entity: QuotaKey) -> str:
     for name in parts.values():
         why = None if name is None else paths.why_no_node(paths.sanitized(name))
         if why is not None:
-            raise ZnodeFormatError("no-place", f"ZooKeeper takes no node for {why}")
+            raise ZnodeFormatError("no-place", f"a znode cannot have {why}")
     match tuple(sorted(parts)):
         case ("user",):
             return paths.user(parts["user"])
@@ -203,8 +203,8 @@ def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
             eligible += bool(partition.eligible_leader_replicas or partition.last_known_elr)
         about = f"topic {topic.name}"
         if placed:
-            words = f"the log directories of {placed} partitions; brokers say them again"
-            yield Unwritable(Category.PARTITIONS, about, words)
+            message = f"the log directories of {placed} partitions; the brokers report them again"
+            yield Unwritable(Category.PARTITIONS, about, message)
         if eligible:
             yield Unwritable(
                 Category.PARTITIONS, about, f"the eligible leader replicas of {eligible} partitions"
@@ -214,16 +214,16 @@ def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
 def _unwritable_configs(image: MetadataImage, *, with_secret: bool) -> Iterator[Unwritable]:
     for (kind, name), settings in image.configs.resources():
         if kind not in (TOPIC, BROKER):
-            words = f"configs of resources of type {kind} (client metrics, groups)"
-            yield Unwritable(Category.BROKER_CONFIGS, f"resource {name}", words)
+            message = f"configs of resources of type {kind} (client metrics, groups)"
+            yield Unwritable(Category.BROKER_CONFIGS, f"resource {name}", message)
         elif kind == TOPIC and image.topics.by_name(name) is None:
             yield Unwritable(
                 Category.TOPIC_CONFIGS, f"topic {name}", "configs of a topic that does not exist"
             )
         elif kind == BROKER and not with_secret:
             for key in filter(is_password, sorted(settings)):
-                words = f"the password {key}: no password.encoder.secret was given"
-                yield Unwritable(Category.BROKER_CONFIGS, f"broker {name or '(default)'}", words)
+                message = f"the password {key}: no password.encoder.secret was given"
+                yield Unwritable(Category.BROKER_CONFIGS, f"broker {name or '(default)'}", message)
 
 
 def _unwritable_clients(image: MetadataImage) -> Iterator[Unwritable]:
@@ -259,5 +259,5 @@ def _unwritable_tokens(image: MetadataImage) -> Iterator[Unwritable]:
 
 def _unwritable_features(image: MetadataImage) -> Iterator[Unwritable]:
     for name in sorted(image.features.levels):
-        words = "the level of the feature; in ZooKeeper mode inter.broker.protocol.version plays its part"
-        yield Unwritable(Category.CLUSTER, f"feature {name}", words)
+        message = "the level of the feature; ZooKeeper mode has inter.broker.protocol.version instead"
+        yield Unwritable(Category.CLUSTER, f"feature {name}", message)

@@ -1,6 +1,6 @@
-"""Refuses changes that a KRaft controller accepts and ZooKeeper cannot store (pure).
+"""Rejects changes that a KRaft controller accepts and ZooKeeper cannot store (pure).
 
-A change needs a place among Kafka's znodes, its znode must fit into one request, and the names of its siblings must
+A change must have a znode in Kafka's layout, its znode must fit into one request, and the names of its siblings must
 fit into one response. What is too large already may shrink, and may be deleted.
 """
 
@@ -80,27 +80,27 @@ def reject_unwritable(
     Raises:
         RequestRejected: INVALID_REQUEST; ZooKeeper cannot store part of the change.
     """
-    words = (
+    message = (
         next(_configs(changes, limits.secret is not None), None)
         or next(_clients(changes), None)
         or next(_acls(changes), None)
         or next(oversized_znodes(before, after, changes, limits.znode_bytes), None)
         or next(_long_listings(before, after, changes, limits.listing_bytes), None)
     )
-    if words is not None:
+    if message is not None:
         raise RequestRejected(
-            ErrorCode.invalid_request, f"{when} this cannot be kept: {words}. Nothing was changed."
+            ErrorCode.invalid_request, f"{when} this change cannot be stored: {message}. Nothing was changed."
         )
 
 
-# --- what has no place
+# --- changes that have no znode
 
 
 def _configs(changes: Changes, with_secret: bool) -> Iterator[str]:
     for (kind, name), settings in changes.changed_configs.items():
         set_now = [key for key, value in settings.items() if value is not None]
         if kind not in _WITH_CONFIGS and set_now:
-            yield f"configs of {shortened(name)!r}; topics, brokers, users, clients and IPs have configs there"
+            yield f"configs of {shortened(name)!r}; only topics, brokers, users, clients and IPs have configs there"
         elif kind == ResourceType.BROKER and not with_secret:
             for key in filter(is_password, set_now):
                 yield (
@@ -145,7 +145,7 @@ def oversized_znodes(
         size = len(data) + _PATH_COPIES * len(path.encode())
         if size > limit and len(data) > len(data_in(before)):
             yield (
-                f"the znode {shortened(path)} would need {size} bytes, and ZooKeeper takes no more than {limit}. "
+                f"the znode {shortened(path)} would need {size} bytes, but ZooKeeper accepts at most {limit}. "
                 f"Make it smaller, {_RAISE}"
             )
 

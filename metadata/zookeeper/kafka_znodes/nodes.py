@@ -13,11 +13,11 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import (
     encoded,
     integer,
     long,
+    raise_wrong_member,
     submap,
     text,
     texts,
     version_of,
-    wrong,
 )
 
 NO_KRAFT_EPOCH: Final = -1
@@ -84,11 +84,9 @@ def decode_controller_epoch(data: bytes | None) -> int:
     if data is None:
         raise ZnodeFormatError("no-data", "it has no data")
     try:
-        return decimal(data.decode("ascii"), "the controller's epoch", INT32_MAX)
+        return decimal(data.decode("ascii"), "the controller epoch", INT32_MAX)
     except UnicodeDecodeError:
-        raise ZnodeFormatError(
-            "not-a-number", f"the controller's epoch is no whole number: {data!r}"
-        ) from None
+        raise ZnodeFormatError("not-a-number", f"the controller epoch is not an integer: {data!r}") from None
 
 
 def encode_controller_epoch(epoch: int) -> bytes:
@@ -130,7 +128,7 @@ def decode_broker(data: bytes | None) -> BrokerZnode:
     stamp = members.get("timestamp")
     rack = members.get("rack")
     if rack is not None and not isinstance(rack, str):
-        wrong("rack", members, "a text")
+        raise_wrong_member("rack", members, "a string")
     return BrokerZnode(
         listeners=_only_endpoint(members) if version == 1 else _endpoints(members),
         rack=rack,
@@ -270,7 +268,7 @@ def decode_producer_ids(data: bytes | None) -> ProducerIdBlock | None:
     first = decimal(text(members, "block_start"), "block_start")
     last = decimal(text(members, "block_end"), "block_end")
     if not 0 <= first <= last:
-        raise ZnodeFormatError("wrong-value", f"a block from {first} to {last} is none")
+        raise ZnodeFormatError("wrong-value", f"the block from {first} to {last} is not a valid range")
     return ProducerIdBlock(broker_id=integer(members, "broker"), first=first, last=last)
 
 

@@ -90,7 +90,7 @@ def desanitized(text: str) -> str:
             the latter by U+FFFD: two names could become one.)
     """
     if _MALFORMED.search(text):
-        raise ZnodeFormatError("malformed-name", f"{text!r} has a % without two hexadecimal digits behind it")
+        raise ZnodeFormatError("malformed-name", f"{text!r} has a % without two hexadecimal digits after it")
     try:
         return unquote_to_bytes(text.replace("+", " ")).decode()
     except UnicodeDecodeError:

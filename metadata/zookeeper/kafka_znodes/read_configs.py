@@ -41,7 +41,7 @@ def is_password(key: str) -> bool:
     return known is not None and known.sensitive
 
 
-def opened(value: str, secrets: Iterable[str]) -> str:
+def decrypted(value: str, secrets: Iterable[str]) -> str:
     """Decrypts a value with the first of the secrets that fits.
 
     Raises:
@@ -60,7 +60,7 @@ def opened(value: str, secrets: Iterable[str]) -> str:
 class ConfigsReader:
     """Reads `/config`, except topics."""
 
-    family: ChildIndex
+    child_index: ChildIndex
     options: ReadOptions
     issues: IssueCollector
     kept: Kept = NOTHING_KEPT
@@ -68,12 +68,12 @@ class ConfigsReader:
 
     def brokers(self) -> Iterator[Batch]:
         """By id, the default of all brokers first."""
-        names = self.family.children(paths.BROKER_CONFIGS)
+        names = self.child_index.children(paths.BROKER_CONFIGS)
         numbered = sorted((name for name in names if name.isdecimal()), key=int)
         default = [name for name in names if name == paths.DEFAULT_ENTITY]
         for name in sorted(set(names).difference(numbered, default)):
             path = f"{paths.BROKER_CONFIGS}/{name}"
-            error = ZnodeFormatError("malformed-name", f"{name!r} is no broker's id")
+            error = ZnodeFormatError("malformed-name", f"{name!r} is not a broker id")
             self.issues.undecodable(Category.BROKER_CONFIGS, path, error)
         for name in default + numbered:
             records = tuple(self._broker("" if name == paths.DEFAULT_ENTITY else name))
@@ -84,29 +84,36 @@ class ConfigsReader:
     def _broker(self, name: str) -> Iterator[AnyDataRecord]:
         path = paths.broker_config(name)
         try:
-            settings = decode_config(self.family.data(path))
+            settings = decode_config(self.child_index.data(path))
         except ZnodeFormatError as error:
             self.issues.undecodable(Category.BROKER_CONFIGS, path, error)
             return
         for key in sorted(settings):
-            value = self._clear(path, key, settings[key])
+            value = self._clear_text(path, key, settings[key])
             if value is not None:
                 yield ConfigRecord(resource_type=BROKER, resource_name=name, name=key, value=value)
 
-    def _clear(self, path: str, key: str, value: str) -> str | None:
+    def _clear_text(self, path: str, key: str, value: str) -> str | None:
         """The value in clear text; None: it cannot be decrypted. Ciphertext is never taken for a password."""
         if not looks_encrypted(value):
             if is_password(key):
-                words = f"The password {key} is in clear text: it is copied unchanged"
+                message = f"The password {key} is in clear text: it is copied unchanged"
                 self.issues.warn(
-                    Category.BROKER_CONFIGS, path, "clear-password", words, "Set it again with kafka-configs"
+                    Category.BROKER_CONFIGS,
+                    path,
+                    "clear-password",
+                    message,
+                    "Set it again with kafka-configs",
                 )
             return value
         if cipher_of(value) not in ("", CBC):
-            words = f"{key} is encrypted by {cipher_of(value)}: Kafka's own copy would stop at it, this one reads it"
-            self.issues.note(Category.BROKER_CONFIGS, path, "other-cipher", words)
+            cipher = cipher_of(value)
+            message = (
+                f"{key} is encrypted by {cipher}: Kafka's migration would fail on it, but Quorate's reads it"
+            )
+            self.issues.note(Category.BROKER_CONFIGS, path, "other-cipher", message)
         try:
-            return opened(value, self.options.secrets)
+            return decrypted(value, self.options.secrets)
         except ZnodeFormatError as error:
             named = ZnodeFormatError(error.code, f"{key}: {error}")
             self.issues.undecodable(Category.BROKER_CONFIGS, path, named, "The key is left out")
@@ -114,14 +121,15 @@ class ConfigsReader:
 
     def clients(self) -> Iterator[Batch]:
         """The quotas and credentials of all entities."""
-        found = find_clients(self.family)
+        found = find_clients(self.child_index)
         for path, error in found.malformed:
             self.issues.undecodable(Category.QUOTAS, path, error)
-        for path, counts in found.second.items():
-            words = f"Duplicate of {paths.name(counts)}, which takes effect. It is not copied, and stays in ZooKeeper"
-            remedy = "Set what it says with kafka-configs, if intended, then remove it"
-            self.issues.warn(Category.QUOTAS, path, "second-znode", words, remedy)
-        self.kept = kept_in(self.family, found)
+        for path, effective in found.duplicates.items():
+            name = paths.name(effective)
+            message = f"Duplicate of {name}, which takes effect. It is not copied, and stays in ZooKeeper"
+            remedy = "Set its values with kafka-configs, if intended, then remove it"
+            self.issues.warn(Category.QUOTAS, path, "second-znode", message, remedy)
+        self.kept = kept_in(self.child_index, found)
         for entity in found.entities:
             records = tuple(self._client(entity))
             if records:
@@ -129,11 +137,11 @@ class ConfigsReader:
 
     def _client(self, entity: Entity) -> Iterator[AnyDataRecord]:
         try:
-            settings = decode_config(self.family.data(entity.path))
+            settings = decode_config(self.child_index.data(entity.path))
         except ZnodeFormatError as error:
             self.issues.undecodable(Category.QUOTAS, entity.path, error)
             return
-        config = client_config(settings, entity.quota_type, may_log_in=entity.may_log_in)
+        config = client_config(settings, entity.quota_type, is_named_user=entity.is_named_user)
         self._add_issues(entity, config)
         user = entity.parts[0][1]
         for mechanism, credential in sorted(config.credentials.items()):
@@ -153,23 +161,23 @@ class ConfigsReader:
     def _add_issues(self, entity: Entity, config: ClientConfig) -> None:
         for bad in config.bad:
             category = Category.CREDENTIALS if bad.key in MECHANISM_NUMBERS else Category.QUOTAS
-            self.issues.undecodable(category, entity.path, ZnodeFormatError(bad.code, bad.words))
+            self.issues.undecodable(category, entity.path, ZnodeFormatError(bad.code, bad.message))
         for key, why in config.ignored.items():
             code = "unheeded-quota" if key in QUOTA_KEYS[entity.quota_type] else "unknown-quota"
-            words = f"{why}: it has no effect. It is not copied, and stays in ZooKeeper"
+            message = f"{why}: it has no effect. It is not copied, and stays in ZooKeeper"
             remedy = "Set the quota with kafka-configs, if intended"
-            self.issues.warn(Category.QUOTAS, entity.path, code, words, remedy)
+            self.issues.warn(Category.QUOTAS, entity.path, code, message, remedy)
 
     def producer_ids(self) -> Iterator[Batch]:
         """Empty if no block was allocated yet."""
         path = paths.PRODUCER_IDS
         try:
-            block = decode_producer_ids(self.family.data(path))
+            block = decode_producer_ids(self.child_index.data(path))
             if block is not None and block.last == INT64_MAX:
                 raise ZnodeFormatError("wrong-value", "all producer ids are used up")
         except ZnodeFormatError as error:
-            words = "Ids would be allocated twice"
-            self.issues.undecodable(Category.PRODUCER_IDS, path, error, words)
+            message = "Ids would be allocated twice"
+            self.issues.undecodable(Category.PRODUCER_IDS, path, error, message)
             return
         if block is not None:
             record = ProducerIdsRecord(

@@ -32,15 +32,15 @@ def acl_id(cluster_id: str | None, acl: Acl) -> uuid.UUID:
 
     It is a hash of the ACL, so that a repeated copy yields the same records. Kafka's ids are random.
     """
-    said = repr((cluster_id, attrs.astuple(acl))).encode()
-    return uuid.UUID(bytes=hashlib.sha256(said).digest()[:16], version=4)
+    identity = repr((cluster_id, attrs.astuple(acl))).encode()
+    return uuid.UUID(bytes=hashlib.sha256(identity).digest()[:16], version=4)
 
 
 @attrs.define
 class SecurityReader:
     """Reads literal and prefixed ACLs, and tokens."""
 
-    family: ChildIndex
+    child_index: ChildIndex
     issues: IssueCollector
     cluster_id: str | None
 
@@ -51,8 +51,8 @@ class SecurityReader:
         for node in self._nodes():
             for acl in self._of(node):
                 if acl in seen:
-                    words = f"Duplicate ACL of {acl.principal}"
-                    self.issues.note(Category.ACLS, node.path, "double-acl", words)
+                    message = f"Duplicate ACL of {acl.principal}"
+                    self.issues.note(Category.ACLS, node.path, "double-acl", message)
                     continue
                 seen.add(acl)
                 waiting.append(acl_record(acl_id(self.cluster_id, acl), acl))
@@ -64,17 +64,17 @@ class SecurityReader:
 
     def _nodes(self) -> Iterator[AclNode]:
         for store, pattern in _STORES:
-            for kind in self.family.children(store):
+            for kind in self.child_index.children(store):
                 if kind not in RESOURCE_NODES:
-                    words = f"There is no resource type {kind}: its ACLs have no effect"
-                    self.issues.note(Category.ACLS, f"{store}/{kind}", "unknown-resource", words)
+                    message = f"There is no resource type {kind}: its ACLs have no effect"
+                    self.issues.note(Category.ACLS, f"{store}/{kind}", "unknown-resource", message)
                     continue
-                for name in self.family.children(f"{store}/{kind}"):
+                for name in self.child_index.children(f"{store}/{kind}"):
                     yield AclNode(RESOURCE_NODES[kind], pattern, name)
 
     def _of(self, node: AclNode) -> Iterator[Acl]:
         try:
-            entries = decode_acls(node, self.family.data(node.path))
+            entries = decode_acls(node, self.child_index.data(node.path))
         except ZnodeFormatError as error:
             self.issues.undecodable(Category.ACLS, node.path, error, "All ACLs of this resource are left out")
             return
@@ -84,19 +84,19 @@ class SecurityReader:
                 self.issues.undecodable(Category.ACLS, node.path, problem, "The ACL is left out")
                 continue
             if entry.error is not None:
-                words = (
-                    f"{entry.error}: it is copied as an ACL for an unknown operation, which decides nothing"
+                message = (
+                    f"{entry.error}: it is copied as an ACL for an unknown operation, which has no effect"
                 )
                 self.issues.warn(
-                    Category.ACLS, node.path, entry.error.code, words, "Remove it with kafka-acls"
+                    Category.ACLS, node.path, entry.error.code, message, "Remove it with kafka-acls"
                 )
             yield entry.acl
 
     def tokens(self) -> Iterator[Batch]:
         """By id. Null or empty data: the token was deleted."""
-        for name in self.family.children(paths.TOKENS):
+        for name in self.child_index.children(paths.TOKENS):
             path = paths.token(name)
-            data = self.family.data(path)
+            data = self.child_index.data(path)
             if not data:
                 continue
             try:

@@ -31,11 +31,11 @@ from quorate.metadata.zookeeper.znodes import Tree
 
 T = TypeVar("T")
 
-MOST_BYTES: Final = 1_048_576
+_DEFAULT_MAX_BYTES: Final = 1_048_576
 """A znode with more data than this is beyond ZooKeeper's default limit (jute.maxbuffer)."""
 _TOPICS_SHOWN: Final = 5
 _BROKERS_ID: Final = (
-    "Write the id that the brokers have in meta.properties: with another one none of them starts"
+    "Write the id that the brokers have in meta.properties: with another id, none of them starts"
 )
 _EPOCH: Final = (
     "Write a number there that is above every controller_epoch in the states of partitions: with a smaller one no "
@@ -45,14 +45,14 @@ _EPOCH: Final = (
 
 def read(tree: Tree, options: ReadOptions) -> Reading:
     """Reads all znodes; what cannot be decoded becomes an issue."""
-    family = ChildIndex(tree)
+    child_index = ChildIndex(tree)
     issues = IssueCollector(options.lenient)
-    cluster = _ClusterReader(family, issues)
+    cluster = _ClusterReader(child_index, issues)
     cluster_id = cluster.cluster_id()
     epoch = cluster.controller_epoch()
-    topics = TopicsReader(family, options, issues, epoch)
-    configs = ConfigsReader(family, options, issues)
-    security = SecurityReader(family, issues, cluster_id)
+    topics = TopicsReader(child_index, options, issues, epoch)
+    configs = ConfigsReader(child_index, options, issues)
+    security = SecurityReader(child_index, issues, cluster_id)
     batches = [
         *topics.batches(),
         *configs.brokers(),
@@ -62,10 +62,10 @@ def read(tree: Tree, options: ReadOptions) -> Reading:
         *security.tokens(),
     ]
     brokers = cluster.brokers()
-    cluster.look_at_placement(brokers, topics)
-    cluster.look_at_requests()
-    cluster.look_at_sizes()
-    controller_node = family.get(paths.CONTROLLER)
+    cluster.check_placement(brokers, topics)
+    cluster.check_requests()
+    cluster.check_sizes()
+    controller_node = child_index.get(paths.CONTROLLER)
     return Reading(
         cluster_id=cluster_id,
         controller=cluster.controller(),
@@ -87,7 +87,7 @@ def read(tree: Tree, options: ReadOptions) -> Reading:
 class _ClusterReader:
     """Reads znodes of the cluster as a whole, which are not copied."""
 
-    family: ChildIndex
+    child_index: ChildIndex
     issues: IssueCollector
 
     def _decoded(
@@ -97,8 +97,8 @@ class _ClusterReader:
         remedy: str,
         missing: tuple[str, str],
     ) -> T | None:
-        """`missing`: words and remedy if the znode does not exist."""
-        node = self.family.get(path)
+        """`missing`: message and remedy if the znode does not exist."""
+        node = self.child_index.get(path)
         if node is None:
             self.issues.block(Category.CLUSTER, path, "no-znode", *missing)
             return None
@@ -109,39 +109,39 @@ class _ClusterReader:
             return None
 
     def cluster_id(self) -> str | None:
-        missing = "The cluster has no id: this is no Kafka cluster's ZooKeeper, or the chroot is another one"
-        remedy = "Look at the chroot in zookeeper.connect of the brokers"
+        missing = "The cluster has no id: this ZooKeeper holds no Kafka cluster, or the chroot is wrong"
+        remedy = "Check the chroot in zookeeper.connect of the brokers"
         return self._decoded(paths.CLUSTER_ID, decode_cluster_id, _BROKERS_ID, (missing, remedy))
 
     def controller_epoch(self) -> int | None:
         missing = "No controller was ever elected", "Start a broker once, which writes it"
-        if self.family.children(paths.TOPICS):
-            missing = "The epoch of the controllers is gone, and there are topics", _EPOCH
+        if self.child_index.children(paths.TOPICS):
+            missing = "The controller epoch is missing, although topics exist", _EPOCH
         return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH, missing)
 
-    def _mentioned(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
+    def _optional(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
         """None: missing or undecodable; `controller.migration.ownership` evaluates these znodes."""
-        node = self.family.get(path)
+        node = self.child_index.get(path)
         try:
             return decode(node.data) if node is not None and node.data else None
         except ZnodeFormatError:
             return None
 
     def controller(self) -> ControllerZnode | None:
-        return self._mentioned(paths.CONTROLLER, decode_controller)
+        return self._optional(paths.CONTROLLER, decode_controller)
 
     def migration(self) -> MigrationZnode | None:
-        return self._mentioned(paths.MIGRATION, decode_migration)
+        return self._optional(paths.MIGRATION, decode_migration)
 
     def brokers(self) -> dict[int, BrokerNode]:
         found: dict[int, BrokerNode] = {}
-        for name in self.family.children(paths.BROKER_IDS):
+        for name in self.child_index.children(paths.BROKER_IDS):
             path = f"{paths.BROKER_IDS}/{name}"
             if not name.isdecimal():
-                error = ZnodeFormatError("malformed-name", f"{name!r} is no broker's id")
+                error = ZnodeFormatError("malformed-name", f"{name!r} is not a broker id")
                 self.issues.undecodable(Category.BROKERS, path, error)
                 continue
-            node = self.family.tree[path]
+            node = self.child_index.tree[path]
             try:
                 znode = decode_broker(node.data)
             except ZnodeFormatError as error:
@@ -150,52 +150,52 @@ class _ClusterReader:
             found[int(name)] = BrokerNode(id=int(name), epoch=node.stat.czxid, znode=znode)
         return dict(sorted(found.items()))
 
-    def look_at_placement(self, brokers: dict[int, BrokerNode], topics: TopicsReader) -> None:
+    def check_placement(self, brokers: dict[int, BrokerNode], topics: TopicsReader) -> None:
         for broker_id in sorted(topics.assigned):
             if broker_id in brokers:
                 continue
             named = list(topics.named_by[broker_id])
             more = f" and {len(named) - _TOPICS_SHOWN} more" if len(named) > _TOPICS_SHOWN else ""
             count = topics.assigned[broker_id]
-            words = (
+            message = (
                 f"Broker {broker_id} holds {count} {'replica' if count == 1 else 'replicas'} and is not registered. "
                 "A migration does not wait for it: until it is back, partitions may be leaderless. Topics: "
                 f"{', '.join(named[:_TOPICS_SHOWN])}{more}"
             )
             remedy = "Start it before the migration, or reassign its partitions if it is gone for good"
             path = f"{paths.BROKER_IDS}/{broker_id}"
-            self.issues.warn(Category.BROKERS, path, "missing-broker", words, remedy)
+            self.issues.warn(Category.BROKERS, path, "missing-broker", message, remedy)
 
         known = {str(broker_id) for broker_id in (*brokers, *topics.assigned)}
-        for name in self.family.children(paths.BROKER_CONFIGS):
+        for name in self.child_index.children(paths.BROKER_CONFIGS):
             if name.isdecimal() and name not in known:
-                words = f"There is no broker {name}, and it has configs: they are copied"
+                message = f"Broker {name} does not exist, but has configs: they are copied"
                 path = paths.broker_config(name)
-                self.issues.note(Category.BROKER_CONFIGS, path, "no-such-broker", words)
+                self.issues.note(Category.BROKER_CONFIGS, path, "no-such-broker", message)
 
-    def look_at_requests(self) -> None:
+    def check_requests(self) -> None:
         """Requests of old tools that no controller has started: Kafka's migration drops them too."""
         self._requests(paths.REASSIGN_PARTITIONS, decode_reassignment, "reassignments")
         self._requests(paths.PREFERRED_ELECTION, decode_partitions, "elections")
 
     def _requests(self, path: str, decode: Callable[[bytes | None], object], what: str) -> None:
-        node = self.family.get(path)
+        node = self.child_index.get(path)
         if node is None:
             return
         remedy = "Wait until the controller has started them, or request them again after the migration"
         try:
             decode(node.data)
-            words = f"There are requested {what} that were not started: they are not copied"
+            message = f"There are requested {what} that were not started: they are not copied"
         except ZnodeFormatError as error:
-            words = f"There are requested {what} that cannot be decoded: {error}. They are not copied"
-        self.issues.warn(Category.CLUSTER, path, "request-dropped", words, remedy)
+            message = f"There are requested {what} that cannot be decoded: {error}. They are not copied"
+        self.issues.warn(Category.CLUSTER, path, "request-dropped", message, remedy)
 
-    def look_at_sizes(self) -> None:
-        for path, node in self.family.tree.items():
+    def check_sizes(self) -> None:
+        for path, node in self.child_index.tree.items():
             size = len(node.data or b"")
-            if size > MOST_BYTES:
-                words = f"It has {size:,} bytes, above ZooKeeper's default limit of {MOST_BYTES:,}"
+            if size > _DEFAULT_MAX_BYTES:
+                message = f"It has {size:,} bytes, above ZooKeeper's default limit of {_DEFAULT_MAX_BYTES:,}"
                 remedy = (
-                    "Set quorate.zookeeper.jute.maxbuffer on the controllers as high as the servers have it"
+                    "Set quorate.zookeeper.jute.maxbuffer on the controllers to the servers' jute.maxbuffer"
                 )
-                self.issues.warn(Category.CLUSTER, path, "oversized", words, remedy)
+                self.issues.warn(Category.CLUSTER, path, "oversized", message, remedy)

@@ -71,14 +71,14 @@ def reconcile(tree: Tree, image: MetadataImage, options: WriteOptions) -> Iterat
 
 
 class _Reconciler:
-    def __init__(self, family: ChildIndex, image: MetadataImage, options: WriteOptions) -> None:
-        self._family = family
+    def __init__(self, child_index: ChildIndex, image: MetadataImage, options: WriteOptions) -> None:
+        self._child_index = child_index
         self._image = image
         self._options = options
-        clients = find_clients(family)
-        self._second = clients.second
-        self._kept = kept_in(family, clients)
-        self._writer = Writer(family)
+        clients = find_clients(child_index)
+        self._duplicates = clients.duplicates
+        self._kept = kept_in(child_index, clients)
+        self._writer = Writer(child_index)
 
     def writes(self) -> Iterator[Write]:
         """In the order of the dual write."""
@@ -94,7 +94,7 @@ class _Reconciler:
 
     def _decoded(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
         """None: missing or undecodable."""
-        node = self._family.get(path)
+        node = self._child_index.get(path)
         if node is None:
             return None
         try:
@@ -106,10 +106,11 @@ class _Reconciler:
 
     def _deletions(self) -> Iterator[Write]:
         markers = [
-            Remove(f"{paths.DELETE_TOPICS}/{name}") for name in self._family.children(paths.DELETE_TOPICS)
+            Remove(f"{paths.DELETE_TOPICS}/{name}")
+            for name in self._child_index.children(paths.DELETE_TOPICS)
         ]
         yield from self._writer.write(Category.TOPICS, markers)
-        for name in self._family.children(paths.TOPICS):
+        for name in self._child_index.children(paths.TOPICS):
             if self._is_gone(name):
                 yield from self._writer.write(Category.TOPICS, self._removal(name))
 
@@ -123,7 +124,7 @@ class _Reconciler:
 
     def _removal(self, name: str) -> Iterator[Step]:
         below = paths.partitions(name)
-        for partition in self._family.children(below):
+        for partition in self._child_index.children(below):
             yield Remove(f"{below}/{partition}")
         yield Remove(paths.topic(name))
         yield Remove(paths.topic_config(name))
@@ -131,7 +132,7 @@ class _Reconciler:
     def _topic(self, topic: TopicImage) -> Iterator[Write]:
         path = paths.topic(topic.name)
         there = self._decoded(path, decode_topic)
-        if not self._family.exists(path) or self._is_gone(topic.name):
+        if not self._child_index.exists(path) or self._is_gone(topic.name):
             steps = topic_creation(self._image, topic, self._options)
             yield from self._writer.write(Category.TOPICS, steps)
             return
@@ -147,7 +148,7 @@ class _Reconciler:
             known.add(str(index))
             if not self._has_state(paths.state(topic.name, index), partition):
                 yield state_step(topic.name, index, partition, self._options)
-        for name in self._family.children(below):
+        for name in self._child_index.children(below):
             if name not in known:
                 yield Remove(f"{below}/{name}")
 
@@ -162,25 +163,27 @@ class _Reconciler:
     # ---- configs
 
     def _topic_configs(self) -> Iterator[Write]:
-        for name in self._family.children(paths.TOPIC_CONFIGS):
+        for name in self._child_index.children(paths.TOPIC_CONFIGS):
             path = paths.topic_config(name)
-            has_topic = self._image.topics.by_name(name) is not None or self._family.exists(paths.topic(name))
+            has_topic = self._image.topics.by_name(name) is not None or self._child_index.exists(
+                paths.topic(name)
+            )
             # An empty config without a topic is left as it is.
             if not has_topic and self._has_config(path):
                 yield from self._write(Category.TOPIC_CONFIGS, Remove(path), config_notification(path))
         for topic in self._image.topics:
             path = paths.topic_config(topic.name)
-            is_new = not self._family.exists(paths.topic(topic.name)) or self._is_gone(topic.name)
+            is_new = not self._child_index.exists(paths.topic(topic.name)) or self._is_gone(topic.name)
             settings = self._image.configs.of(TOPIC, topic.name)
             there = self._decoded(path, decode_config)
-            missing = not self._family.exists(path)
+            missing = not self._child_index.exists(path)
             if is_new or (missing and not settings) or (there is not None and dict(there) == dict(settings)):
                 continue
             yield from self._writer.write(Category.TOPIC_CONFIGS, config_steps(path, settings))
 
     def _has_config(self, path: str) -> bool:
         """Whether a znode below `/config` exists and is not empty."""
-        return self._family.exists(path) and self._decoded(path, decode_config) != {}
+        return self._child_index.exists(path) and self._decoded(path, decode_config) != {}
 
     def _write(self, category: Category, *steps: Step) -> Iterator[Write]:
         return self._writer.write(category, steps)
@@ -189,7 +192,7 @@ class _Reconciler:
         wanted = {name: dict(s) for (kind, name), s in self._image.configs.resources() if kind == BROKER}
         there = {
             "" if name == paths.DEFAULT_ENTITY else name
-            for name in self._family.children(paths.BROKER_CONFIGS)
+            for name in self._child_index.children(paths.BROKER_CONFIGS)
         }
         for name in sorted(there | wanted.keys()):
             path = paths.broker_config(name)
@@ -203,7 +206,7 @@ class _Reconciler:
         """Compares with passwords decrypted, or without passwords if there is no secret."""
         there = self._decoded(path, decode_config)
         if there is None:
-            return not self._family.exists(path) and not wanted
+            return not self._child_index.exists(path) and not wanted
         if self._options.secret is None:
             wanted = {key: value for key, value in wanted.items() if not is_password(key)}
             return {key: value for key, value in there.items() if not is_password(key)} == wanted
@@ -237,31 +240,31 @@ class _Reconciler:
         if there is None or there.keys() != wanted.keys():
             return False
         kind = "ip" if path.startswith(f"{paths.IPS}/") else "user"
-        ours, theirs = (client_config(settings, kind, may_log_in=True) for settings in (wanted, there))
+        ours, theirs = (client_config(settings, kind, is_named_user=True) for settings in (wanted, there))
         return not theirs.bad and (ours.quotas, ours.credentials) == (theirs.quotas, theirs.credentials)
 
     def _obsolete_entities(self, wanted: Mapping[str, None]) -> Iterator[Write]:
         """Removes entities that the image does not have."""
         keeping = {paths.parent(paths.parent(path)) for path in wanted if path.count("/") == _PAIR_DEPTH}
-        for name in self._family.children(paths.USERS):
+        for name in self._child_index.children(paths.USERS):
             user = f"{paths.USERS}/{name}"
-            if user not in self._second:
+            if user not in self._duplicates:
                 keeps = user in keeping or self._kept.holds(user)
                 yield from self._obsolete_user(user, wanted, keeps_clients=keeps)
         for folder in (paths.CLIENTS, paths.IPS):
-            for name in self._family.children(folder):
+            for name in self._child_index.children(folder):
                 yield from self._removed(f"{folder}/{name}", [f"{folder}/{name}"], wanted)
 
     def _obsolete_user(
         self, user: str, wanted: Mapping[str, None], *, keeps_clients: bool
     ) -> Iterator[Write]:
         """Removes parents that would be left empty, too."""
-        pairs = [f"{user}/clients/{name}" for name in self._family.children(f"{user}/clients")]
+        pairs = [f"{user}/clients/{name}" for name in self._child_index.children(f"{user}/clients")]
         if keeps_clients:
             for pair in pairs:
                 yield from self._removed(pair, [pair], wanted)
             if self._is_obsolete(user, wanted):
-                emptied = Put(user, encode_config(self._kept.beside(user, {})))
+                emptied = Put(user, encode_config(self._kept.merged(user, {})))
                 yield from self._write(Category.QUOTAS, emptied, config_notification(user))
         elif user in wanted:
             yield from self._removed(f"{user}/clients", pairs, wanted)
@@ -277,14 +280,14 @@ class _Reconciler:
 
     def _is_obsolete(self, path: str, wanted: Mapping[str, None]) -> bool:
         """Whether it has settings that brokers apply, and is not in the image."""
-        if path in wanted or path in self._second or not self._family.exists(path):
+        if path in wanted or path in self._duplicates or not self._child_index.exists(path):
             return False
         there = self._decoded(path, decode_config)
         return there is None or self._kept.without(path, there) != {}
 
     def _producer_ids(self) -> Iterator[Write]:
         following = max(self._image.producer_ids.next_producer_id, 0)
-        node = self._family.get(paths.PRODUCER_IDS)
+        node = self._child_index.get(paths.PRODUCER_IDS)
         if node is not None:
             try:
                 block = decode_producer_ids(node.data)
@@ -303,7 +306,7 @@ class _Reconciler:
         for node in sorted({*wanted, *self._acl_nodes()}):
             acls = wanted.get(node, [])
             try:
-                entries = decode_acls(node, self._family.data(node.path))
+                entries = decode_acls(node, self._child_index.data(node.path))
                 if {entry.acl for entry in entries} == set(acls):
                     continue
             except ZnodeFormatError:
@@ -315,11 +318,15 @@ class _Reconciler:
     def _acl_nodes(self) -> Iterator[AclNode]:
         for store, pattern in ((paths.LITERAL_ACLS, 3), (paths.PREFIXED_ACLS, 4)):
             for kind, number in RESOURCE_NODES.items():
-                for name in self._family.children(f"{store}/{kind}"):
+                for name in self._child_index.children(f"{store}/{kind}"):
                     yield AclNode(number, pattern, name)
 
     def _tokens(self) -> Iterator[Write]:
-        there = {name for name in self._family.children(paths.TOKENS) if self._family.data(paths.token(name))}
+        there = {
+            name
+            for name in self._child_index.children(paths.TOKENS)
+            if self._child_index.data(paths.token(name))
+        }
         for token_id in sorted(there | set(self._image.tokens.by_id)):
             if paths.why_no_node(token_id) is not None:
                 continue

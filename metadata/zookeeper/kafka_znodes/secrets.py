@@ -25,13 +25,13 @@ CBC: Final = "AES/CBC/PKCS5Padding"
 GCM: Final = "AES/GCM/NoPadding"
 
 _DERIVATION = re.compile(r"PBKDF2WithHmac(SHA1|SHA224|SHA256|SHA384|SHA512)")
-_MARK: Final = "encryptedPassword"
+_CIPHERTEXT: Final = "encryptedPassword"
 _KEY_BITS: Final = (128, 192, 256)
 _BLOCK_BITS: Final = 128
 _TAG_BYTES: Final = 16
 _GCM_VECTOR_BYTES: Final = 12
 _SALT_BYTES: Final = 256
-_MOST_ITERATIONS: Final = 10_000_000
+_MAX_ITERATIONS: Final = 10_000_000
 """A higher count would be a denial of service."""
 
 
@@ -47,7 +47,7 @@ class EncoderSettings:
 
 def looks_encrypted(value: str) -> bool:
     """Whether a value has the form of an encrypted one."""
-    return f"{_MARK}:" in value and _parts(value).keys() >= {_MARK, "salt", "iterations"}
+    return f"{_CIPHERTEXT}:" in value and _parts(value).keys() >= {_CIPHERTEXT, "salt", "iterations"}
 
 
 def cipher_of(value: str) -> str:
@@ -65,12 +65,12 @@ def decode_secret(value: str, secret: str) -> str:
     parts = _parts(value)
     key = _key(parts, secret)
     cipher = parts.get("cipherAlgorithm", "")
-    vector, encrypted = _bytes(parts, "initializationVector"), _bytes(parts, _MARK)
+    vector, encrypted = _bytes(parts, "initializationVector"), _bytes(parts, _CIPHERTEXT)
     try:
         clear = _DECIPHER[cipher](key, vector, encrypted, parts)
     except KeyError:
         raise ZnodeFormatError(
-            "unknown-cipher", f"it is encrypted by {cipher!r}; {CBC} and {GCM} are known"
+            "unknown-cipher", f"it is encrypted by {cipher!r}; only {CBC} and {GCM} are supported"
         ) from None
     except (ValueError, InvalidTag):
         raise ZnodeFormatError("wrong-secret", "password.encoder.secret does not decrypt it") from None
@@ -99,7 +99,7 @@ def encode_secret(clear: str, secret: str, settings: EncoderSettings, entropy: E
         ciphering = Cipher(algorithms.AES(key), modes.CBC(vector)).encryptor()
         encrypted = ciphering.update(padding.update(data) + padding.finalize()) + ciphering.finalize()
     written = {"initializationVector": _base64(vector), **parts, **iterations}
-    written |= {"passwordLength": str(_utf16_length(clear)), _MARK: _base64(encrypted)}
+    written |= {"passwordLength": str(_utf16_length(clear)), _CIPHERTEXT: _base64(encrypted)}
     return ",".join(f"{name}:{part}" for name, part in written.items())
 
 
@@ -112,12 +112,12 @@ def _key(parts: Mapping[str, str], secret: str) -> bytes:
     if derivation is None:
         named = parts.get("keyFactoryAlgorithm")
         raise ZnodeFormatError(
-            "unknown-cipher", f"its key is derived by {named!r}; PBKDF2WithHmacSHA… is known"
+            "unknown-cipher", f"its key is derived by {named!r}; only PBKDF2WithHmacSHA… is supported"
         )
     bits, iterations = _number(parts, "keyLength"), _number(parts, "iterations")
-    if bits not in _KEY_BITS or not 0 < iterations <= _MOST_ITERATIONS:
+    if bits not in _KEY_BITS or not 0 < iterations <= _MAX_ITERATIONS:
         raise ZnodeFormatError(
-            "bad-secret", f"{bits} bits or {iterations} iterations are not what AES or PBKDF2 takes"
+            "bad-secret", f"its key length ({bits} bits) or iteration count ({iterations}) is not supported"
         )
     salt = _bytes(parts, "salt")
     return hashlib.pbkdf2_hmac(derivation[1].lower(), secret.encode(), salt, iterations, bits // 8)
@@ -162,7 +162,7 @@ def _utf16_length(text: str) -> int:
 def _number(parts: Mapping[str, str], name: str) -> int:
     value = parts.get(name, "")
     if not value.isdecimal() or len(value) > 9:
-        raise ZnodeFormatError("bad-secret", f"its {name} is no number")
+        raise ZnodeFormatError("bad-secret", f"its {name} is not a number")
     return int(value)
 
 
@@ -170,7 +170,7 @@ def _bytes(parts: Mapping[str, str], name: str) -> bytes:
     try:
         return base64.b64decode(parts[name], validate=True)
     except (KeyError, binascii.Error, ValueError):
-        raise ZnodeFormatError("bad-secret", f"its {name} is missing, or no base64") from None
+        raise ZnodeFormatError("bad-secret", f"its {name} is missing, or not valid base64") from None
 
 
 def _base64(data: bytes) -> str:

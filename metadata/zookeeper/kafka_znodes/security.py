@@ -104,7 +104,7 @@ def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:
     try:
         permission = text(members, "permissionType")
         if permission.lower() not in _PERMISSIONS:
-            raise ZnodeFormatError("unknown-permission", f"an ACL has the permission {permission!r}")
+            raise ZnodeFormatError("unknown-permission", f"an ACL has the unknown permission {permission!r}")
         operation = text(members, "operation")
         acl = Acl(
             resource_type=node.resource_type,
@@ -121,7 +121,10 @@ def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:
         return AclEntry(None, error)
     if acl.operation == UNKNOWN:
         return AclEntry(
-            acl, ZnodeFormatError("unknown-operation", f"an ACL of {acl.principal} is for {operation!r}")
+            acl,
+            ZnodeFormatError(
+                "unknown-operation", f"an ACL of {acl.principal} has the unknown operation {operation!r}"
+            ),
         )
     return AclEntry(acl)
 

@@ -18,9 +18,9 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import (
     decoded,
     encoded,
     integer,
+    raise_wrong_member,
     submap,
     version_of,
-    wrong,
 )
 
 Replicas = Mapping[int, tuple[int, ...]]
@@ -59,7 +59,7 @@ def decode_topic(data: bytes | None) -> TopicZnode:
     members = decoded(data)
     topic_id = members.get("topic_id")
     if topic_id is not None and not isinstance(topic_id, str):
-        wrong("topic_id", members, "a text")
+        raise_wrong_member("topic_id", members, "a string")
     return TopicZnode(
         topic_id=None if topic_id is None else _uuid(topic_id),
         partitions=_replicas(members, "partitions"),
@@ -91,7 +91,7 @@ def decode_state(data: bytes | None) -> PartitionState:
     version_of(members, 1, 1)
     recovery = integer(members, "leader_recovery_state", RECOVERED)
     if recovery not in (RECOVERED, RECOVERING):
-        raise ZnodeFormatError("wrong-value", f"its leader_recovery_state is {recovery}; 0 and 1 are known")
+        raise ZnodeFormatError("wrong-value", f"its leader_recovery_state is {recovery}; it must be 0 or 1")
     return PartitionState(
         leader=integer(members, "leader"),
         leader_epoch=integer(members, "leader_epoch"),

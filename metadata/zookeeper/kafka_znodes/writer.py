@@ -65,7 +65,7 @@ class ImageWriter:
         self._before = before
         self._after = after
         self._options = options
-        self._writer = Writer(BelievedTree(before, options.kept))
+        self._writer = Writer(AssumedTree(before, options.kept))
 
     def writes(self, changes: Changes) -> Iterator[Write]:
         """In Kafka's order."""
@@ -93,13 +93,13 @@ class ImageWriter:
         self, before: TopicImage, after: TopicImage, partitions: Iterable[int]
     ) -> Iterator[Write]:
         pairs = [(i, before.partition(i), after.partition(i)) for i in partitions]
-        if any(is_placed_differently(old, new) for _, old, new in pairs):
+        if any(assignment_changes(old, new) for _, old, new in pairs):
             step = Put(paths.topic(after.name), encode_topic(topic_znode(after)))
             yield from self._writer.write(Category.TOPICS, [step])
         steps = [
             state_step(after.name, index, new, self._options)
             for index, old, new in pairs
-            if new is not None and has_another_state(old, new)
+            if new is not None and state_changes(old, new)
         ]
         yield from self._writer.write(Category.PARTITIONS, steps)
 
@@ -170,7 +170,7 @@ def state_step(name: str, index: int, partition: PartitionRegistration, options:
     return Put(paths.state(name, index), encode_state(partition_state(partition, options.controller_epoch)))
 
 
-def is_placed_differently(before: PartitionRegistration | None, after: PartitionRegistration | None) -> bool:
+def assignment_changes(before: PartitionRegistration | None, after: PartitionRegistration | None) -> bool:
     """Whether the assignment in the topic znode changes."""
     if before is None or after is None:
         return before is not after
@@ -181,7 +181,7 @@ def is_placed_differently(before: PartitionRegistration | None, after: Partition
     )
 
 
-def has_another_state(before: PartitionRegistration | None, after: PartitionRegistration) -> bool:
+def state_changes(before: PartitionRegistration | None, after: PartitionRegistration) -> bool:
     """Whether the state znode changes: it lacks the partition epoch and directories."""
     return before is None or partition_state(before, 0) != partition_state(after, 0)
 
@@ -204,13 +204,13 @@ def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Ste
         return []
     settings = client_settings(after, entity)
     if settings:
-        return [Put(path, encode_config(kept.beside(path, settings))), config_notification(path)]
+        return [Put(path, encode_config(kept.merged(path, settings))), config_notification(path)]
     user, is_pair = dict(entity).get("user"), len(entity) == 2
     if "user" in dict(entity):
         pairs = any(len(one) == 2 and dict(one)["user"] == user for one, _ in after.quotas.entities())
         own = bool(client_settings(after, (("user", user),)))
         if not is_pair and pairs:
-            return [Put(path, encode_config(kept.beside(path, {}))), config_notification(path)]
+            return [Put(path, encode_config(kept.merged(path, {}))), config_notification(path)]
         if is_pair and not pairs:
             above = paths.user(user)
             emptied = f"{above}/clients" if own else above
@@ -220,7 +220,7 @@ def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Ste
 
 def removal(path: str, kept: Kept) -> Step:
     """Removes an entity's znode with all below it; keeps settings that brokers ignore."""
-    return Put(path, encode_config(kept.beside(path, {}))) if kept.holds(path) else Remove(path)
+    return Put(path, encode_config(kept.merged(path, {}))) if kept.holds(path) else Remove(path)
 
 
 def producer_ids_step(image: MetadataImage) -> Put:
@@ -237,7 +237,7 @@ def token_steps(image: MetadataImage, token_id: str) -> list[Step]:
     return [put, Notify(paths.TOKEN_CHANGE_PREFIX, token_id.encode())]
 
 
-class BelievedTree:
+class AssumedTree:
     """The znodes that ZooKeeper has if it equals an image; derived without reading it."""
 
     def __init__(self, image: MetadataImage, kept: Kept = NOTHING_KEPT) -> None:

@@ -104,15 +104,15 @@ class Writer:
         changes = False
         for step in steps:
             more = list(self._plan.ops([step]))
-            bulk = sum(map(op_bytes, more))
-            is_full = len(ops) + len(more) > MAX_WRITE_OPS or size + bulk > MAX_WRITE_BYTES
+            more_bytes = sum(map(op_bytes, more))
+            is_full = len(ops) + len(more) > MAX_WRITE_OPS or size + more_bytes > MAX_WRITE_BYTES
             if ops and is_full and not isinstance(step, Notify):
                 yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
                 waiting, ops, size = [], [], 0
             changes = changes or (bool(more) and not isinstance(step, Notify))
             waiting.append(step)
             ops += more
-            size += bulk
+            size += more_bytes
         if ops and changes:
             yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
 
@@ -122,11 +122,11 @@ class _Plan:
 
     def __init__(self, known: Known) -> None:
         self._known = known
-        self._made: set[str] = {"/"}
-        self._gone: set[str] = set()
+        self._created: set[str] = {"/"}
+        self._deleted: set[str] = set()
 
     def _exists(self, path: str) -> bool:
-        return path in self._made or (path not in self._gone and self._known.exists(path))
+        return path in self._created or (path not in self._deleted and self._known.exists(path))
 
     def ops(self, steps: Iterable[Step]) -> Iterator[Op]:
         for step in steps:
@@ -144,7 +144,7 @@ class _Plan:
             yield SetData(step.path, step.data)
             return
         yield from self._ancestors(step.path)
-        self._make(step.path)
+        self._mark_created(step.path)
         yield Create(step.path, step.data)
 
     def _ancestors(self, path: str) -> Iterator[Op]:
@@ -156,19 +156,19 @@ class _Plan:
                 break
             missing.append(one)
         for one in reversed(missing):
-            self._make(one)
+            self._mark_created(one)
             yield Create(one, None)
 
     def _remove(self, path: str) -> Iterator[Op]:
-        there = [one for one in self._known.below(path) if one not in self._gone]
+        there = [one for one in self._known.below(path) if one not in self._deleted]
         there += [
-            one for one in self._made if (one == path or one.startswith(f"{path}/")) and one not in there
+            one for one in self._created if (one == path or one.startswith(f"{path}/")) and one not in there
         ]
         for one in sorted(there, key=lambda found: (-found.count("/"), found)):
-            self._made.discard(one)
-            self._gone.add(one)
+            self._created.discard(one)
+            self._deleted.add(one)
             yield Delete(one)
 
-    def _make(self, path: str) -> None:
-        self._made.add(path)
-        self._gone.discard(path)
+    def _mark_created(self, path: str) -> None:
+        self._created.add(path)
+        self._deleted.discard(path)

@@ -38,10 +38,10 @@ from quorate.metadata.zookeeper.storage.records import read_nodes, read_sessions
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.tree import Node, ZnodeTree
 
-_ROOM_BYTES: Final = 4 * 1024 * 1024
+_PREALLOCATE_BYTES: Final = 4 * 1024 * 1024
 """Preallocation: an fdatasync within the file size need not write the inode."""
-_WAY_OUT: Final = (
-    "if this is one disk's fault, restore a copy of the directory; a dump that was made with\n"
+_REMEDY: Final = (
+    "restore a copy of the directory; or a dump that was made with\n"
     "`quorate zookeeper dump` can be loaded into an empty server with `quorate zookeeper load`"
 )
 
@@ -73,10 +73,10 @@ class Journal:
         self._lock = lock
         self._file = file
         self._end = end
-        self._room = file.size()
+        self._allocated = file.size()
         self._appended_zxid = zxid
         self._flushed_zxid = zxid
-        self._gathered = Writer()
+        self._buffer = Writer()
         self._sealed: tuple[bytes, int] = (b"", zxid)
         self._path = directory / f"journal.{_numbered(files, directory, 'journal')[-1]:016x}"
         self._snapshot_zxid = max(_numbered(files, directory, "snapshot"), default=None)
@@ -93,7 +93,7 @@ class Journal:
 
     @property
     def unflushed_bytes(self) -> int:
-        return len(self._gathered) + len(self._sealed[0])
+        return len(self._buffer) + len(self._sealed[0])
 
     def append(self, transaction: Transaction) -> None:
         finish(self.append_in_steps(transaction))
@@ -103,13 +103,13 @@ class Journal:
         check(transaction.zxid == self._appended_zxid + 1, "transactions are appended one after the other")
         encoded = Writer()
         yield from write_transaction_in_steps(encoded, transaction)
-        self._gathered.raw(encoded.done())
+        self._buffer.raw(encoded.done())
         self._appended_zxid = transaction.zxid
 
     def seal(self) -> int:
         """Selects all appended transactions for the next `flush`; returns the zxid that it makes durable."""
-        self._sealed = (self._gathered.done(), self._appended_zxid)
-        self._gathered = Writer()
+        self._sealed = (self._buffer.done(), self._appended_zxid)
+        self._buffer = Writer()
         return self._appended_zxid
 
     def flush(self, durable: Callable[[], None] = nothing_more) -> None:
@@ -127,9 +127,11 @@ class Journal:
 
     def _write(self, data: bytes) -> None:
         with failing_storage("flushing the journal", self.directory):
-            if self._end + len(data) > self._room:
-                self._file.fallocate(self._room, max(_ROOM_BYTES, self._end + len(data) - self._room))
-                self._room = max(self._file.size(), self._end + len(data))
+            if self._end + len(data) > self._allocated:
+                self._file.fallocate(
+                    self._allocated, max(_PREALLOCATE_BYTES, self._end + len(data) - self._allocated)
+                )
+                self._allocated = max(self._file.size(), self._end + len(data))
             write_fully(self._file, [data], self._end)
             self._file.fdatasync()
         self._end += len(data)
@@ -146,7 +148,7 @@ class Journal:
             self._file.close()
             self._file, self._path = self._files.open(name, "replace"), name
             self._files.sync_directory(self.directory)
-        self._end = self._room = 0
+        self._end = self._allocated = 0
         self.bytes_since_snapshot = 0
 
     def open_snapshot(self) -> File:
@@ -184,7 +186,7 @@ class Journal:
                     raise FileLost(self.directory / f"snapshot.{needed:016x}", "removed")
             self._lock.renew(self._files, self.directory)
         except FileLost as lost:
-            raise FileLost(lost.path, lost.how, _WAY_OUT) from lost
+            raise FileLost(lost.path, lost.how, _REMEDY) from lost
 
     def close(self) -> None:
         """Unflushed transactions are lost; they were not acknowledged."""
@@ -225,9 +227,9 @@ def _open(
     notes: list[str] = []
     replayed, end = 0, 0
     starts = _numbered(files, directory, "journal")
-    for place, start in enumerate(starts):
-        is_last = place == len(starts) - 1
-        if not is_last and starts[place + 1] <= snapshot_zxid:
+    for index, start in enumerate(starts):
+        is_last = index == len(starts) - 1
+        if not is_last and starts[index + 1] <= snapshot_zxid:
             continue
         path = directory / f"journal.{start:016x}"
         found = _scan(files, path, is_last=is_last)
@@ -251,19 +253,19 @@ def _open(
 def _replay(state: ServerState[Any], transaction: Transaction, path: Path, now_ms: int) -> None:
     if transaction.zxid != state.last_zxid + 1:
         raise JournalRefused(
-            f"The journal has a hole between zxid {state.last_zxid:#x} and {transaction.zxid:#x}.",
+            f"The journal has a gap between zxid {state.last_zxid:#x} and {transaction.zxid:#x}.",
             where=path,
             why="a file is missing",
-            remedy=_WAY_OUT,
+            remedy=_REMEDY,
         )
     try:
         state.replay(transaction, now_ms=now_ms)
     except (KeyError, InvariantViolated) as e:
         raise JournalRefused(
-            f"Transaction {transaction.zxid:#x} does not fit the tree before it.",
+            f"Transaction {transaction.zxid:#x} cannot be applied to the tree.",
             where=path,
             why=f"{type(e).__name__}: {e}",
-            remedy=_WAY_OUT,
+            remedy=_REMEDY,
         ) from None
 
 
@@ -277,7 +279,7 @@ def _scan(files: Files, path: Path, *, is_last: bool) -> Scan:
             "The journal is damaged: writes that were acknowledged are lost.",
             where=f"{path}, byte {e.position}",
             why=str(e),
-            remedy=_WAY_OUT,
+            remedy=_REMEDY,
         ) from None
     return found
 
@@ -296,11 +298,11 @@ def _read_snapshot(files: Files, path: Path, tick_ms: int, now_ms: int) -> Serve
             elif kind == END:
                 zxid, count = reader.i64(), reader.i64()
         if count != len(nodes):
-            raise Damaged(0, f"its footer counts {count} znodes, and it has {len(nodes)}")
+            raise Damaged(0, f"its footer counts {count} znodes, but it has {len(nodes)}")
         tree = ZnodeTree(nodes)
     except (Damaged, RemoteProtocolError, InvariantViolated) as e:
         raise JournalRefused(
-            "The newest snapshot is damaged.", where=path, why=str(e), remedy=_WAY_OUT
+            "The newest snapshot is damaged.", where=path, why=str(e), remedy=_REMEDY
         ) from None
     state: ServerState[Any] = ServerState(tree, tick_ms=tick_ms, last_zxid=zxid)
     for session, timeout_ms, password in sessions:

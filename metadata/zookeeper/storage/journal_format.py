@@ -81,9 +81,9 @@ def scan(data: bytes) -> Scan:
         if flushed > last_zxid:
             raise Damaged(
                 position,
-                f"the frame at byte {at} says that zxid {flushed:#x} was on disk, and it is not here",
+                f"the frame at byte {at} shows that zxid {flushed:#x} was flushed, but that transaction is missing",
             )
-    return Scan(found, position, f"{len(rest)} bytes after byte {position} are no whole frame")
+    return Scan(found, position, f"{len(rest)} bytes after byte {position} are not a complete frame")
 
 
 def _transactions(payload: bytes, position: int) -> Iterator[Transaction]:

@@ -21,7 +21,7 @@ from quorate.metadata.zookeeper.transactions import (
 from quorate.metadata.zookeeper.tree import Node
 
 
-class _Mark(enum.IntEnum):
+class _ChangeType(enum.IntEnum):
     """The type of a change. Values must not change: journals contain them."""
 
     CREATED = 1
@@ -45,19 +45,19 @@ def write_transaction_in_steps(writer: Writer, transaction: Transaction) -> Step
             yield
         match change:
             case Created(path, data, acl, owner):
-                writer.byte(_Mark.CREATED).text(path).buffer(data).acl(acl).i64(owner)
+                writer.byte(_ChangeType.CREATED).text(path).buffer(data).acl(acl).i64(owner)
             case Deleted(path):
-                writer.byte(_Mark.DELETED).text(path)
+                writer.byte(_ChangeType.DELETED).text(path)
             case DataSet(path, data, version):
-                writer.byte(_Mark.DATA_SET).text(path).buffer(data).i32(version)
+                writer.byte(_ChangeType.DATA_SET).text(path).buffer(data).i32(version)
             case AclSet(path, acl, version):
-                writer.byte(_Mark.ACL_SET).text(path).acl(acl).i32(version)
+                writer.byte(_ChangeType.ACL_SET).text(path).acl(acl).i32(version)
             case Checked(path):
-                writer.byte(_Mark.CHECKED).text(path)
+                writer.byte(_ChangeType.CHECKED).text(path)
             case SessionOpened(session, timeout_ms, password):
-                writer.byte(_Mark.SESSION_OPENED).i64(session).i32(timeout_ms).buffer(password)
+                writer.byte(_ChangeType.SESSION_OPENED).i64(session).i32(timeout_ms).buffer(password)
             case SessionClosed(session):
-                writer.byte(_Mark.SESSION_CLOSED).i64(session)
+                writer.byte(_ChangeType.SESSION_CLOSED).i64(session)
 
 
 def read_transaction(reader: Reader) -> Transaction:
@@ -71,22 +71,22 @@ def read_transaction(reader: Reader) -> Transaction:
 
 def _change(reader: Reader) -> Change:
     match reader.byte():
-        case _Mark.CREATED:
+        case _ChangeType.CREATED:
             return Created(reader.text(), reader.buffer(), reader.acl(), reader.i64())
-        case _Mark.DELETED:
+        case _ChangeType.DELETED:
             return Deleted(reader.text())
-        case _Mark.DATA_SET:
+        case _ChangeType.DATA_SET:
             return DataSet(reader.text(), reader.buffer(), reader.i32())
-        case _Mark.ACL_SET:
+        case _ChangeType.ACL_SET:
             return AclSet(reader.text(), reader.acl(), reader.i32())
-        case _Mark.CHECKED:
+        case _ChangeType.CHECKED:
             return Checked(reader.text())
-        case _Mark.SESSION_OPENED:
+        case _ChangeType.SESSION_OPENED:
             return SessionOpened(reader.i64(), reader.i32(), reader.buffer() or b"")
-        case _Mark.SESSION_CLOSED:
+        case _ChangeType.SESSION_CLOSED:
             return SessionClosed(reader.i64())
         case other:
-            raise InvariantViolated(f"unknown change of kind {other}: a newer version wrote this journal")
+            raise InvariantViolated(f"the change type {other} is unknown: a newer version wrote this journal")
 
 
 def write_node(writer: Writer, path: str, node: Node) -> None:

@@ -245,8 +245,8 @@ def test_what_the_node_of_a_client_may_hold() -> None:
         "request_percentage": "x",
     }
 
-    user = configs.client_config(settings, "user", may_log_in=True)
-    client = configs.client_config(settings, "client-id", may_log_in=False)
+    user = configs.client_config(settings, "user", is_named_user=True)
+    client = configs.client_config(settings, "client-id", is_named_user=False)
 
     assert user.quotas == client.quotas == {"producer_byte_rate": 7.0}
     assert list(user.credentials) == [1]

@@ -21,7 +21,7 @@ def _client(kind: str) -> Callable[[bytes | None], bytes | None]:
     def again(data: bytes | None) -> bytes | None:
         if data is None:
             return None
-        config = configs.client_config(configs.decode_config(data), kind, may_log_in=True)
+        config = configs.client_config(configs.decode_config(data), kind, is_named_user=True)
         assert config.bad == ()
         settings = {key: configs.quota_text(kind, key, value) for key, value in config.quotas.items()}
         for mechanism, credential in config.credentials.items():
