@@ -71,7 +71,7 @@ class Connection:
             self._count_received()
         data = await self.socket.read()
         self.frames.feed(data)
-        if len(self.frames) > _UNCOUNTED_BYTES:
+        if self.frames.size > _UNCOUNTED_BYTES:
             self._count_received()
         return bool(data)
 
@@ -137,7 +137,7 @@ class Connection:
         await trio.aclose_forcefully(self.stream)
 
     def _count_received(self) -> None:
-        self._received_bytes = len(self.frames)
+        self._received_bytes = self.frames.size
         self._update_budget()
 
     def _update_budget(self) -> None:

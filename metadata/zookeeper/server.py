@@ -205,7 +205,7 @@ class ZooKeeperServer:
     async def _first_message(self, connection: Connection) -> bytes | None:
         """None after a disconnect, or after the response to a four letter word."""
         frames = connection.frames
-        while len(frames) < 4:
+        while frames.size < 4:
             if not await connection.receive():
                 return None
         data = frames.rest()
@@ -248,7 +248,7 @@ class ZooKeeperServer:
     async def _serve_requests(self, connection: Connection) -> None:
         client, frames = connection.client, connection.frames
         while True:
-            message = frames.next_frame() if len(frames) else None
+            message = frames.next_frame() if frames.size else None
             if message is None:
                 if not await connection.receive():
                     return
@@ -263,7 +263,7 @@ class ZooKeeperServer:
             else:
                 await self._take_turn(self._handle(connection, message))
             self._delayed.discard(client)
-            if len(frames):
+            if frames.size:
                 await trio.lowlevel.checkpoint()
 
     def _handle(self, connection: Connection, first: bytes) -> Steps[None]:
@@ -277,7 +277,7 @@ class ZooKeeperServer:
                 is_long = True
                 yield
             size += len(message) + service.waiting_bytes - queued
-            if is_long or size >= TURN_BYTES or not len(connection.frames) or connection.is_behind:
+            if is_long or size >= TURN_BYTES or not connection.frames.size or connection.is_behind:
                 return
             message = connection.frames.next_frame()
 
