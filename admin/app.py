@@ -21,7 +21,7 @@ def _group(name: str, summary: str) -> Entry:
 GROUPS: Final = (
     _group("demo", "Start a cluster, kill its leader, check that no write is lost."),
     _group("dev", "Run a cluster on loopback for development until stopped."),
-    _group("lab", "Watch and break consensus in a browser: Raft, Paxos, quorums."),
+    _group("lab", "Explore Raft, Paxos and quorums interactively in a browser."),
     _group("storage", "Format, inspect, recover and restore metadata directories."),
     _group("controller", "Run a controller."),
     _group("broker", "Run a broker."),
@@ -65,7 +65,7 @@ def _quorate(
 ) -> None:
     """A Kafka-KRaft-style metadata quorum: controllers, brokers and admin tools.
 
-    Exit codes: 0 success, 1 refused or failed, 2 usage error, 3 timeout, 10 answered but unhealthy.
+    Exit codes: 0 success, 1 refused or failed, 2 usage error, 3 timeout, 10 unhealthy.
     """
 
 

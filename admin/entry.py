@@ -26,12 +26,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _print_version()
     debug = _take_debug(words)
     _block_hypothesis_import()
-    if arguments is None:  # the process is ours
+    if arguments is None:  # this is the real command, not a call from a test
         _collect_garbage_less_often()
     try:
         if arguments is None:
             _prepare_if_long_running(words)
-        from quorate.admin.app import run  # after the quick answers
+        from quorate.admin.app import run  # slow, so not for --version
 
         return run(words)
     except (KeyboardInterrupt, BaseExceptionGroup, Exception) as error:  # noqa: BLE001 - the outermost handler

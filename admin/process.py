@@ -61,14 +61,14 @@ class _Signals:
             number = self._received.get()
             name = signal_name(number)
             if number in _STOP:
-                self.report("the node is not running; the process ends", signal=name)
+                self.report("the process exits on a signal; no node is running", signal=name)
                 _close_output()
                 os.kill(os.getpid(), number)
                 os._exit(128 + number)  # the first process of a container survives that signal
             elif number == signal.SIGQUIT:
                 self._report_stacks()
             elif number == signal.SIGCONT:
-                self.report("the process continues", signal=name)
+                self.report("the process was resumed", signal=name)
             else:
                 self.report("signal ignored; SIGTERM stops this process", signal=name)
 
@@ -85,7 +85,7 @@ _SIGNALS: Final = _Signals()
 
 
 def prepare(*, is_node: bool) -> None:
-    """Call it once, from the main thread. A process that is no node handles `stop_signals` itself."""
+    """Call it once, from the main thread. A process that is not a node handles `stop_signals` itself."""
     _occupy_standard_descriptors()
     sys.stdout, sys.stderr = LogSink(1), LogSink(2)
     atexit.register(_close_output)

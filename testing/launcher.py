@@ -91,7 +91,7 @@ class Nodes:
     def _check_running(self) -> None:
         for node in self.by_id.values():
             if node.ended_by_itself:
-                raise Refused(f"{node.name} has ended.", why=node.last_output())
+                raise Refused(f"{node.name} has exited.", why=node.last_output())
         if not self.has_majority():
             raise Refused(
                 "The cluster has no leader.",

@@ -81,11 +81,11 @@ class LocalCluster:
         return leader
 
     def kill(self, node_id: int) -> None:
-        """Ends a node like a crash."""
+        """Kills a node, as in a crash."""
         self._call(self._nodes.kill, self._node(node_id))
 
     def stop(self, node_id: int) -> None:
-        """Ends a node with a controlled shutdown."""
+        """Stops a node with a controlled shutdown."""
         if node_id in self._nodes.paused:
             self.resume(node_id)
         self._call(self._node(node_id).stop, self._timeout)

@@ -54,32 +54,32 @@ _SUBJECTS: Final = {
     "users": "--user",
     "features": "--feature",
 }
-"""The option whose value a bare word is."""
+"""For each group, the option that takes a value given without an option name."""
 _ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
 _OUTPUT: Final = ("--output", "-o")
 _YES_OPTIONS: Final = ("--yes", "-y")
 """Accepted by every command; without effect where there is no confirmation."""
 _UNSUPPORTED_OPTIONS: Final = {
-    "--zookeeper": "write --bootstrap-server HOST:PORT of a broker or controller, as for Kafka's tools since 3.0",
-    "--authorizer-properties": "write --bootstrap-server HOST:PORT of a broker or controller",
+    "--zookeeper": "use --bootstrap-server HOST:PORT of a broker or controller, as in Kafka's tools since 3.0",
+    "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
     "--force": "this command has no --force; --yes skips confirmations",
-    "--config": "write `quorate configs alter --topic NAME --add-config KEY=VALUE`",
-    "--add-config": "write `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
-    "--delete-config": "write `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
-    "--throttle": "set leader.replication.throttled.rate and follower.replication.throttled.rate by "
-    "`quorate configs alter --broker-defaults`, and the throttled replicas by `quorate configs alter --topic`",
-    "--status": "write `quorate quorum status`",
-    "--replication": "write `quorate quorum describe`",
-    "--unregister": "stop the controller once it is not a voter any more, then write "
+    "--config": "use `quorate configs alter --topic NAME --add-config KEY=VALUE`",
+    "--add-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
+    "--delete-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
+    "--throttle": "set leader.replication.throttled.rate and follower.replication.throttled.rate with "
+    "`quorate configs alter --broker-defaults`, and the throttled replicas with `quorate configs alter --topic`",
+    "--status": "use `quorate quorum status`",
+    "--replication": "use `quorate quorum describe`",
+    "--unregister": "stop the controller once it is not a voter any more, then run "
     "`quorate quorum unregister-controller --id ID`",
-    "--user": "write `quorate users` for passwords, `quorate quotas` for quotas",
-    "--client": "write `quorate quotas`",
-    "--ip": "write `quorate quotas`",
-    "--user-defaults": "write `quorate quotas`",
-    "--client-defaults": "write `quorate quotas`",
-    "--ip-defaults": "write `quorate quotas`",
+    "--user": "use `quorate users` for passwords, `quorate quotas` for quotas",
+    "--client": "use `quorate quotas`",
+    "--ip": "use `quorate quotas`",
+    "--user-defaults": "use `quorate quotas`",
+    "--client-defaults": "use `quorate quotas`",
+    "--ip-defaults": "use `quorate quotas`",
 }
-"""Options of other tools that the given command lacks."""
+"""Options of other tools, and the remedy if the given command lacks them."""
 COMMON: Final = (
     "--bootstrap",
     "--bootstrap-server",

@@ -66,11 +66,11 @@ class Session:
             return await self.read(DescribeClusterRequest()), False
 
     async def read(self, request: Any) -> Any:
-        """Any node's answer."""
+        """Sends a request to any node, and returns its response."""
         return await self.client.call_any(request, self.timeout_ms)
 
     async def write(self, request: Any) -> Any:
-        """The active controller's answer, directly or through a broker."""
+        """Sends a request to the active controller, directly or through a broker, and returns its response."""
         return await self.client.call_controller(request, self.timeout_ms)
 
 
@@ -120,5 +120,5 @@ def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[
                 remedy="add --bootstrap HOST:PORT of a broker or controller; for a local cluster, run `quorate dev`",
             )
         return configured
-    with option_value("--bootstrap", remedy="write HOST:PORT, comma-separated"):
+    with option_value("--bootstrap", remedy="give HOST:PORT of each server, comma-separated"):
         return parse_servers(text) or (parse_server(text),)

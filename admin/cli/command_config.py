@@ -1,7 +1,7 @@
 """The keys of `--command-config FILE`: Kafka's client configuration.
 
 The same file can be given to Kafka's own tools, and to producers and consumers, so their other keys are known and
-ignored. Unsupported security settings are refused.
+ignored. Unsupported security settings are errors.
 """
 
 import os
@@ -27,7 +27,7 @@ _MAX_TIMEOUT_MS: Final = 3_600_000
 def _servers(texts: tuple[str, ...]) -> tuple[Address, ...]:
     servers = parse_servers(texts)
     if not servers:
-        raise ValueError("It is empty; write host:port of a broker or controller, comma-separated")
+        raise ValueError("The value is empty; give the host:port of brokers or controllers, comma-separated")
     return servers
 
 

@@ -4,7 +4,7 @@
     1   refused or failed        `Refused`
     2   usage error              `WrongUsage`, and the parser's errors
     3   timeout                  `TimedOut`
-    10  answered, but unhealthy  `Unhealthy`
+    10  unhealthy                `Unhealthy`
 
 The text says what, where, why, and what to do. Only `explain` translates errors of other packages.
 """
@@ -38,14 +38,14 @@ class CommandError(Exception):
         super().__init__(self.text())
 
     def text(self) -> str:
-        """For people, on stderr."""
+        """The text for stderr."""
         parts = (("where", self.where), ("why", self.why), ("what to do", self.remedy))
         lines = [self.what]
         lines += [f"  {title}: " + text.replace("\n", "\n    ") for title, text in parts if text]
         return "\n".join(lines)
 
     def document(self) -> dict[str, Any]:
-        """For programs, in the document's "error" member."""
+        """The "error" member of the JSON document."""
         return {
             "kind": self.kind,
             "what": self.what,
@@ -56,7 +56,7 @@ class CommandError(Exception):
 
 
 class Refused(CommandError):
-    """The request was refused or failed."""
+    """The command refused to run, or failed, or its request was rejected."""
 
 
 class Fault(CommandError):
@@ -73,7 +73,7 @@ class WrongUsage(CommandError):
 
 
 class TimedOut(CommandError):
-    """No answer in time. Whether the request took effect is unknown unless the text says so."""
+    """There was no response in time. Whether the request took effect is unknown unless the text says so."""
 
     exit_code = TIMED_OUT
     kind = "no-answer"
@@ -87,7 +87,7 @@ class Interrupted(CommandError):
 
 
 class Unhealthy(CommandError):
-    """The answer was printed, and it reports a problem."""
+    """The result was printed, and it reports a problem."""
 
     exit_code = UNHEALTHY
     kind = "unhealthy"

@@ -25,7 +25,7 @@ def translate(error: BaseException) -> CommandError:
     return Fault(
         "Internal error; this is a bug in quorate.",
         why=f"{type(error).__name__}: {error}",
-        remedy="run it again with --debug and report what it prints",
+        remedy="run the command again with --debug and report its output",
     )
 
 
@@ -57,7 +57,9 @@ def _system(error: OSError) -> CommandError:
         "Operating system error.",
         where=where or None,
         why=error.strerror or str(error),
-        remedy=_ERRNO_REMEDIES.get(error.errno or 0, "run it again with --debug to see where"),
+        remedy=_ERRNO_REMEDIES.get(
+            error.errno or 0, "run the command again with --debug to see the stack trace"
+        ),
     )
 
 
@@ -133,9 +135,11 @@ def _zookeeper(error: Any) -> CommandError:
         ErrorCode.AUTH_FAILED: f"check the credentials in {_CREDENTIALS}",
     }
     return Refused(
-        f"ZooKeeper refused: {error.code.name}.",
+        f"ZooKeeper rejected the request: {error.code.name}.",
         where=error.path or None,
-        remedy=remedies.get(error.code, "see the code in ZooKeeper's KeeperException"),
+        remedy=remedies.get(
+            error.code, "look up this code in the documentation of ZooKeeper's KeeperException"
+        ),
     )
 
 
@@ -183,7 +187,7 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
         error.what, why=error.why, remedy=error.remedy
     ),
     "quorate.metadata.zookeeper.tree_dump.DumpUnreadable": lambda error: Refused(
-        "Not a dump.", why=str(error)
+        "The file is not a ZooKeeper dump.", why=str(error)
     ),
     "quorate.metadata.zookeeper.znodes.ZooKeeperError": _zookeeper,
 }

@@ -34,7 +34,7 @@ def initial_voters(text: str | None) -> Sequence[InitialVoter]:
         return []
     with option_value(
         "--initial-controllers",
-        remedy="write ID@HOST:PORT:DIRECTORY_ID for each, comma-separated; generate the directory ids with\n"
+        remedy="give ID@HOST:PORT:DIRECTORY_ID of each voter, comma-separated; generate the directory ids with\n"
         "`quorate storage random-uuid`",
     ):
         return [InitialVoter.parse(part) for part in text.removesuffix(",").split(",")]

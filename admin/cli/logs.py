@@ -24,7 +24,7 @@ _WEIGHTS: Final = {
     "error": logging.ERROR,
     "critical": logging.CRITICAL,
 }
-"""The logger that a line is written with."""
+"""The numeric level of each logging method."""
 _ENTRY_BYTES: Final = LINE_BYTES // 2
 """Below the sink's limit, which would cut a JSON object anywhere."""
 _DROPPED: Final = "log lines were dropped, because the output was closed, full or not read"
@@ -71,7 +71,7 @@ def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | 
 
 
 class _NamedLogger(structlog.WriteLogger):
-    """One that has a name."""
+    """A logger with a name, by which its level is set."""
 
     def __init__(self, file: TextIO | None, name: str = ROOT) -> None:
         super().__init__(file)

@@ -80,10 +80,10 @@ def make_command(
 
 
 def confirm(report: Sequence[str | Table], question: str) -> None:
-    """Shows what is about to happen and asks for confirmation; both on stderr, since stdout is for the answer.
+    """Shows what is about to happen and asks for confirmation; both on stderr, since stdout is for the result.
 
     Raises:
-        WrongUsage: stdin is not a terminal. Refused: the answer was no.
+        WrongUsage: stdin is not a terminal. Refused: the user did not confirm.
     """
     if not sys.stdin.isatty():
         raise WrongUsage(
@@ -94,4 +94,4 @@ def confirm(report: Sequence[str | Table], question: str) -> None:
     for part in report:
         sys.stderr.write("\n".join(part.lines() if isinstance(part, Table) else (part,)) + "\n")
     if not typer.confirm(question, err=True):
-        raise Refused("Nothing was changed.", why="the answer was no")
+        raise Refused("Nothing was changed.", why="you did not confirm")

@@ -67,7 +67,7 @@ async def connected_node(address: Address, options: RequestOptions) -> AsyncIter
 
 
 async def call_node(address: Address, request: Any, options: RequestOptions) -> Any:
-    """One node's answer to one request, or a `Failure`."""
+    """One node's response to one request, or a `Failure`."""
     try:
         async with connected_node(address, options) as connection:
             return await connection.call(request, options.timeout_ms)
@@ -81,5 +81,5 @@ def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
 
 
 def failure_text(response: Any) -> str | None:
-    """The reason why there is no answer; None if there is one."""
+    """The reason why there is no response; None if there is one."""
     return response.text if isinstance(response, Failure) else None

@@ -28,7 +28,7 @@ def timeout_ms(given_s: float | None, configured_ms: int | None) -> int:
 
 def _check_timeout(seconds: float | None) -> float | None:
     if seconds is not None and not 0.1 <= seconds <= 3600:
-        raise typer.BadParameter("it must be from 0.1 to 3600 seconds")
+        raise typer.BadParameter("the timeout must be from 0.1 to 3600 seconds")
     return seconds
 
 

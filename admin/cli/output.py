@@ -1,6 +1,6 @@
-"""What commands print: aligned columns for people, one JSON document (or one per line) for programs.
+"""What commands print: text with aligned columns, or one JSON document (or one per line).
 
-A command builds its document first and the text for people from the same values. With `--output json` the
+A command builds its document first and the text from the same values. With `--output json` the
 document is the only thing on stdout, also when the command fails: then it has an "error" member. Everything
 else, progress and errors, goes to stderr. The shapes are described in docs/json.md.
 """
@@ -57,7 +57,7 @@ class Printer:
         return self.form is Form.TABLE
 
     def show(self, document: Document, *parts: str | Table) -> None:
-        """Prints the whole answer: the document for programs, or the parts, in order, for people."""
+        """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
         if self.form is Form.JSON:
             sys.stdout.write(json.dumps(document, indent=2, ensure_ascii=False) + "\n")
@@ -66,14 +66,14 @@ class Printer:
         sys.stdout.flush()
 
     def line(self, document: Document, text: str) -> None:
-        """Prints one of several answers: a JSON document in one line, or a line of text."""
+        """Prints one of several results: a JSON document in one line, or a line of text."""
         self.printed = True
         compact = json.dumps(document, ensure_ascii=False, separators=(", ", ": "))
         sys.stdout.write((compact if self.form is Form.JSON else text) + "\n")
         sys.stdout.flush()
 
     def warn(self, warnings: Iterable[str]) -> None:
-        """Prints warnings about probable mistakes to stderr, each once. They do not change the answer."""
+        """Prints warnings about probable mistakes to stderr, each once. They do not change the result."""
         warn(warnings)
 
     @contextlib.contextmanager

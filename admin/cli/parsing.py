@@ -2,7 +2,7 @@
 
 Commas separate. A comma inside brackets belongs to the text (`k=[a,b]`), and so does one inside quotation marks
 that enclose a whole value or name (`k="a,b"`); these marks are removed. All other characters are kept as typed. An
-ambiguous text is refused, and the error says what to type.
+ambiguous text is a usage error, which says what to type.
 """
 
 import re
@@ -95,7 +95,7 @@ def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
             raise WrongUsage(
                 f"Invalid {option}.",
                 why=f"{word!r} is not a broker id",
-                remedy="write comma-separated numbers: 101,102",
+                remedy="give comma-separated numbers, such as 101,102",
             )
     return [int(word) for word in words]
 
@@ -115,7 +115,7 @@ def principal(option: str, text: str) -> tuple[str, str]:
             else f"{text!r} is not a principal",
             remedy=f"write {option} 'User:{text}'"
             if text and not colon
-            else "write TYPE:NAME, as in User:alice",
+            else "use the form TYPE:NAME, such as User:alice",
         )
     return kind, name
 
@@ -126,7 +126,7 @@ def unknown(option: str, kind: str, word: str, known: Iterable[str]) -> WrongUsa
     close = closest(word, words)
     return WrongUsage(
         f"Invalid {option}.",
-        why=f"unknown {kind} {word}; valid are {', '.join(words)}",
+        why=f"unknown {kind} {word}; the valid values are {', '.join(words)}",
         remedy=None if close is None else f"did you mean {close}?",
     )
 

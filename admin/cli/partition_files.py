@@ -47,7 +47,7 @@ def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
         if any(directory != _ANY_DIRECTORY for directory in directories):
             raise _unusable(
                 path,
-                f"{_name(place)} names log directories; kafka-reassign-partitions moves replicas between these",
+                f"{_name(place)} names log directories; use kafka-reassign-partitions to move replicas between them",
             )
         if place in found:
             raise _unusable(path, f"{_name(place)} is listed twice")
@@ -140,4 +140,4 @@ def _name(place: Place) -> str:
 
 
 def _unusable(path: pathlib.Path, why: str) -> WrongUsage:
-    return WrongUsage("The file cannot be used.", where=str(path), why=why)
+    return WrongUsage("The JSON file cannot be used.", where=str(path), why=why)

@@ -52,8 +52,8 @@ class HeldPorts:
         raise Refused(
             "No free port was found.",
             where=f"{LOOPBACK}, ports {_FIRST} to {_END - 1}",
-            why=f"{_TRIES} randomly chosen ones are all in use",
-            remedy="stop the processes that listen there",
+            why=f"{_TRIES} randomly chosen ports are all in use",
+            remedy="stop some of the processes that use these ports",
         )
 
     def hold(self, port: int, owner: str) -> None:

@@ -1,8 +1,8 @@
 """Unregisters controllers that were removed permanently (KIP-1312).
 
 A feature upgrade needs the support of every registered controller, even if it never runs again. A running controller
-would register again at once, and a voter is needed: both are refused here. Kafka's controllers refuse only the active
-one, and newer releases also voters.
+would register again at once, and a voter is needed: the command refuses both. Kafka's controllers reject only the
+active one, and newer releases also voters.
 """
 
 from typing import Final
@@ -29,7 +29,7 @@ async def check_stopped(session: Session, node_id: int) -> bool:
     """Returns whether the controller is registered; True also if that is unknown.
 
     Raises:
-        Refused: the controller is a voter, or answers at its registered address.
+        Refused: the controller is a voter, or responds at its registered address.
     """
     report = await describe_voters(session)
     if node_id in report.voters:

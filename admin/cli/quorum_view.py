@@ -1,8 +1,8 @@
-"""The quorum's status: the leader's report on its followers, and each voter's own answer.
+"""The quorum's status: the leader's report on its followers, and each voter's own response.
 
 Only the leader knows the lag of the others. But it may not have noticed yet that a voter is down, and there may be no
-leader. So every voter is asked too, and every one is listed, with the reason if it does not answer. A voter that
-refuses this client is running: its status is the leader's report. Every given server is also asked for its quorum,
+leader. So every voter is asked too, and every one is listed, with the reason if it does not respond. A voter that
+rejects this client is running: its status is the leader's report. Every given server is also asked for its quorum,
 since they may belong to several (`reported_quorums`).
 """
 
@@ -58,7 +58,7 @@ LAGGING_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
 _PER_NODE_MS: Final = 3_000
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
-"""A request that every node answers in any state, except Kafka's controllers."""
+"""A request that every node responds to in any state, except Kafka's controllers."""
 
 
 @attrs.frozen(kw_only=True)
@@ -88,7 +88,7 @@ class Replica:
 
     @property
     def state(self) -> str:
-        """The state in one word. A node that does not answer is unreachable, whatever the leader reports."""
+        """The state in one word. A node that does not respond is unreachable, whatever the leader reports."""
         if self.error is not None:
             return "unreachable"
         if self.disk_stalled:
@@ -154,7 +154,7 @@ class QuorumView:
             role = "controller" if one.role == "asked" else one.role
             name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
             if one.error is not None:
-                found.append(f"{name} does not answer: {one.error}")
+                found.append(f"{name} does not respond: {one.error}")
             elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
                 found.append(f"{name} has not caught up since this leader was elected")
             elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:
@@ -182,7 +182,7 @@ class QuorumView:
             return SEVERAL_QUORUMS_REMEDY
         unreachable = [one for one in self.voters if one.error is not None]
         if self.leader_id is None and 2 * len(unreachable) >= len(self.voters) > 0:
-            return "start the voters that do not answer. If a majority of the disks is lost: docs/recovery.md"
+            return "start the voters that do not respond. If a majority of the disks is lost, see docs/recovery.md"
         return None
 
     def document(self) -> dict[str, Any]:
@@ -214,11 +214,11 @@ class QuorumView:
 async def describe_quorum(
     session: Session, timeout_ms: int
 ) -> tuple[DescribeQuorumResponse, DescribeQuorumResponsePartitionData]:
-    """The leader's answer. If the controller has just lost its leadership, looks for the next one.
+    """The leader's response. If the controller has just lost its leadership, looks for the next one.
 
     Raises:
         NoResponse: no leader in time.
-        RequestRejected: the leader refused.
+        RequestRejected: the leader rejected the request.
         Refused: the cluster has no quorum.
     """
     deadline = trio.current_time() + timeout_ms / 1000
@@ -237,7 +237,7 @@ async def describe_quorum(
         if partition is not None and code is ErrorCode.none and partition.leader_id >= 0:
             return response, partition
         if code not in (ErrorCode.none, ErrorCode.not_leader_or_follower, ErrorCode.not_controller):
-            raise RequestRejected(code, message or "DescribeQuorum was refused")
+            raise RequestRejected(code, message or "DescribeQuorum was rejected")
         if trio.current_time() >= deadline:
             raise NoResponse(f"DescribeQuorum: no leader within {timeout_ms} ms", {})
         await trio.sleep(0.1)
@@ -300,7 +300,7 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 
 
 def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
-    """Each server once. None for servers that were not asked or did not answer."""
+    """The problems that these responses report, each once. Failures are skipped."""
     lines = [
         response.remarks.splitlines()
         for response in responses
@@ -310,7 +310,7 @@ def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
 
 
 def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
-    """Why a node counts as unreachable; None: it is running, though it may refuse this client.
+    """Why a node counts as unreachable; None: it is running, though it may reject this client.
 
     `has_leader`: the leader gets its fetches, which counts more than a failed connection from here.
     """
@@ -322,7 +322,7 @@ def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
 async def recovery_id(
     session: Session, partition: DescribeQuorumResponsePartitionData, leader: Address | None
 ) -> uuid.UUID | None:
-    """The recovery id of the leader's log: the answer to an empty Fetch contains it."""
+    """The recovery id of the leader's log: the response to an empty Fetch contains it."""
     if leader is None:
         return None
     empty_fetch = FetchPartition(
@@ -427,7 +427,7 @@ async def _leaderless(session: Session) -> QuorumView:
 async def _kafka_controllers(
     session: Session, responses: Mapping[Any, Any]
 ) -> tuple[dict[str, int], dict[str, Any]]:
-    """The ids and the answers of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
+    """The ids and responses of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
     request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
     given = {
         str(address): (address, request)
@@ -499,7 +499,7 @@ def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) 
 async def call_nodes(
     requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
 ) -> dict[Any, Any]:
-    """Each node's answer or failure, in the order of the requests."""
+    """Each node's response or failure, in the order of the requests."""
     request_options = request_options or RequestOptions(timeout_ms=_PER_NODE_MS)
     request_options = attrs.evolve(request_options, timeout_ms=min(_PER_NODE_MS, request_options.timeout_ms))
     responses: dict[Any, Any] = dict.fromkeys(requests)

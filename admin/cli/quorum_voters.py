@@ -1,8 +1,8 @@
 """Changes of the voter set from the command line: plan the steps, carry them out, wait until they are committed.
 
-The leader checks each change (`metadata.raft.core.membership`). If it cannot make one at the moment, it answers
-REQUEST_TIMED_OUT, and the command retries until its own timeout. After a lost answer the command looks at the quorum to
-see whether the change was made, so every command can be repeated.
+The leader checks each change (`metadata.raft.core.membership`). If it cannot make one at the moment, it returns
+REQUEST_TIMED_OUT, and the command retries until its own timeout. After a lost response the command describes the quorum
+to see whether the change was made, so every command can be repeated.
 """
 
 import uuid
@@ -55,7 +55,7 @@ class Step:
     key: ReplicaKey
     endpoint: Endpoint | None = None
     already: bool = False
-    """The voter set already has the change; but only the leader's answer confirms that it is committed."""
+    """The voter set already has the change; but only the leader's response confirms that it is committed."""
 
     def done_in(self, report: VoterReport) -> bool:
         return report.votes(self.key) if self.adds else not report.votes(self.key)
@@ -173,7 +173,7 @@ async def plan_to_add(
             f"Node {node_id} is already a voter, with another directory id.",
             where=f"{known}",
             why="two directories of one node must never vote at the same time",
-            remedy=f"if its disk is lost: quorate quorum replace-controller {node_id}",
+            remedy=f"if its disk is lost, run `quorate quorum replace-controller {node_id}`",
         )
     key = _observer(report, node_id, directory_id)
     return (Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address)),)
@@ -195,7 +195,7 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
         raise Refused(
             f"Node {node_id} is the only voter.",
             why="without a voter the quorum could not commit anything",
-            remedy="add another controller first: quorate quorum add-controller",
+            remedy="add another controller first, with `quorate quorum add-controller`",
         )
     return (Step(adds=False, key=known),)
 
@@ -213,7 +213,7 @@ async def plan_to_replace(
     if known is not None and not new_directories and directory_id in (None, known.directory_id):
         raise Refused(
             f"The leader knows no new directory of node {node_id}.",
-            where=f"its voter is {known}",
+            where=f"the current voter is {known}",
             why="a replaced controller must first be an observer with a new directory id",
             remedy="format its new directory with --no-initial-controllers, start it, then repeat this command",
         )
@@ -257,11 +257,11 @@ async def _endpoint(session: Session, report: VoterReport, node_id: int, given: 
     )
 
 
-# ---- doing -------------------------------------------------------------------------------------------
+# ---- changes -----------------------------------------------------------------------------------------
 
 
 async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
-    """Refuses a removal if the remaining voters that answer are not a majority: it could never be committed."""
+    """Refuses a removal if the remaining voters that respond are not a majority: it could never be committed."""
     view = await quorum_view(session)
     alive = {one.id for one in view.voters if one.error is None}
     for left, removed in _voters_after_removals(view, steps):
@@ -269,9 +269,9 @@ async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
         if reachable < len(left) // 2 + 1:
             raise Refused(
                 f"Without controller {removed} there would be no majority.",
-                where=f"{len(left)} voters would remain, {reachable} of them answer",
+                where=f"{len(left)} voters would remain, and {reachable} of them respond",
                 why="\n".join(f"{one.id}: {one.error}" for one in view.voters if one.error) or None,
-                remedy="restart the voters that do not answer, or remove one of them instead",
+                remedy="restart the voters that do not respond, or remove one of them instead",
             )
 
 
@@ -291,11 +291,11 @@ async def apply_step(session: Session, step: Step, report: Callable[[str], None]
     """Sends the change to the leader until it is made.
 
     Raises:
-        TimedOut: timeout; the text has the leader's last answer.
-        RequestRejected: the leader refused it.
+        TimedOut: timeout; the text has the leader's last error.
+        RequestRejected: the leader rejected it.
     """
     deadline = trio.current_time() + session.timeout_ms / 1000
-    last = "there was no answer"
+    last = "the leader did not respond"
     while True:
         left_ms = int((deadline - trio.current_time()) * 1000)
         if left_ms <= 0:

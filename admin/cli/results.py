@@ -1,4 +1,4 @@
-"""Answers with an error for each item: as documents, and as the command's error."""
+"""Responses with an error for each item: as documents, and as the command's error."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -38,31 +38,31 @@ def error_document(code: ErrorCode, message: str | None) -> dict[str, Any] | Non
     return {"code": code.name.upper(), "message": message}
 
 
-def check_items(verb: str, errors: Sequence[ItemError], asked: int) -> None:
-    """Raises an error if items were refused. `verb` is what did not happen, as in "created".
+def check_items(verb: str, errors: Sequence[ItemError], total: int) -> None:
+    """Raises an error if items were rejected. `verb` is what did not happen, as in "created".
 
     Raises:
-        Refused: some were.
+        Refused: some items were rejected.
         TimedOut: all of them timed out.
     """
     if not errors:
         return
     timed_out = all(error.code is ErrorCode.request_timed_out for error in errors)
     kind: type[CommandError] = TimedOut if timed_out else Refused
-    if asked == 1:
+    if total == 1:
         were = "were" if errors[0].many else "was"
         raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text())
     raise kind(
-        f"{len(errors)} of {asked} were not {verb}.",
+        f"{len(errors)} of {total} items were not {verb}.",
         why="\n".join(f"{error.item}: {error.text()}" for error in errors),
     )
 
 
 def check_response(what: str, code: ErrorCode, message: str | None, remedy: str | None = None) -> None:
-    """Raises an error if the whole request was refused.
+    """Raises an error if the whole request was rejected.
 
     Raises:
-        Refused: it was.
+        Refused: it was rejected.
         TimedOut: it timed out.
     """
     if code is not ErrorCode.none:

@@ -54,7 +54,7 @@ def mechanism_number(option: str, word: str) -> int:
         raise WrongUsage(
             f"Invalid {option}.",
             why=f"{word!r} is not a SCRAM mechanism",
-            remedy=f"write one of {', '.join(SCRAM)}; for quotas use `quorate quotas`",
+            remedy=f"use one of {', '.join(SCRAM)}; for quotas use `quorate quotas`",
         )
     return found
 
@@ -70,7 +70,7 @@ def user_credentials(option: str, text: str) -> list[ScramText]:
         raise WrongUsage(
             f"Invalid {option}.",
             why="the text after a closing bracket and a comma is not a mechanism",
-            remedy=f"write one of {', '.join(SCRAM)} there; put a password with such text into --add-config-file",
+            remedy=f"use one of {', '.join(SCRAM)} there; put a password with such text into --add-config-file",
         )
     return [user_credential(option, part) for part in (first, *others)]
 
@@ -142,7 +142,7 @@ def _credential(option: str, word: str, mechanism: int, values: dict[str, str]) 
 
 
 def password_warnings(text: ScramText) -> Iterator[str]:
-    """Warnings about a password that is not stored as it was probably meant."""
+    """Warnings about a password that is not stored as the user probably intended."""
     yield from value_warnings.for_value("password", text.password or "")
     if (warning := saslprep_warning(text.password or "")) is not None:
         yield warning if text.name is None else f"user {text.name}: {warning}"
@@ -206,5 +206,5 @@ def _unreadable(option: str, word: str, why: str) -> WrongUsage:
     return WrongUsage(
         f"Invalid {option}.",
         why=f"{word}: {why}",
-        remedy=f"write it as in '{word}=[iterations=8192,password=secret]'",
+        remedy=f"use the form '{word}=[iterations=8192,password=secret]'",
     )

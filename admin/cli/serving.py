@@ -61,7 +61,7 @@ async def _stop_on_signal(signals: AsyncIterator[int], stop: trio.Event) -> None
     async for number in signals:
         _log.info("signal received", signal=signal_name(number))
         if stop.is_set():
-            raise Interrupted("Ended immediately by a second signal.")
+            raise Interrupted("A second signal stopped the process without a controlled shutdown.")
         stop.set()
 
 
@@ -77,4 +77,4 @@ async def _stop_at_eof(stop: trio.Event) -> None:
 def _log_unexpected_error(error: BaseException) -> None:
     """Logs unexpected errors with their stack, so that the operator can report them."""
     if isinstance(translate(error), Fault):
-        _log.error("unexpected error; the process ends", exc_info=error)
+        _log.error("unexpected error; the process exits", exc_info=error)

@@ -57,7 +57,7 @@ def matches(text: str, name: str) -> bool:
 
 
 def globs(texts: Sequence[str]) -> Iterator[str]:
-    """What to write for `test*`."""
+    """For each shell pattern such as `test*`, a hint with its regular expression."""
     for text in texts:
         start = text.removesuffix("*")
         if start and start != text and not start.endswith(".") and not _PATTERN.search(start):
@@ -79,7 +79,7 @@ async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -
         if not matched and not if_exists:
             raise Refused(
                 f"No topic matches {text!r}.",
-                why="it is a regular expression for whole names",
+                why="it is read as a regular expression that must match the whole name",
                 remedy=next(globs([text]), "`quorate topics list` shows the names"),
             )
         found += matched
@@ -99,6 +99,6 @@ async def literal(session: Session, command: str, topics: list[str] | None, *, i
         raise WrongUsage(
             "Invalid --topic.",
             why=f"{pattern!r} is a pattern; commands that change topics need names",
-            remedy=f"to select all matches, write `quorate topics {command} --topic {','.join(found)}`",
+            remedy=f"to select all matches, run `quorate topics {command} --topic {','.join(found)}`",
         )
     return found

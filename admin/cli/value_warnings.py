@@ -25,7 +25,7 @@ _NO_TOPIC: Final = re.compile(r"[^a-zA-Z0-9._-]")
 """Characters that no topic name has."""
 _SECOND: Final = re.compile(r",\s*(?=User:)", re.IGNORECASE)
 _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
-"""Blanks after the commas of a distinguished name; a certificate's name has none."""
+"""Spaces after the commas of a distinguished name; a certificate's name has none."""
 
 
 def for_principal(option: str, text: str) -> Iterable[str]:
@@ -33,15 +33,15 @@ def for_principal(option: str, text: str) -> Iterable[str]:
     kind, _, name = text.partition(":")
     several = _SECOND.split(text)
     if len(several) > 1:
-        yield f"{text} is one principal. For each of them write {_repeated(option, several)}"
+        yield f"{text} is read as one principal. For several, use {_repeated(option, several)}"
     elif kind != _USER.removesuffix(":"):
-        yield f"{text} matches no client: principals have the type User. Write {option} '{_USER}{name.strip()}'"
+        yield f"{text} matches no client: principals have the type User. Use {option} '{_USER}{name.strip()}'"
     elif name != name.strip():
-        yield f"'{text}' has a blank in its name. Write {option} '{_USER}{name.strip()}'"
+        yield f"'{text}' has a space at the start or end of its name. Use {option} '{_USER}{name.strip()}'"
     elif name.endswith("*") and text != WILDCARD_PRINCIPAL:
         yield f"{text} is the literal name of one user: users have no patterns, only {WILDCARD_PRINCIPAL} for all users"
     elif _SPACED.search(name):
-        yield f"{text} has blanks where a certificate's name has none. Write {option} '{_SPACED.sub(',', text)}'"
+        yield f"{text} has spaces after commas; a certificate's name has none. Use {option} '{_SPACED.sub(',', text)}'"
 
 
 def for_host(option: str, text: str) -> Iterable[str]:
@@ -50,11 +50,11 @@ def for_host(option: str, text: str) -> Iterable[str]:
         return
     several = text.replace(",", " ").split()
     if len(several) > 1:
-        yield f"{text} is one host. For each of them write {_repeated(option, several)}"
+        yield f"{text} is read as one host. For several, use {_repeated(option, several)}"
     elif "/" in text or "*" in text:
-        yield f"{text} matches no client: write a network as in {option} 10.0.0.0/8"
+        yield f"{text} matches no client. For a network, use the form {option} 10.0.0.0/8"
     else:
-        yield f"{text} matches no client: host names are not resolved. Write {option} ADDRESS"
+        yield f"{text} matches no client: host names are not resolved. Use {option} ADDRESS"
 
 
 def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
@@ -64,16 +64,16 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     all_names = f"{option} '*', without --resource-pattern-type"
     if pattern == Pattern.PREFIXED and name.endswith("*"):
         fix = f"{option} '{start}' --resource-pattern-type prefixed" if start else all_names
-        yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Write {fix}"
+        yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Use {fix}"
     elif pattern == Pattern.LITERAL and name.endswith("*") and start and "*" not in start:
         yield (
-            f"'{name}' is the literal name of one {word}. For all names with that prefix write {option} '{start}' "
+            f"'{name}' is the literal name of one {word}. For all names with that prefix, use {option} '{start}' "
             "--resource-pattern-type prefixed"
         )
     elif resource is Resource.TOPIC and name != WILDCARD and _NO_TOPIC.search(name):
         several = name.replace(",", " ").split()
         fix = (
-            f"For each of them write {_repeated(option, several)}"
+            f"For several topics, use {_repeated(option, several)}"
             if len(several) > 1
             else f"Use a name, a prefix (--resource-pattern-type prefixed), or {all_names}"
         )
@@ -91,13 +91,13 @@ def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
     """`User:bob` instead of `bob`; `*` and `<default>` instead of the option for the default entity."""
     if name.lower().startswith(_USER.lower()):
-        yield f"'{name}' is taken as the user's name, including the type. Write {option} '{name[len(_USER) :].strip()}'"
+        yield f"'{name}' is taken as the user's name, including the type. Use {option} '{name[len(_USER) :].strip()}'"
     elif defaults and name in ("*", "<default>"):
-        yield f"'{name}' is a literal name. For the default quota write {option}-defaults"
+        yield f"'{name}' is a literal name. For the default quota, use {option}-defaults"
     elif name.endswith("*"):
         yield f"'{name}' is a literal name: patterns are not supported here"
     elif option == "--user" and "," in name and "=" not in name:
-        yield f"'{name}' is one literal name. For each of them write {_repeated(option, name.split(','))}"
+        yield f"'{name}' is read as one name. For several, use {_repeated(option, name.split(','))}"
 
 
 def for_value(key: str, value: str) -> Iterable[str]:
@@ -109,8 +109,8 @@ def for_value(key: str, value: str) -> Iterable[str]:
         yield f"the quotation marks are part of the value of {key}. Remove them if that is not intended"
     if has_placeholder(key, value):
         yield (
-            f"the ${{…}} in the value of {key} is sent as plain text: this command asks no config provider. "
-            "Write the value itself if that is not intended"
+            f"the ${{…}} in the value of {key} is sent as plain text: this command does not use config providers. "
+            "Give the value itself if that is not intended"
         )
 
 

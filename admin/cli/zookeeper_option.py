@@ -32,4 +32,4 @@ def check_hosts(hosts: str) -> None:
     except ValueError as error:
         raise WrongUsage("Invalid --zookeeper.", where=hosts, why=str(error)) from None
     if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
-        raise WrongUsage("Invalid --zookeeper.", where=hosts, why="a chroot is a path like /kafka")
+        raise WrongUsage("Invalid --zookeeper.", where=hosts, why="the chroot must be a path such as /kafka")

@@ -1,6 +1,6 @@
 """The keys of `--command-config FILE` for commands that use a ZooKeeper ensemble: Kafka's `zookeeper.` keys.
 
-The file may be a broker's own: all other keys are ignored. A misspelt `zookeeper.` key is refused.
+The file may be a broker's own: all other keys are ignored. A misspelt `zookeeper.` key is an error.
 """
 
 import os

@@ -149,7 +149,7 @@ class Cluster(Generic[NodeOfCluster]):
         Asks the nodes over the client protocol.
 
         Raises:
-            Refused: a node's process has ended.
+            Refused: a node's process has exited.
             TimedOut: timeout; the text says what was missing.
         """
         return await wait_until_ready(self._poll, within_s=within_s, directory=self.files.directory)
@@ -181,7 +181,7 @@ class Cluster(Generic[NodeOfCluster]):
 
 
 def exit_error(node: Node, code: int) -> Refused:
-    """The message for a node that ended by itself."""
+    """The error for a node that exited without being stopped."""
     start = f"quorate {node.files.role} start {shlex.quote(str(node.files.config))}"
     if code == 0:
         return Refused(f"{node.name} has shut down cleanly. To restart it: {start}")
@@ -189,10 +189,10 @@ def exit_error(node: Node, code: int) -> Refused:
         name = signal.Signals(-code).name
         return Refused(f"{node.name} was killed by {name}.", remedy=f"restart it with: {start}")
     return Refused(
-        f"{node.name} has ended (exit code {code}).",
+        f"{node.name} has exited with code {code}.",
         where=str(node.files.log),
         why=f"its last output:\n{node.last_output()}",
-        remedy=f"fix that, then restart it with: {start}",
+        remedy=f"fix the error, then restart it with: {start}",
     )
 
 
@@ -223,7 +223,7 @@ async def stop_on_signals(
 
 
 async def report_exits(nodes: Iterable[Launched], message: Callable[[Launched, int], Refused]) -> None:
-    """Reports nodes that end; the others keep running. Never returns."""
+    """Reports nodes that exit; the others keep running. Never returns."""
 
     async def watch(node: Launched) -> None:
         code = await node.wait()

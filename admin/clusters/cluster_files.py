@@ -174,7 +174,7 @@ def _make(directory: pathlib.Path) -> None:
         raise Refused(
             "The cluster's directory cannot be created.",
             where=str(directory),
-            why="this is a file",
+            why="the path is a file",
             remedy="name a directory with --dir",
         ) from error
 
@@ -190,7 +190,7 @@ def _read(directory: pathlib.Path) -> ClusterFiles:
         raise Refused(
             "The cluster in this directory cannot be read.",
             where=str(summary),
-            why=f"it is not what `quorate dev` writes: {error}",
+            why=f"the file does not have the format that `quorate dev` writes: {error}",
             remedy="restore the file, or use another --dir",
         ) from error
     controllers = [_node_of(config, "controller") for config in directory.glob("controller-*.toml")]
@@ -229,7 +229,7 @@ def _check_controllers(files: ClusterFiles, spec: ClusterSpec) -> None:
             f"This cluster has {plural(existing, 'controller')}, not {spec.controllers}.",
             where=str(files.directory),
             why="its voters were set when it was created, and are in its metadata log",
-            remedy=f"omit --controllers, write --controllers {existing}, or use another --dir",
+            remedy=f"omit --controllers, give --controllers {existing}, or use another --dir",
         )
 
 

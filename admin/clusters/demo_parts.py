@@ -169,7 +169,7 @@ class Writer:
                 break
             if error.error_code not in self._retriable:
                 raise Refused(
-                    "A change was refused.", why=f"{error.error_code.name.upper()}: {error.error_message}"
+                    "A change was rejected.", why=f"{error.error_code.name.upper()}: {error.error_message}"
                 )
             self.retries += 1
             await trio.sleep(self._pause_s)

@@ -85,7 +85,7 @@ def from_home(home: pathlib.Path) -> str:
     libraries = home / "libs"
     if not any(libraries.glob("kafka_2.*.jar")):
         raise Refused(
-            "Not a distribution of Apache Kafka.",
+            "The directory is not a distribution of Apache Kafka.",
             where=str(home),
             why=f"there is no kafka_2.*.jar in {libraries}",
             remedy="name the directory that contains bin, config and libs",
@@ -133,9 +133,9 @@ def _run_maven(command: list[str], version: str) -> None:
     if done.returncode:
         output = [line for line in (done.stdout + done.stderr).splitlines() if line.strip()]
         raise Refused(
-            f"Maven does not find Apache Kafka {version}.",
+            f"Maven could not download Apache Kafka {version}.",
             why="its output:\n" + "\n".join(output[:8]),
-            remedy="give a release with --version, such as 4.3.1 or 3.9.2, and look at Maven's settings (~/.m2)",
+            remedy="give a release with --version, such as 4.3.1 or 3.9.2, and check Maven's settings (~/.m2)",
         )
 
 

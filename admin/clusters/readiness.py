@@ -1,7 +1,7 @@
 """Whether a cluster is ready: every node is asked over the client protocol.
 
 A controller reports the active controller in its Metadata response, and a controller is active only after a record of
-its epoch is committed. A ready broker has itself and the other brokers in its image, unfenced. So if all answers agree,
+its epoch is committed. A ready broker has itself and the other brokers in its image, unfenced. If all responses agree,
 clients can use any node.
 """
 
@@ -73,7 +73,10 @@ async def poll_readiness(
     security: ClientSecurity | None = None,
     down: Collection[int] = (),
 ) -> Readiness:
-    """Asks all of them at once. `down`: nodes that must be neither the active controller nor unfenced."""
+    """Sends a Metadata request to all of them at once.
+
+    `down`: nodes that must be neither the active controller nor unfenced.
+    """
     request_options = RequestOptions(timeout_ms=_PER_NODE_MS, security=security)
     responses: dict[int, Any] = {}
 
@@ -93,7 +96,7 @@ def evaluate_readiness(
     responses: Mapping[int, Any],
     down: Collection[int] = (),
 ) -> Readiness:
-    """Evaluates the answers and errors."""
+    """Evaluates the responses and errors."""
     for node in (*controllers, *brokers):
         why = failure_text(responses[node.id])
         if why is not None:
@@ -111,7 +114,9 @@ def evaluate_readiness(
     for node in brokers:
         unfenced = {one.node_id for one in _metadata(responses[node.id]).brokers}
         if stale := unfenced.intersection(down):
-            return Readiness(active=active, missing=f"{node.name} does not see {sorted(stale)} fenced yet")
+            return Readiness(
+                active=active, missing=f"{node.name} does not yet see brokers {sorted(stale)} as fenced"
+            )
         absent = wanted - unfenced
         if absent:
             return Readiness(
@@ -122,5 +127,5 @@ def evaluate_readiness(
 
 def _metadata(response: Any) -> MetadataResponse:
     if not isinstance(response, MetadataResponse):
-        raise TypeError(f"{response!r} is not an answer to a Metadata request")
+        raise TypeError(f"{response!r} is not a Metadata response")
     return response

@@ -74,7 +74,9 @@ class ServerProcess(NodeProcess):
                 await stream.aclose()
                 return
         raise TimedOut(
-            "The ZooKeeper server does not listen.", where=str(self.files.log), why=self.last_output() or None
+            "The ZooKeeper server did not start listening.",
+            where=str(self.files.log),
+            why=self.last_output() or None,
         )
 
 

@@ -81,8 +81,8 @@ class _Resources(OptionGroup):
         typer.Option(
             "--resource-pattern-type",
             metavar="TYPE",
-            help="Pattern type: literal or prefixed. To list and remove also match (every ACL that applies to the "
-            "name) or any.",
+            help="Pattern type: literal or prefixed. `list` and `remove` also accept match (every ACL that "
+            "applies to the name) and any.",
         ),
     ] = "literal"
 
@@ -168,7 +168,7 @@ async def list_acls(
 
 
 async def _found(session: Session, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
-    """The answer of any node: each ACL once, sorted."""
+    """The ACLs that any node returns for these requests: each once, sorted."""
     found: dict[Acl, None] = {}
     for request in requests:
         response = await session.read(request)
@@ -215,7 +215,7 @@ async def add_acls(session: Session, resources: _Resources, access: _Access) -> 
     """
     pattern = _pattern(resources.resource_pattern_type)
     if pattern not in (Pattern.LITERAL, Pattern.PREFIXED):
-        raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL is literal or prefixed")
+        raise WrongUsage("Invalid --resource-pattern-type.", why="a new ACL must be literal or prefixed")
     grantees = _grantees(access)
     if not grantees:
         raise WrongUsage(
@@ -328,7 +328,7 @@ def _targets(resources: _Resources) -> list[_Target]:
             raise WrongUsage(
                 f"Invalid --{target.type.name.lower().replace('_', '-')}.",
                 why="the name is empty",
-                remedy="write * for all",
+                remedy="use * for all names",
             )
     return list(dict.fromkeys(found))
 
@@ -349,7 +349,7 @@ def _pattern(text: str) -> int:
         raise WrongUsage(
             "Invalid --resource-pattern-type.",
             why=f"{text!r} is not a pattern type",
-            remedy=f"write one of {', '.join(words)}",
+            remedy=f"use one of {', '.join(words)}",
         )
     return found
 
@@ -362,7 +362,7 @@ def _operation(text: str) -> Operation:
         raise WrongUsage(
             "Invalid --operation.",
             why=f"{text!r} is not an operation",
-            remedy=f"write one of {', '.join(_camel(one) for one in Operation)}",
+            remedy=f"use one of {', '.join(_camel(one) for one in Operation)}",
         )
     return found
 

@@ -25,7 +25,7 @@ def _broker() -> None:
 def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
     """Runs the broker that CONFIG describes.
 
-    Runs until SIGTERM or Ctrl-C, then does a controlled shutdown. A second signal ends the process at once.
+    Runs until SIGTERM or Ctrl-C, then does a controlled shutdown. A second signal stops the process at once.
     A file with zookeeper.connect and without process.roles describes a broker in ZooKeeper mode.
     """
     raw = read(config)

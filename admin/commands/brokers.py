@@ -104,7 +104,7 @@ async def unregister_broker(
 ) -> None:
     """Removes a broker's registration. Stop the broker first: a running broker registers again."""
     with contextlib.suppress(NeedsBroker):
-        unfenced = await session.read(DescribeClusterRequest())  # every release can answer this
+        unfenced = await session.read(DescribeClusterRequest())  # every release supports this
         session.printer.warn(
             f"broker {id} is running and will register again: stop it, then repeat this command"
             for one in unfenced.brokers
@@ -127,14 +127,14 @@ async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
         )
     check_response("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
-    # None from a broker, which refuses this request.
+    # None from a broker, which rejects this request.
     others = {(one.broker_id, one.host, one.port) for one in controllers.brokers}
     brokers = [one for one in response.brokers if (one.broker_id, one.host, one.port) not in others]
     return sorted(brokers, key=lambda one: one.broker_id)
 
 
 async def _problems(session: Session) -> dict[int, list[str]]:
-    """The active controller's report of ids that two processes claim, by id; empty if it does not answer."""
+    """The active controller's report of ids that two processes use, by id; empty if it does not respond."""
     try:
         quorum = await session.client.call_controller(
             DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)

@@ -117,7 +117,7 @@ class _EntityOptions(OptionGroup):
         str | None,
         typer.Option(
             metavar="TYPE",
-            help="topics, brokers, client-metrics or groups.",
+            help="Entity type: topics, brokers, client-metrics or groups.",
             autocompletion=completion.entity_type,
         ),
     ] = None
@@ -335,7 +335,7 @@ async def alter_configs(
 
 
 async def _altered(session: Session, request: IncrementalAlterConfigsRequest) -> list[Any]:
-    """The result of each resource. Kafka's brokers refuse another broker's configs: these go to that broker."""
+    """The result of each resource. Kafka's brokers reject another broker's configs: these go to that broker."""
     results = []
     for result in (await session.write(request)).responses:
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
@@ -402,7 +402,7 @@ async def _check_deletions(session: Session, entities: Sequence[_Entity], names:
         return
     results = await _describe(session, entities, documentation=False)
     if any(result.error_code is not ErrorCode.none for result in results):
-        return  # missing rights and missing entities are reported by the answer to the change
+        return  # missing rights and missing entities are reported by the response to the change
     present = {config.name for result in results for config in result.configs}
     for name in unknown:
         if name not in present:
@@ -488,7 +488,7 @@ def _type(word: str) -> ResourceType:
             raise WrongUsage(
                 "Invalid --entity-type.",
                 why=f"{known} have their own command",
-                remedy=f"write {_OTHER_COMMANDS[known]}",
+                remedy=f"use {_OTHER_COMMANDS[known]}",
             )
     raise parsing.unknown("--entity-type", "type", word, _TYPES)
 

@@ -33,7 +33,7 @@ AllowChanges = Annotated[
 HistoryMb = Annotated[
     int,
     typer.Option(
-        metavar="MB", min=1, help="Memory for the history of each log. The oldest changes go first."
+        metavar="MB", min=1, help="Memory for the history of each log. The oldest changes are dropped first."
     ),
 ]
 
@@ -54,12 +54,12 @@ def console(
     Reads the metadata log of Quorate's or Kafka's controllers, running or stopped.
     """
     if more and not directory and not more[0].exists():
-        raise WrongUsage(
-            f"{more[0]} is not a directory.", remedy="for a cluster, write --bootstrap HOST:PORT"
-        )
+        raise WrongUsage(f"{more[0]} is not a directory.", remedy="for a cluster, use --bootstrap HOST:PORT")
     paths = [*(directory or ()), *(more or ())]
     if paths and allow_changes:
-        raise WrongUsage("A directory cannot be changed.", remedy="omit --allow-changes, or use --bootstrap")
+        raise WrongUsage(
+            "The console cannot change a directory.", remedy="omit --allow-changes, or use --bootstrap"
+        )
 
     async def serve(sources: Sequence[Source], actions: Actions | None) -> None:
         async with trio.open_nursery() as nursery:

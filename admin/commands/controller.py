@@ -18,7 +18,7 @@ def _controller() -> None:
 def start(config: ConfigArgument, stop_at_eof: StopAtEof = False) -> None:
     """Runs the controller that CONFIG describes.
 
-    Runs until SIGTERM or Ctrl-C. A leader then resigns before the process ends. A second signal ends it at once.
+    Runs until SIGTERM or Ctrl-C. A leader then resigns before the process exits. A second signal stops it at once.
     """
     node = load_controller(config)
     configure_logs(node)

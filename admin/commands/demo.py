@@ -165,9 +165,9 @@ class _Demo:
         for at, text in sorted(seen):
             _print(f"  +{_ms(max(0.0, at))}  {text}")
         _print(
-            "Why so fast: a killed process closes its connections. A follower that is disconnected and then refused "
-            "suspects its leader,\nsends pre-votes (so that a short interruption changes nothing), "
-            "and becomes a candidate."
+            "The failover is fast because a killed process closes its connections. A follower whose connection is "
+            "refused\nsuspects its leader, sends pre-votes (so that a short interruption changes nothing), and becomes "
+            "a candidate."
         )
         await trio.sleep(_WRITE_AFTER_S)
         return gap_s
@@ -201,12 +201,12 @@ class _Demo:
         _print(f"  all {len(acknowledged)} acknowledged changes are in the committed log")
         if writer.retries:
             _print(
-                f"  ({plural(writer.retries, 'change')} sent but not answered when the leader died: "
+                f"  ({plural(writer.retries, 'change')} had no response when the leader was killed: "
                 "the client retried)"
             )
         for broker, value in (await values_at_brokers(self._files)).items():
             if value != acknowledged[-1]:
-                raise Refused(f"{broker} answers {value}; {acknowledged[-1]} was acknowledged last.")
+                raise Refused(f"{broker} returns {value}, but {acknowledged[-1]} was acknowledged last.")
             _print(f"  {broker} returns the last one: {value}")
         all_ids = [node.files.id for node in cluster.nodes.values()]
         return Offset(await replicated_to(self._files, all_ids, within_s=_READY_WITHIN_S) - 1)

@@ -71,7 +71,7 @@ def dev(
             metavar="N",
             min=0,
             max=99,
-            help=f"Number of brokers to start. Default: {DEFAULT_BROKERS} at first, then all.",
+            help=f"Number of brokers to start. Default: {DEFAULT_BROKERS} for a new cluster, otherwise all.",
         ),
     ] = None,
     in_process: Annotated[

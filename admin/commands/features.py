@@ -48,7 +48,7 @@ UnsafeOption = Annotated[
 async def describe_features(session: Session) -> None:
     """Shows each feature's finalized level and supported levels.
 
-    The supported levels are those of the node that answers.
+    The supported levels are those of the node that responds.
     """
     found = await session.read(API_VERSIONS)
     check_response("Could not describe the features.", found.error_code, None)
@@ -205,7 +205,7 @@ def _remedy(message: str | None) -> str | None:
         removal = f"`quorate quorum remove-controller {node_id}`"
         if found[3] != "has not registered":
             removal += f", then `quorate quorum unregister-controller --id {node_id}`"
-    return f"run {role} {node_id} with a release that supports the level. If it is gone for good:\n{removal}"
+    return f"run {role} {node_id} with a release that supports the level. If it is permanently gone, run:\n{removal}"
 
 
 def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:

@@ -193,7 +193,7 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
     """Waits until all brokers are unfenced.
 
     Raises:
-        Refused: a broker has ended. TimedOut: timeout.
+        Refused: a broker has exited. TimedOut: timeout.
     """
     missing = {one.files.id for one in processes}
     with trio.move_on_after(_READY_WITHIN_S):
@@ -252,7 +252,9 @@ def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
         return []
     kinds = ", ".join(f"{_GROUPS[name]} ({name} is 0)" for name in missing)
     options = " ".join(f"--feature {name}={level}" for name, level in missing.items())
-    return [f"not available: {kinds}; to enable: quorate features upgrade --bootstrap {bootstrap} {options}"]
+    return [
+        f"clients cannot use {kinds}; to enable, run: quorate features upgrade --bootstrap {bootstrap} {options}"
+    ]
 
 
 async def _stop(processes: Sequence[KafkaProcess]) -> None:
@@ -264,9 +266,9 @@ async def _stop(processes: Sequence[KafkaProcess]) -> None:
 def _exit_error(one: KafkaProcess, code: int) -> Refused:
     if code in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM):  # how a JVM exits after its shutdown hooks
         return Refused(f"Broker {one.files.id} has shut down cleanly.")
-    how = f"exit code {code}" if code >= 0 else f"by {signal.Signals(-code).name}"
+    how = f"exit code {code}" if code >= 0 else f"killed by {signal.Signals(-code).name}"
     return Refused(
-        f"Broker {one.files.id} has ended ({how}).",
+        f"Broker {one.files.id} has exited ({how}).",
         where=str(one.files.log),
         why=f"its last output:\n{one.last_output()}",
     )
@@ -293,7 +295,7 @@ def _text(quorum: _Quorum, processes: Sequence[KafkaProcess], took_s: float) -> 
     bootstrap = ",".join(one.files.address for one in processes)
     return "\n".join(
         [
-            f"Apache Kafka serves after {took_s:.1f} s: {count} on cluster {quorum.cluster_id}.",
+            f"Apache Kafka is up after {took_s:.1f} s: {count} on cluster {quorum.cluster_id}.",
             f"  clients      {bootstrap}",
             f"  controllers  {quorum.controllers}",
             f"  files        {processes[0].files.directory.parent} (logs: */broker.log)",

@@ -18,7 +18,7 @@ app = typer.Typer(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 ScenarioOption = Annotated[
     pathlib.Path | None,
     typer.Option(
-        metavar="FILE", exists=True, dir_okay=False, help="Run this Python file, a scenario of your own."
+        metavar="FILE", exists=True, dir_okay=False, help="Run your own scenario from this Python file."
     ),
 ]
 
@@ -28,7 +28,9 @@ def lab(
     context: typer.Context,
     text: Annotated[
         str | None,
-        typer.Option("--open", metavar="TEXT", help="A lesson's name, or a state text from Share."),
+        typer.Option(
+            "--open", metavar="TEXT", help="A lesson's name, or a text from the page's Share button."
+        ),
     ] = None,
     scenario: ScenarioOption = None,
     port: PortOption = 0,
@@ -65,7 +67,9 @@ def lab(
 @offline_command
 def export(
     printer: Printer,
-    directory: Annotated[pathlib.Path, typer.Argument(metavar="DIR", help="Created if missing.")],
+    directory: Annotated[
+        pathlib.Path, typer.Argument(metavar="DIR", help="Output directory; created if missing.")
+    ],
     scenario: ScenarioOption = None,
 ) -> None:
     """Writes all lessons, or a scenario, as static pages."""
@@ -90,6 +94,9 @@ def export(
             files.append(str(path))
     except OSError as error:
         raise Refused(
-            "Cannot write the pages.", where=str(directory), why=error.strerror, remedy="choose another DIR"
+            "The pages cannot be written.",
+            where=str(directory),
+            why=error.strerror,
+            remedy="choose another DIR",
         ) from error
     printer.show({"files": files}, f"Wrote {plural(len(menu), 'lesson')}. Open {files[0]}.")

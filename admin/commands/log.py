@@ -97,7 +97,7 @@ def dump(
 ) -> None:
     """Prints the records of a metadata directory or a file.
 
-    Of a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
+    For a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
     per line.
     """
     wanted = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
@@ -106,7 +106,7 @@ def dump(
     note_running(path)
     for piece in files.pieces():
         if isinstance(piece, UnreadableTail):
-            sys.stderr.write(f"Intact batches end here: {piece}\n")
+            sys.stderr.write(f"The intact batches end at {piece}\n")
             continue
         records = [] if batches_only else list(wanted.of(piece.batch))
         if not records and not (batches_only and next(wanted.of(piece.batch), None) is not None):
@@ -160,7 +160,7 @@ async def tail(
     type: TypeOption = None,
     changes: ChangesOption = False,
 ) -> None:
-    """Prints the last records. Of a running cluster, only committed ones."""
+    """Prints the last records. For a running cluster, prints only committed records."""
     wanted = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
     if first is None:
         batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
@@ -330,6 +330,6 @@ def export(printer: Printer, path: WholeDirectory) -> None:
 
 
 def _print_heading(printer: Printer, text: str) -> None:
-    """A headline for people."""
+    """Prints a line that JSON output does not have."""
     if printer.for_people:
         printer.line({}, text)

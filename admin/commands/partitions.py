@@ -91,7 +91,9 @@ async def generate(
     """Proposes an assignment, and shows the current one. Changes nothing."""
     wanted = parsing.broker_ids("--broker-list", [broker_list])
     if not wanted:
-        raise WrongUsage("Invalid --broker-list.", why="it is empty", remedy="write ids: 101,102")
+        raise WrongUsage(
+            "Invalid --broker-list.", why="it is empty", remedy="give broker ids, such as 101,102"
+        )
     current = await _current(session, read_topics(topics_to_move_json_file))
     found, with_fenced = await session.brokers()
     check_response("Could not list the brokers.", found.error_code, found.error_message)
@@ -99,7 +101,9 @@ async def generate(
     unknown = [id for id in wanted if id not in racks]
     if unknown:
         state = "not registered" if with_fenced else "fenced or not registered"
-        raise Refused("No assignment was generated.", why=f"{state}: broker {', '.join(map(str, unknown))}")
+        raise Refused(
+            "No assignment was generated.", why=f"these brokers are {state}: {', '.join(map(str, unknown))}"
+        )
     candidates = [
         Candidate(id=id, rack=None if disable_rack_aware else racks[id], fenced=False) for id in wanted
     ]
@@ -113,7 +117,7 @@ async def generate(
         if factor > len(candidates):
             raise Refused(
                 "No assignment was generated.",
-                why=f"topic {topic} has {factor} replicas, --broker-list {plural(len(candidates), 'broker')}",
+                why=f"topic {topic} has {factor} replicas, but --broker-list has {plural(len(candidates), 'broker')}",
             )
         spread = place(
             candidates, partition_count=len(places), replication_factor=factor, rng=random.Random()
@@ -135,11 +139,13 @@ async def execute(
     session: Session,
     reassignment_json_file: ReassignmentFile,
     additional: Annotated[
-        bool, typer.Option("--additional", help="Also while other reassignments are in progress.")
+        bool, typer.Option("--additional", help="Start even if other reassignments are in progress.")
     ] = False,
     disallow_replication_factor_change: Annotated[
         bool,
-        typer.Option("--disallow-replication-factor-change", help="Refuse to change the replication factor."),
+        typer.Option(
+            "--disallow-replication-factor-change", help="Do not allow a change of the replication factor."
+        ),
     ] = False,
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
@@ -158,7 +164,7 @@ async def execute(
     done = len(wanted) - len(_failed(errors))
     session.printer.show(
         {"previous": before, "partitions": _documents(errors)},
-        "Current partition replica assignment, save this to go back to it",
+        "Current partition replica assignment (save it for a rollback)",
         json.dumps(before, separators=(",", ":")),
         f"\nStarted reassignment of {plural(done, 'partition')}.",
     )
@@ -388,7 +394,7 @@ def dropped_replica_warnings(
             lowered[before, len(replicas)].append(f"{one[0]}-{one[1]}")
     return [
         f"this drops replicas of {_shortened(names)}: {after} of {before} will remain, and the others are deleted. To "
-        "get them back, execute the previous assignment; --disallow-replication-factor-change refuses such a plan."
+        "get them back, execute the previous assignment; --disallow-replication-factor-change rejects such a plan."
         for (before, after), names in sorted(lowered.items())
     ]
 

@@ -35,13 +35,13 @@ app = command_group("Show quorum status; add, remove and replace voters.")
 @app.command("status")
 @cluster_command
 async def status(session: Session) -> None:
-    """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node answers."""
+    """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await quorum_view(session)
     lines: list[str | Table] = [_headline(view), Table(_TITLES, [_row(one) for one in view.replicas])]
     not_asked = [str(one.id) for one in view.replicas if one.not_asked]
     if not_asked:
         lines.append(
-            f"These nodes refused this client, so their status is the leader's report: "
+            f"These nodes rejected this client, so their status is the leader's report: "
             f"{', '.join(not_asked)}."
         )
     if view.is_reachable or not session.printer.for_people:
@@ -50,7 +50,7 @@ async def status(session: Session) -> None:
 
 
 _SHOWN = {"in step": "in sync", "answers": "reachable", "silent": "not fetching", "asked": "unknown"}
-"""Roles and states for people, where the JSON document keeps an older word."""
+"""Roles and states in the table, where the JSON document keeps an older word."""
 _TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
 
 
@@ -81,7 +81,7 @@ def _end(view: QuorumView) -> None:
     if not view.is_reachable:
         reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
         raise TimedOut(
-            "No node answered.",
+            "No node responded.",
             where=", ".join(one.address or "?" for one in view.replicas),
             why="\n".join(reasons) or None,
             remedy="check that the nodes are running and that --bootstrap names them",
@@ -270,7 +270,7 @@ Force = Annotated[
     bool,
     typer.Option(
         "--force",
-        help="Proceed even if the remaining voters do not answer. The change may then never be committed.",
+        help="Proceed even if the remaining voters do not respond. The change may then never be committed.",
     ),
 ]
 
@@ -306,8 +306,8 @@ async def remove_controller(
 ) -> None:
     """Removes a controller from the voters.
 
-    It continues as an observer. A leader resigns. Waits until the change is committed. Refused if the remaining voters
-    that answer are not a majority.
+    It continues as an observer. A leader resigns. Waits until the change is committed. Refuses to run if the
+    remaining voters that respond are not a majority.
     """
     report = await voters.describe_for_change(session, node_id, adds=False)
     steps = voters.plan_to_remove(report, node_id, _directory_id(directory_id))
@@ -418,7 +418,7 @@ def _directory_id(text: str | None) -> uuid.UUID | None:
 def _address(text: str | None) -> Address | None:
     if text is None:
         return None
-    with option_value("--address", remedy="write HOST:PORT"):
+    with option_value("--address", remedy="use the form HOST:PORT"):
         return parse_server(text)
 
 

@@ -189,7 +189,7 @@ def _set(option: str, texts: list[str] | None) -> list[OpData]:
             raise WrongUsage(
                 f"Invalid {option}.",
                 why=f"{key} must be a number, not {text!r}",
-                remedy="write it without a unit; rates are bytes a second, as in 1048576",
+                remedy="give the number without a unit; rates are in bytes per second, such as 1048576",
             ) from None
         ops.append(OpData(key=key, value=value))
     return ops
@@ -232,7 +232,11 @@ def _entities(named: _EntityOptions) -> list[_Parts]:
 
 def _named(option: str, names: list[str] | None, default: bool) -> list[str | None]:
     if names and "" in names:
-        raise WrongUsage(f"Invalid {option}.", why="the name is empty", remedy=f"write {option}-defaults")
+        raise WrongUsage(
+            f"Invalid {option}.",
+            why="the name is empty",
+            remedy=f"for the default quota, use {option}-defaults",
+        )
     return [*(names or ()), *([None] if default else ())]
 
 

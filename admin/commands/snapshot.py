@@ -56,4 +56,4 @@ def verify(printer: Printer, path: FileArgument) -> None:
     with printer.progress("Reading"):
         found = read_backup(path)
     document = {"file": str(path), **found.document()}
-    printer.show(document, f"Good          {path}", *found.lines())
+    printer.show(document, f"Verified      {path}", *found.lines())

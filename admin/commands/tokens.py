@@ -114,7 +114,9 @@ async def expire_token(
     check_response("The token was not expired.", response.error_code, None)
     removed = expiry_time_period < 0
     expiry_ms = None if removed else response.expiry_timestamp_ms
-    text = "The token is removed." if removed else f"The token expires {_time(response.expiry_timestamp_ms)}."
+    text = (
+        "The token is removed." if removed else f"The token expires at {_time(response.expiry_timestamp_ms)}."
+    )
     session.printer.show({"expires_ms": expiry_ms, "removed": removed}, text)
 
 

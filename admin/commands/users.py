@@ -134,8 +134,8 @@ async def create_users(
     if present:
         raise Refused(
             "No user was created.",
-            why=f"these users exist: {', '.join(present)}",
-            remedy="`quorate users alter` changes passwords",
+            why=f"these users already exist: {', '.join(present)}",
+            remedy="to change a password, use `quorate users alter`",
         )
     await _alter(session, names, added, {}, verb="created")
 
@@ -196,7 +196,7 @@ async def _alter(
     *,
     verb: str,
 ) -> None:
-    """`removed`: (user, mechanism) of the passwords to remove."""
+    """`removed`: for each mechanism, the users whose password is removed."""
     _check(added, removed)
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))

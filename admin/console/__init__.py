@@ -1,1 +1,1 @@
-"""`quorate console`: the history of a metadata log in memory, and the answers that its page asks for."""
+"""`quorate console`: the history of a metadata log in memory, and the views that its page requests."""

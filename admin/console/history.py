@@ -1,6 +1,6 @@
 """Replays a metadata log and keeps the state after each change, within a memory budget (pure).
 
-States share all that did not change, so no question about the past needs a replay.
+States share all that did not change, so no view of the past needs a replay.
 One thread may add batches while others read a `Window`.
 """
 

@@ -1,4 +1,4 @@
-"""The answers about time: the list of changes, two moments compared, the timeline, the elections (pure)."""
+"""The views over time: the list of changes, two moments compared, the timeline, the elections (pure)."""
 
 import itertools
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""A question of the page: its parameters, and the history that it is about (pure)."""
+"""A request of the page: its parameters, and the history that it is about (pure)."""
 
 import functools
 from collections.abc import Mapping, Sequence

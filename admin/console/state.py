@@ -30,7 +30,7 @@ class Health(NamedTuple):
 
     @property
     def unavailable(self) -> int:
-        """The partitions that refuse writes with acks=all."""
+        """The partitions that reject writes with acks=all."""
         return self.leaderless + self.below_min_isr
 
     @property
@@ -43,7 +43,7 @@ HEALTHY: Final = Health()
 
 @attrs.frozen
 class Quorum:
-    """What the control records say."""
+    """The quorum according to the control records."""
 
     leader: int | None = None
     epoch: int | None = None

@@ -1,4 +1,4 @@
-"""The answers about one moment: the overview, topics, and the searchable tables (pure)."""
+"""The views of one moment: the overview, topics, and the searchable tables (pure)."""
 
 import heapq
 import itertools

@@ -118,7 +118,7 @@ def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
         raise Refused(
             "These logs belong to different clusters.",
             where=f"{left}, {right}",
-            why=f"one is of cluster {infos[0].meta.cluster_id}, the other of {infos[1].meta.cluster_id}",
+            why=f"one belongs to cluster {infos[0].meta.cluster_id}, the other to {infos[1].meta.cluster_id}",
         )
     return compare_logs(left, infos[0].log, right, infos[1].log)
 

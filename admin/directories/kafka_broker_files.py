@@ -156,7 +156,7 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
         raise Refused(
             "A broker's directory cannot be read.",
             where=str(path),
-            why=f"it is not what `quorate kafka up` writes: {error}",
+            why=f"the file does not have the format that `quorate kafka up` writes: {error}",
             remedy="restore the file, or use another --dir",
         ) from error
     known = read_properties(first / META).get("cluster.id")

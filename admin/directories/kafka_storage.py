@@ -103,7 +103,7 @@ def _check(
         raise Refused(
             "A log directory belongs to another node.",
             where=str(directory / META),
-            why=f"it is of node {theirs[1]} of cluster {theirs[0]}, not of broker {broker_id} of {cluster_id}",
+            why=f"it belongs to node {theirs[1]} of cluster {theirs[0]}, not to broker {broker_id} of {cluster_id}",
             remedy="use separate directories for each broker; a broker that moves to another cluster needs "
             "empty ones",
         )

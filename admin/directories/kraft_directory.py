@@ -87,7 +87,7 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     meta_path = kraft_log.node_directory(path) / META_PROPERTIES
     if not meta_path.exists() or not path.is_dir():
         raise KraftDirectoryRefused(
-            "Not a metadata directory of one of Apache Kafka's controllers",
+            "This is not a metadata directory of an Apache Kafka controller",
             where=directory,
             why=f"there is no {META_PROPERTIES} in it or next to it",
             remedy=f"name the metadata.log.dir of a stopped controller: the one that holds {PARTITION}",
@@ -161,7 +161,7 @@ def make_kraft_directory(plan: KraftPlan) -> None:
             "The directory is not empty",
             where=plan.directory,
             why="existing files are never overwritten",
-            remedy="name another one, or move this one away",
+            remedy="name another directory, or move this one away",
         )
     files, path = RealFiles(), plan.directory / PARTITION
     files.make_directory(path)

@@ -149,7 +149,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
             f"The cluster is at metadata.version {describe_level(level)}.",
             where=str(source),
             why=f"the voters are in the log, which requires {describe_level(offered.lowest)} or newer",
-            remedy="start Kafka's controllers again, upgrade it, and stop them:\n"
+            remedy="start Kafka's controllers again, upgrade metadata.version, and stop them:\n"
             f"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata {name}",
         )
     for feature, finalized in sorted(image.features.levels.items()):
@@ -164,8 +164,8 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
                 f"The cluster has finalized {feature} {finalized}.",
                 where=str(source),
                 why=f"{feature} {what}",
-                remedy="use a later release of Quorate, or downgrade it on Kafka's controllers (kafka-features.sh "
-                "downgrade), if Kafka allows it: not if the level changed the metadata",
+                remedy="use a later release of Quorate, or downgrade the feature on Kafka's controllers "
+                "(kafka-features.sh downgrade). Kafka allows that only if the level did not change the metadata",
             )
 
 
@@ -197,7 +197,7 @@ def import_kraft(
     """Creates the directory of one of the new voters, reads it again, and compares.
 
     Raises:
-        AlreadyFormatted, FormatRefused, StorageFailed: see `log.directory` and `log.new_quorum`.
+        AlreadyFormatted, FormatRefused, StorageFailed: see `log.directory` and `new_quorum`.
         Refused: a voter has the id of a broker, or the result differs from the source.
     """
     plan = FormatPlan(

@@ -244,7 +244,7 @@ def _quorum_state(directory: Path) -> tuple[ElectionState | None, VoterSet]:
 def _int32(value: object) -> int:
     number = int(str(value))
     if not -(2**31) <= number < 2**31:
-        raise ValueError(f"{number} is no int32")
+        raise ValueError(f"{number} is not a 32-bit integer")
     return number
 
 
@@ -255,7 +255,7 @@ def check_votes(directory: Path, info: DirectoryInfo) -> None:
             f"The {QUORUM_STATE} file of this node of Apache Kafka is damaged",
             where=directory / QUORUM_STATE,
             why="it is not a JSON object with the epoch, the leader and the vote",
-            remedy="the log is intact. A voter has lost its vote: treat it as Kafka's manual treats a failed disk",
+            remedy="the log is intact, but a voter has lost its vote. Follow Kafka's procedure for a failed disk",
         )
 
 

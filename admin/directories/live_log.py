@@ -1,6 +1,6 @@
 """Reads the committed log of a running quorum, Quorate's or Kafka's: a snapshot if necessary, then batch after batch.
 
-The reader sends Fetch requests to the leader with replica id -1. It gets an answer at once and is not listed as a
+The reader sends Fetch requests to the leader with replica id -1. It gets a response at once and is not listed as a
 replica. When the leader changes, it finds the next one and continues at its offset.
 """
 
@@ -42,8 +42,8 @@ class LiveLog:
         At the high watermark: None, or with `wait` the next batch once there is one.
 
         Raises:
-            NoResponse: there is no leader, or it does not answer in time.
-            Refused, RequestRejected: the leader refuses.
+            NoResponse: there is no leader, or it does not respond in time.
+            Refused, RequestRejected: the leader rejects the request.
         """
         while not self._ready:
             before = self._at
@@ -68,15 +68,15 @@ class LiveLog:
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
                     raise NoResponse(
-                        "Only the leader's controller listener serves the metadata log, and it does not answer this "
-                        "client.\nUse that listener's client settings (--command-config), or read a node's files "
+                        "Only the leader's controller listener serves the metadata log, and it does not respond to "
+                        "this client.\nUse that listener's client settings (--command-config), or read a node's files "
                         "(--directory)",
                         moved.reasons,
                     ) from None
                 await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read(self, leader: Leader) -> None:
-        # Kafka answers an epoch before its oldest snapshot with a snapshot, even if it still has that part of the log.
+        # For an epoch before its oldest snapshot Kafka returns a snapshot, even if it still has that part of the log.
         response = await leader.fetch(
             OffsetAndEpoch(self._at.offset, max(self._at.epoch, self._declined.epoch))
         )
@@ -93,7 +93,7 @@ class LiveLog:
             return
         if self._oldest and self._at == LOG_START and response.log_start < id.offset:
             if response.log_start == 0:
-                # Offset 0 is always answered with a snapshot. Its record is only the first LeaderChange.
+                # A Fetch at offset 0 always gets a snapshot. Its record is only the first LeaderChange.
                 self._at, self._declined = OffsetAndEpoch(Offset(1), id.epoch), id
                 return
             id = await _oldest_snapshot(leader, response.log_start, id)
@@ -110,7 +110,7 @@ class LiveLog:
 async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndEpoch) -> OffsetAndEpoch:
     """The id of the snapshot at the log start.
 
-    No request lists snapshots. But the leader answers a Fetch with a snapshot if its epoch is below that of the oldest
+    No request lists snapshots. But a Fetch gets a snapshot if its epoch is below that of the leader's oldest
     one, so a binary search finds that epoch.
     """
     low, high = 0, int(newest.epoch)

@@ -32,7 +32,7 @@ _MOVED: Final = frozenset({
 
 
 class LeaderMoved(NoResponse):
-    """The node does not answer, is not the leader, or leads another epoch."""
+    """The node does not respond, is not the leader, or leads another epoch."""
 
 
 @attrs.frozen(kw_only=True)
@@ -46,7 +46,7 @@ class Leader:
     is_kafka: bool
 
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
-        """The answer to a replica whose log ends at `start`, with committed batches only."""
+        """The response to a replica whose log ends at `start`, with committed batches only."""
         request = raft.FetchRequest(
             replica=NO_REPLICA,
             epoch=self.epoch,
@@ -80,7 +80,7 @@ class Leader:
                 result = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
                 self._check(result.error)
                 if not result.data:
-                    raise RemoteProtocolError("a FetchSnapshot was answered without data")
+                    raise RemoteProtocolError("a FetchSnapshot response has no data")
                 data += result.data
                 size = result.size
                 progress(len(data))
@@ -107,15 +107,15 @@ class Leader:
 
     def _check(self, error: ErrorCode) -> None:
         if error in _MOVED:
-            raise LeaderMoved("The leader has changed", {self.address: f"answered {error.name.upper()}"})
+            raise LeaderMoved("The leader has changed", {self.address: f"it returned {error.name.upper()}"})
         if error is ErrorCode.cluster_authorization_failed:
             raise _not_authorized(str(self.address))
         if error is not ErrorCode.none:
-            raise RequestRejected(error, "the leader refused to send the log")
+            raise RequestRejected(error, "the leader rejected the request for the log")
 
 
 async def find_leader(session: Session) -> Leader:
-    """Raises: NoResponse: there is no leader. LeaderMoved: it does not answer. Refused, RequestRejected."""
+    """Raises: NoResponse: there is no leader. LeaderMoved: it does not respond. Refused, RequestRejected."""
     try:
         response, partition = await describe_quorum(session, session.timeout_ms)
     except RequestRejected as error:
@@ -129,7 +129,7 @@ async def find_leader(session: Session) -> Leader:
         raise Refused(
             "The leader is unreachable.",
             why=f"controller {partition.leader_id} is the leader, and its address is unknown",
-            remedy="Kafka reports it since release 3.9; read a node's files with --directory",
+            remedy="Kafka reports it since release 3.9; with older releases, read a node's files with --directory",
         )
     addresses = [Address(one.host, one.port) for one in listeners]
     address = next((one for one in addresses if one in session.servers), addresses[0])
@@ -151,7 +151,7 @@ async def _call(session: Session, address: Address, request: Any) -> Any:
 
 def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:
     if [len(topic.partitions) for topic in response.responses] != [1]:
-        raise RemoteProtocolError("a Fetch was not answered with exactly one partition")
+        raise RemoteProtocolError("a Fetch response does not have exactly one partition")
     partition = response.responses[0].partitions[0]
     topic = attrs.evolve(response.responses[0], partitions=(attrs.evolve(partition, records=b""),))
     result = cast(raft.FetchResponse, response_from_wire(attrs.evolve(response, responses=(topic,)), ""))

@@ -197,8 +197,8 @@ def _occupied(target: Path, why: str) -> AlreadyFormatted:
         "The directory is not empty",
         where=target,
         why=f"{why}; existing files are never overwritten",
-        remedy="name another one, or move this one away. A directory without meta.properties is from an interrupted\n"
-        "command and may be deleted",
+        remedy="name another directory, or move this one away. A directory without meta.properties is from an\n"
+        "interrupted command and may be deleted",
     )
 
 

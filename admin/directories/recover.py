@@ -49,7 +49,7 @@ from quorate.metadata.records.features import LIGHTWEIGHT
 
 RECOVER: Final = "recover"
 _PROBE_TIMEOUT_MS: Final = 2_000
-"""Timeout of the check whether a voter answers."""
+"""Timeout of the check whether a voter responds."""
 
 
 @attrs.frozen(kw_only=True)
@@ -215,7 +215,7 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
         raise Refused(
             "This directory cannot be chosen.",
             where=str(chosen.directory),
-            why=chosen.problem.why if chosen.problem is not None else "it is a broker's",
+            why=chosen.problem.why if chosen.problem is not None else "it is a broker's directory",
             remedy="choose a readable controller's directory",
         )
     verify_directory(chosen.directory)
@@ -299,7 +299,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     """Tries to reach every voter of these logs at its address.
 
     Raises:
-        Refused: a voter of this cluster answers: there may be a quorum.
+        Refused: a voter of this cluster responds: there may be a quorum.
     """
     cluster_id = next(one.info.meta.cluster_id for one in shown if one.info is not None)
     voters = voters_of(shown)
@@ -323,10 +323,10 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     if not alive:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
-    reasons = [f"controller {node_id} at {addresses[node_id]} answers" for node_id in alive]
+    reasons = [f"controller {node_id} at {addresses[node_id]} responds" for node_id in alive]
     reasons += [f"controller {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
     raise Refused(
-        "A voter of this cluster answers.",
+        "A voter of this cluster is running.",
         where=", ".join(str(addresses[node_id]) for node_id in alive),
         why="\n".join(reasons),
         remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
@@ -335,7 +335,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
 
 
 def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
-    """The servers that answer as nodes of this cluster, without TLS and authentication."""
+    """The servers that respond as nodes of this cluster, without TLS and authentication."""
     addresses = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
     responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
     return [
@@ -348,7 +348,7 @@ def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Add
 def check_no_unidentified_process(
     responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]
 ) -> None:
-    """Raises: Refused: one of them accepted the connection and did not answer."""
+    """Raises: Refused: one of them accepted the connection and did not respond."""
     unidentified = {
         node_id: response.text
         for node_id, response in responses.items()

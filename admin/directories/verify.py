@@ -1,6 +1,6 @@
 """Verifies a metadata directory: that it is intact, and that its snapshots equal its log.
 
-`LogFormat.describe` refuses damage that must never be skipped: damaged batches below the flushed offset, gaps,
+`LogFormat.describe` raises for damage that must never be skipped: damaged batches below the flushed offset, gaps,
 snapshots with a wrong footer. In addition, every record is replayed, and at each snapshot the image from the log must
 equal the image from the snapshot. Only this finds a snapshot that is intact but wrong.
 """

@@ -36,7 +36,9 @@ P = ParamSpec("P")
 DumpOption = Annotated[
     pathlib.Path | None,
     typer.Option(
-        "--dump", metavar="FILE", help="A file of `quorate zookeeper dump`, plain or compressed (.gz)."
+        "--dump",
+        metavar="FILE",
+        help="A file written by `quorate zookeeper dump`, plain or compressed (.gz).",
     ),
 ]
 ZooKeeperConfigOption = Annotated[
@@ -139,7 +141,7 @@ def read_dump(path: pathlib.Path) -> Tree:
     try:
         text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode()
     except (OSError, EOFError, UnicodeDecodeError) as error:
-        raise Refused("Not a dump.", where=str(path), why=str(error)) from None
+        raise Refused("The file is not a ZooKeeper dump.", where=str(path), why=str(error)) from None
     return load_lines(text.split("\n"))
 
 

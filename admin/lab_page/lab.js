@@ -1,7 +1,7 @@
 // The lab's page. It holds the state, asks the server for the run of that state, and plays it.
 
 import { el, embeddedData, errorBox, fill, get, post, themeButton } from "./base.js";
-import { Bench } from "./bench.js";
+import { RunView } from "./run_view.js";
 import { showLesson, showMenu } from "./lesson.js";
 import { Player } from "./player.js";
 import { Recording } from "./recording.js";
@@ -10,7 +10,7 @@ import { byId, setText } from "./regions.js";
 const exported = embeddedData();
 const autoplay = !matchMedia("(prefers-reduced-motion: reduce)").matches;
 const player = new Player({ onChange: show, onEnd: () => isFreePlay() && extend() });
-const bench = new Bench({
+const runView = new RunView({
   live: !exported,
   act,
   seek,
@@ -49,7 +49,7 @@ async function load(request, shouldPlay) {
     if (!exported) history.replaceState(null, "", `#${run.text}`);
     report(run.notice && new Error(run.notice));
     document.querySelector("main").hidden = false;
-    bench.load(run, step);
+    runView.load(run, step);
     player.load(run, run.state.at_ms, step.speed);
     if (!run.scripted) player.release();
     player.setPlaying(shouldPlay(run.state));
@@ -126,7 +126,7 @@ function nextMove() {
 }
 
 function show() {
-  bench.show(player.time);
+  runView.show(player.time);
   byId("hold").style.scale = `${player.holdLeft} 1`;
   setText("play", player.playing ? "Pause" : "Play");
   setText("next", nextMove()[0]);

@@ -35,7 +35,7 @@ function build(node, attributes, children) {
   return fill(node, children);
 }
 
-/** A failed request. `status` is 0 if the server did not answer. */
+/** A failed request. `status` is 0 if the server did not respond. */
 export class ApiError extends Error {
   constructor(details, status) {
     super(details.what);
@@ -69,13 +69,13 @@ async function request(path, options) {
     response = await fetch(`/api/${path}`, { ...options, headers });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    const what = "The command that serves this page does not answer.";
+    const what = "The command that serves this page does not respond.";
     throw new ApiError({ what, what_to_do: "start it again" }, 0);
   }
   if (response.ok) return response.json();
   if (response.status === 401) askForToken();
-  const answer = await response.json().catch(() => ({}));
-  throw new ApiError(answer.error ?? { what: `The request failed with status ${response.status}.` }, response.status);
+  const result = await response.json().catch(() => ({}));
+  throw new ApiError(result.error ?? { what: `The request failed with status ${response.status}.` }, response.status);
 }
 
 function askForToken() {

@@ -40,22 +40,22 @@ class Guarded:
                 MutableHeaders(scope=message).update(RESPONSE_HEADERS)
             await send(message)
 
-        refusal = None if scope["type"] == "lifespan" else self._refusal(scope)
-        await (self.app if refusal is None else refusal)(scope, receive, send_with_headers)
+        rejection = None if scope["type"] == "lifespan" else self._rejection(scope)
+        await (self.app if rejection is None else rejection)(scope, receive, send_with_headers)
 
-    def _refusal(self, scope: Scope) -> Response | None:
+    def _rejection(self, scope: Scope) -> Response | None:
         headers = Headers(scope=scope)
         host = headers.get("host")
         if host not in (f"127.0.0.1:{self.port}", f"localhost:{self.port}"):
             remedy = f"open http://127.0.0.1:{self.port}/; with ssh -L, use the same port on both sides"
-            return _refuse(403, "The page is not served under this address.", remedy)
+            return _reject(403, "The page is not served under this address.", remedy)
         if headers.get("origin") not in (None, f"http://{host}"):
-            return _refuse(403, "The request comes from another site.")
+            return _reject(403, "The request comes from another site.")
         given = headers.get(TOKEN_HEADER, "").encode()
         if scope["path"] not in self.public_paths and not hmac.compare_digest(given, self.token.encode()):
-            return _refuse(401, "The token is missing or wrong.", "open the file that the command printed")
+            return _reject(401, "The token is missing or wrong.", "open the file that the command printed")
         return None
 
 
-def _refuse(status: int, what: str, remedy: str | None = None) -> Response:
+def _reject(status: int, what: str, remedy: str | None = None) -> Response:
     return JSONResponse({"error": Refused(what, remedy=remedy).document()}, status)

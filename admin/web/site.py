@@ -1,4 +1,4 @@
-"""What a command serves: one page, its files, and functions that answer with JSON."""
+"""What a command serves: one page, its files, and functions that return JSON."""
 
 import contextlib
 import json

@@ -347,7 +347,7 @@ async def test_waiting_for_a_local_cluster_reports_a_node_that_has_exited(
     make_cluster: MakeCluster,
 ) -> None:
     nonsense = {"quorate.controlled.shutdown.grace.ms": "never"}
-    with pytest.raises(Refused, match="broker-101 has ended"):
+    with pytest.raises(Refused, match="broker-101 has exited"):
         async with make_cluster(controllers=1, brokers=1, broker_settings=nonsense):
             pass
 

@@ -192,7 +192,7 @@ async def test_signals_before_the_event_loop_are_reported(tmp_path, role, last):
             process.send_signal(last)
 
             assert process.wait(WITHIN_S) == -last
-    assert f"the process ends signal={last.name}" in log.read_text()
+    assert f"no node is running signal={last.name}" in log.read_text()
 
 
 @pytest.mark.parametrize(("before", "stops"), [(signal.SIG_DFL, True), (signal.SIG_IGN, False)])

@@ -91,7 +91,7 @@ async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_l
 
         login = reach(cluster.files, "")[2:]
         refused = await command("storage", "recover", third, broker, "--yes", *login, code=1)
-        assert "answers" in refused["error"]["what"]
+        assert "is running" in refused["error"]["what"]
         await command("storage", "recover", third, broker, "--yes", code=1)  # nor if it cannot ask
 
         await command("topics", "create", "--topic", "late", *reach(cluster.files, cluster.files.bootstrap))

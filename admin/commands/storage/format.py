@@ -49,13 +49,16 @@ NoInitialControllersOption = Annotated[
     typer.Option(
         "--no-initial-controllers",
         "-N",
-        help="For brokers, and for controllers to be added to an existing quorum.",
+        help="Format without voters: for brokers, and for controllers that will join an existing quorum.",
     ),
 ]
 ReleaseOption = Annotated[
     str | None,
     typer.Option(
-        "--release-version", "-r", metavar="VERSION", help="metadata.version, as 21, 3.9 or 3.9-IV0."
+        "--release-version",
+        "-r",
+        metavar="VERSION",
+        help="The initial metadata.version, such as 21, 3.9 or 3.9-IV0.",
     ),
 ]
 FeatureOption = Annotated[
@@ -83,7 +86,7 @@ KafkaBrokerOption = Annotated[
     bool,
     typer.Option(
         "--kafka-broker",
-        help="CONFIG is an Apache Kafka broker's: format its log directories.",
+        help="Format the log directories of the Apache Kafka broker that CONFIG describes.",
     ),
 ]
 
@@ -152,7 +155,7 @@ def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
     if node.cluster_id not in (None, cluster_id):
         raise WrongUsage(
             "Invalid --cluster-id.",
-            why=f"the configuration says cluster.id={node.cluster_id}, and --cluster-id is {cluster_id}",
+            why=f"the configuration has cluster.id={node.cluster_id}, and --cluster-id is {cluster_id}",
             remedy="correct one of them; the file may omit cluster.id",
         )
 

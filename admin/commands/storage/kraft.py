@@ -78,7 +78,7 @@ def export_kraft_storage(
         typer.Option(
             "--dynamic",
             metavar="ID@HOST:PORT:DIRECTORY_ID,…",
-            help="Dynamic quorum: the controllers. The voters are in the log (kraft.version 1).",
+            help="The controllers of a dynamic quorum, whose voters are in the log (kraft.version 1).",
         ),
     ] = None,
     static: Annotated[
@@ -86,7 +86,7 @@ def export_kraft_storage(
         typer.Option(
             "--static",
             metavar="ID,…",
-            help="Static quorum: the ids in controller.quorum.voters (kraft.version 0).",
+            help="The controller ids of a static quorum, as in controller.quorum.voters (kraft.version 0).",
         ),
     ] = None,
     listener: Annotated[
@@ -119,6 +119,6 @@ def _ids(text: str) -> list[NodeId]:
         raise WrongUsage(
             "Invalid --static.",
             why=f"{text!r} is not a list of different ids",
-            remedy="write the ids of all of Kafka's controllers, comma-separated",
+            remedy="give the ids of all of Kafka's controllers, comma-separated",
         )
     return [NodeId(int(part)) for part in parts]

@@ -63,7 +63,7 @@ def recover_storage(
         bool,
         typer.Option(
             "--ignore-live-voters",
-            help="Proceed even if a voter of the old quorum answers. Two quorums may then serve one cluster.",
+            help="Proceed even if a voter of the old quorum responds. Two quorums may then serve one cluster.",
         ),
     ] = False,
     although_voters_answer: FormerName = False,
@@ -140,7 +140,7 @@ def restore_storage(
     warn_about_voters(initial, node)
     printer.show(restore.document(done), *restore.lines(done))
     printer.warn(
-        f"{server} answers: a quorum of this cluster is running. Stop it before you start this controller: otherwise "
+        f"{server} responds: a quorum of this cluster is running. Stop it before you start this controller: otherwise "
         "there are two quorums"
         for server in recover.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
     )

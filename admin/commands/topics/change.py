@@ -33,11 +33,14 @@ async def create_topics(
     session: Session,
     topic: TopicsOption = None,
     partitions: Annotated[
-        int | None, typer.Option(metavar="N", min=1, help="Default: the cluster's default.")
+        int | None,
+        typer.Option(metavar="N", min=1, help="Number of partitions. Default: the cluster's default."),
     ] = None,
     replication_factor: Annotated[
         int | None,
-        typer.Option(metavar="N", min=1, max=32767, help="Default: the cluster's default."),
+        typer.Option(
+            metavar="N", min=1, max=32767, help="Replicas of each partition. Default: the cluster's default."
+        ),
     ] = None,
     replica_assignment: Annotated[
         str | None,

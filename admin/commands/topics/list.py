@@ -20,7 +20,7 @@ async def list_topics(
         and (not wanted or any(matches(text, one.name or "") for text in wanted))
     ]
     if not topics:
-        session.printer.warn(f"a name is a regular expression here: {hint}" for hint in globs(wanted))
+        session.printer.warn(f"--topic is read as a regular expression: {hint}" for hint in globs(wanted))
     documents = [
         {
             "name": topic.name,

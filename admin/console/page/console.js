@@ -55,7 +55,7 @@ function releasePointer() {
   postponed.clear();
 }
 
-/** A function that draws one part. It drops an answer that a later request has overtaken. */
+/** A function that draws one part. It drops a response that a later request has overtaken. */
 function painter(id, draw) {
   let newest = 0;
   return async () => {
@@ -177,11 +177,11 @@ function onFilter({ target }) {
 
 function onMoment({ target }) {
   const moment = parseMoment(target.value, status?.end.time ?? Date.now());
-  target.setCustomValidity(moment === null ? "Write an offset, 9:00, yesterday 9:00 or 2026-03-01 09:00." : "");
+  target.setCustomValidity(moment === null ? "Enter an offset, 9:00, yesterday 9:00 or 2026-03-01 09:00." : "");
   if (target.reportValidity()) go({ [target.name]: moment, until: null });
 }
 
-/** Waits for news and draws it. A hidden tab rests, since a browser has only six connections to one server. */
+/** Waits for a change and draws it. A hidden tab does not poll, since a browser has only six connections to one server. */
 async function follow() {
   let drawn = null;
   for (;;) {

@@ -6,6 +6,9 @@ import { card, code, empty, hint, number, pill, plural, table } from "./parts.js
 import { link } from "./route.js";
 import { dateTime, duration } from "./time.js";
 
+/** The names that `quorate quorum status` prints, where the JSON document keeps an older word. */
+const STATE_NAMES = { "in step": "in sync", answers: "reachable", silent: "not fetching" };
+const stateName = (state) => STATE_NAMES[state] ?? state;
 const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "disk stalled": "bad" })[state] ?? "warn";
 
 export async function quorumView(query, status) {
@@ -29,8 +32,8 @@ function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }) {
   return card(headline(leader_id, leader_epoch), high_watermark && pill(`high watermark ${high_watermark}`),
     table(nodes.map((node) => ({
       node: node.id,
-      role: node.leader ? el("b", {}, "leader") : node.role,
-      state: pill(node.state, stateTone(node.state)),
+      role: node.leader ? el("b", {}, "leader") : node.role === "asked" ? "unknown" : node.role,
+      state: pill(stateName(node.state), stateTone(node.state)),
       "log end": node.log_end_offset,
       lag: number(node.lag),
       "last fetch": node.last_fetch_ms_ago !== null && `${duration(node.last_fetch_ms_ago)} ago`,
@@ -92,7 +95,7 @@ function sampleLanes(samples) {
   });
   const states = (id) => samples.slice(1).map(({ time, voters }, index) => voters[id] && el("i", {
     class: `band ${stateTone(voters[id].state)}`,
-    title: `${dateTime(time)}: ${voters[id].state}`,
+    title: `${dateTime(time)}: ${stateName(voters[id].state)}`,
     style: placed(samples[index].time, time, start, end),
   }));
   return [
@@ -104,6 +107,6 @@ function sampleLanes(samples) {
       axis(start, end)),
     hint(`Solid line: lag, up to ${plural(Math.max(0, lag), "record")}. `,
       flush < 0 ? "No flush time is reported. " : `Dashed line: median flush, up to ${flush} ms. `,
-      "The band is thick while a voter lags or does not answer."),
+      "The band is thick while a voter lags or does not respond."),
   ];
 }

@@ -112,8 +112,8 @@ def test_the_value_of_an_option_is_never_touched(line, given):
 @pytest.mark.parametrize(
     ("line", "what_to_type"),
     [
-        ("topics create --zookeeper z:2181 --topic a", "write --bootstrap-server HOST:PORT"),
-        ("topics --zookeeper z:2181 --list", "write --bootstrap-server HOST:PORT"),
+        ("topics create --zookeeper z:2181 --topic a", "use --bootstrap-server HOST:PORT"),
+        ("topics --zookeeper z:2181 --list", "use --bootstrap-server HOST:PORT"),
         ("topics delete a --force", "--yes skips confirmations"),
         ("topics alter --topic a --config b=1", "`quorate configs alter --topic NAME"),
         ("configs alter --user alice --add-config a=1", "`quorate users`"),

@@ -53,7 +53,7 @@ def test_what_a_file_says(tmp_path: pathlib.Path, content: str, settings: Client
 @pytest.mark.parametrize(
     ("line", "shown", "why"),
     [
-        ("bootstrap.servers=", "", "It is empty; write host:port"),
+        ("bootstrap.servers=", "", "The value is empty; give the host:port"),
         ("bootstrap.servers=one", "one", "it has no port"),
         ("bootstrap.servers=one:9092 # ours", "one:9092 # ours", "Write only one:9092"),
         ('bootstrap.servers="one:9092"', '"one:9092"', "Write only one:9092"),

@@ -116,7 +116,7 @@ def test_every_node_that_was_asked_is_listed_with_its_error():
     nodes = view.document()["nodes"]
 
     assert [(node["id"], node["error"]) for node in nodes] == [(1, "nothing listens there"), (2, None)]
-    assert view.problems() == ["voter 1 does not answer: nothing listens there"]
+    assert view.problems() == ["voter 1 does not respond: nothing listens there"]
 
 
 def test_without_a_leader_the_quorum_is_not_healthy_and_yet_answered():
@@ -127,7 +127,7 @@ def test_without_a_leader_the_quorum_is_not_healthy_and_yet_answered():
     view = _view(asked, leader=None)
 
     assert view.is_reachable
-    assert view.problems() == ["there is no active controller", "h:2 does not answer: refused"]
+    assert view.problems() == ["there is no active controller", "h:2 does not respond: refused"]
     assert not _view(asked[1:], leader=None).is_reachable
 
 
@@ -216,8 +216,8 @@ def test_without_a_leader_the_voters_are_named_and_how_many_are_needed():
     assert lost.problems() == [
         "there is no active controller",
         "1 of 3 voters are reachable, 2 are needed: there is no majority",
-        "voter 2 does not answer: refused",
-        "voter 3 does not answer: refused",
+        "voter 2 does not respond: refused",
+        "voter 3 does not respond: refused",
     ]
     assert "docs/recovery.md" in lost.remedy
     assert "2 of 3 voters are reachable, 2 are needed: a leader should be elected soon" in voting.problems()

@@ -120,7 +120,7 @@ def test_what_users_have_besides_a_password():
         ("SCRAM-SHA-256=[password=hidden,salt=c2FsdA==]", "SCRAM-SHA-256=[iterations=4096,password=…]"),
         ("SCRAM-SHA-256=[password=x],hidden=[password=y]", "--add-config-file"),
         ("SCRAM-SHA-256=password=hidden", "SCRAM-SHA-256=[iterations=8192,password=secret]"),
-        ("SHA-256=[password=hidden]", "write one of SCRAM-SHA-256, SCRAM-SHA-512"),
+        ("SHA-256=[password=hidden]", "use one of SCRAM-SHA-256, SCRAM-SHA-512"),
     ],
 )
 def test_what_has_two_readings_is_refused_with_what_to_type(text, what_to_type):

@@ -47,7 +47,7 @@ def test_the_java_that_is_named_comes_first(path, tmp_path, monkeypatch):
 
 
 def test_an_unpacked_distribution(tmp_path):
-    with pytest.raises(Refused, match="Not a distribution of Apache Kafka"):
+    with pytest.raises(Refused, match="not a distribution of Apache Kafka"):
         kafka_distribution.from_home(tmp_path)
     (tmp_path / "libs").mkdir()
     (tmp_path / "libs" / "kafka_2.13-4.3.1.jar").touch()
@@ -85,6 +85,6 @@ def test_what_maven_says_is_reported(path):
     program(path / "mvn", 'echo "[ERROR] no such release"; exit 1')
     with pytest.raises(Refused) as refusal:
         kafka_distribution.from_maven("99")
-    assert "does not find Apache Kafka 99" in refusal.value.text()
+    assert "could not download Apache Kafka 99" in refusal.value.text()
     assert "no such release" in refusal.value.text()
     assert not any(name.endswith(".classpath") for name in os.listdir(kafka_distribution._cache()))

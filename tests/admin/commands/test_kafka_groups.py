@@ -25,8 +25,8 @@ OF_4_3 = {"metadata.version": 30, "group.version": 1, "share.version": 1, "strea
 def test_the_command_that_brings_them_is_reported():
     (line,) = missing_groups(answer(OF_4_3, {"metadata.version": 21}), "127.0.0.1:9092")
     assert line == (
-        "not available: the new consumer protocol (group.version is 0), share groups (share.version is 0), "
-        "streams groups (streams.version is 0); to enable: quorate features upgrade --bootstrap 127.0.0.1:9092 "
+        "clients cannot use the new consumer protocol (group.version is 0), share groups (share.version is 0), "
+        "streams groups (streams.version is 0); to enable, run: quorate features upgrade --bootstrap 127.0.0.1:9092 "
         "--feature group.version=1 --feature share.version=1 --feature streams.version=1"
     )
 

@@ -218,7 +218,7 @@ def test_a_restore_beside_a_running_quorum_is_warned_of(run, cluster, tmp_path):
     )
     ran = run("storage", "restore", str(backup), str(config))
     assert ran.code == 0
-    assert ran.err.count("answers: a quorum of this cluster is running") == 3
+    assert ran.err.count("responds: a quorum of this cluster is running") == 3
 
 
 def test_features(ask):
@@ -596,7 +596,7 @@ def test_a_user_is_created_once(ask, settled, topic):
 
     code, refused = ask(*create)
 
-    assert (code, refused["error"]["why"]) == (1, f"these users exist: {topic}")
+    assert (code, refused["error"]["why"]) == (1, f"these users already exist: {topic}")
     assert ask(f"users alter --user {topic} --delete-config SCRAM-SHA-256")[0] == 0
     settled(f"users describe --user {topic}", lambda document: len(document["users"][0]["credentials"]) == 1)
     assert ask(f"users delete --user {topic}") == (0, {"users": [{"name": topic, "error": None}]})

@@ -163,7 +163,7 @@ def apply(page: Page, outcome: str) -> None:
 def test_changes_are_previewed_confirmed_and_seen_live(page, live):
     content = page.locator("#content")
     page.goto(live.entry_url("view=quorum"))
-    expect(content).to_contain_text("in step")
+    expect(content).to_contain_text("in sync")
     follow(page, "Topics")
     preview(page, "Create topic", Name="orders", Partitions="1", Replicas="1")
     expect(page.locator("dialog")).to_contain_text("Could create topic orders")

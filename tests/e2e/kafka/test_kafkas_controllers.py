@@ -266,7 +266,7 @@ if full():
             walk, broker = Walk(kraft, "controller"), Walk(kraft, "broker")
             lost = walk.documents("quorum status")[0]["leader_id"]
             _follow_through_a_failover(walk, lost)
-            walk.check(Row("quorum status", f"voter {lost} does not answer", 10))
+            walk.check(Row("quorum status", f"voter {lost} does not respond", 10))
             shutil.rmtree(kraft.data(lost))
             kraft.format(lost, "--no-initial-controllers")
             kraft.start_apart(lost)
@@ -279,7 +279,7 @@ if full():
             walk.check(Row(f"quorum unregister-controller --id {lost}", *outcome))
             left, last = {1, 2, 3} - {lost}
             kraft.kill(last)
-            report = f"(?s)controller {last} does not answer.*{{cluster}} has no active.*{left} +unknown +reachable"
+            report = f"(?s)controller {last} does not respond.*{{cluster}} has no active.*{left} +unknown +reachable"
             attrs.evolve(walk, timeout_s=4).check(Row("quorum status", report, 10))
 
     def test_history_begins_at_the_oldest_snapshot_that_is_retained(tmp_path: pathlib.Path) -> None:

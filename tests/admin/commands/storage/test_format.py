@@ -46,7 +46,7 @@ def test_a_cluster_id_in_the_file_must_be_the_directorys(run, config, tmp_path):
     words = ["storage", "format", str(config), "--standalone", "--cluster-id"]
     refused = run(*words, _CLUSTER)
     assert refused.code == 2
-    assert f"the configuration says cluster.id={other}, and --cluster-id is {_CLUSTER}" in refused.err
+    assert f"the configuration has cluster.id={other}, and --cluster-id is {_CLUSTER}" in refused.err
 
     assert run(*words, other).code == 0
     config.write_text(f'{text}\n"cluster.id" = "{_CLUSTER}"')

@@ -203,7 +203,7 @@ def test_an_open_transaction_is_aborted(kraft, tmp_path):
 
 
 def test_what_is_refused(kraft, tmp_path):
-    with pytest.raises(KraftDirectoryRefused, match="Not a metadata directory"):
+    with pytest.raises(KraftDirectoryRefused, match="not a metadata directory"):
         kraft_import.read_source([tmp_path])
     one, other = kraft("3.9.2", "a"), kraft("3.9.2", "b")
     meta = other / "meta.properties"

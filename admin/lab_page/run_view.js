@@ -10,7 +10,7 @@ import { Stage } from "./stage.js";
 
 const MOST_LINES = 60;
 
-export class Bench {
+export class RunView {
   #selected = null;
   #frame = null;
   #facts = el("span", { class: "hint facts" });
