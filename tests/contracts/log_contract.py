@@ -36,8 +36,8 @@ def epoch_starts(*pairs: tuple[int, int]) -> tuple[EpochStart, ...]:
 
 
 class LogContract(abc.ABC):
-    lets_go_in_segments = False
-    """After reopening more may be readable than retention had left, until it lets go again."""
+    deletes_whole_segments = False
+    """After reopening, more may be readable than retention had left, until the next `drop_prefix`."""
 
     @abc.abstractmethod
     def make(self, directory: Path) -> Log:
@@ -56,7 +56,7 @@ class LogContract(abc.ABC):
         assert log.summary() == summary
         content = everything(log)
         again = self.reopened(log, directory)
-        if self.lets_go_in_segments and again.summary().start < summary.start:
+        if self.deletes_whole_segments and again.summary().start < summary.start:
             again.drop_prefix(summary.start, ())
         assert again.summary() == summary
         assert everything(again) == content
@@ -68,7 +68,7 @@ class LogContract(abc.ABC):
         empty = LogSummary(Offset(0), point(0, 0), (), (), ())
         self.expect(log, tmp_path, empty).close()
 
-    def test_what_is_appended_is_read_byte_for_byte(self, log: Log) -> None:
+    def test_appended_batches_are_read_byte_for_byte(self, log: Log) -> None:
         batches = row(5)
         log.append(batches[:1], Offset(0))
         log.append(batches[1:4], Offset(0))
@@ -86,7 +86,7 @@ class LogContract(abc.ABC):
         assert log.summary() == before
         log.close()
 
-    def test_a_batch_that_crosses_the_end_is_left_out(self, log: Log) -> None:
+    def test_read_omits_a_batch_that_crosses_its_end(self, log: Log) -> None:
         batches = row(3)
         log.append(batches, Offset(0))
 
@@ -94,7 +94,7 @@ class LogContract(abc.ABC):
         assert log.read(Offset(0), Offset(4), BIG) == batches[:2]
         log.close()
 
-    def test_a_read_from_inside_a_batch_brings_all_of_it(self, log: Log) -> None:
+    def test_read_from_inside_a_batch_returns_the_whole_batch(self, log: Log) -> None:
         batches = row(3)
         log.append(batches, Offset(0))
 
@@ -102,7 +102,7 @@ class LogContract(abc.ABC):
         assert log.read(Offset(1), Offset(6), 1) == batches[:1]
         log.close()
 
-    def test_a_read_where_nothing_is_held_is_an_error(self, log: Log) -> None:
+    def test_read_outside_the_log_is_an_error(self, log: Log) -> None:
         fetch_snapshot(log, point(10, 1), snapshot_bytes(point(10, 1)))
         log.install_snapshot(point(10, 1))
         for start in (9, 10):
@@ -114,7 +114,7 @@ class LogContract(abc.ABC):
                 log.read(Offset(start), Offset(20), BIG)
         log.close()
 
-    def test_a_read_stops_at_the_size_but_brings_one_batch_at_least(self, log: Log) -> None:
+    def test_read_stops_at_the_size_but_returns_at_least_one_batch(self, log: Log) -> None:
         batches = row(4)
         size = len(batches[0].data)
         log.append(batches, Offset(0))
@@ -126,7 +126,7 @@ class LogContract(abc.ABC):
         assert log.read(Offset(2), Offset(8), BIG, max_batches=2) == batches[1:3]
         log.close()
 
-    def test_who_asks_from_inside_a_batch_gets_the_whole_batch(self, log: Log) -> None:
+    def test_read_from_any_offset_in_a_batch_starts_at_that_batch(self, log: Log) -> None:
         batches = [batch(0, 1, count=4), batch(4, 1, count=2), batch(6, 1, count=3)]
         log.append(batches, Offset(0))
 
@@ -139,7 +139,7 @@ class LogContract(abc.ABC):
                 log.read(Offset(outside), Offset(20), BIG)
         log.close()
 
-    def test_what_was_let_go_cannot_be_read(self, log: Log) -> None:
+    def test_offsets_before_an_installed_snapshot_cannot_be_read(self, log: Log) -> None:
         log.append(row(4), Offset(0))
         log.flush()
         self.install(log, point(100, 4))
@@ -148,7 +148,7 @@ class LogContract(abc.ABC):
                 log.read(Offset(gone), Offset(100), BIG)
         log.close()
 
-    def test_the_summary_knows_ends_epochs_and_voters(self, log: Log, tmp_path: Path) -> None:
+    def test_summary_has_the_end_epochs_and_voters(self, log: Log, tmp_path: Path) -> None:
         log.append([batch(0, 1), batch(2, 1)], Offset(0))
         log.append(
             [
@@ -171,7 +171,7 @@ class LogContract(abc.ABC):
         )
         self.expect(log, tmp_path, expected).close()
 
-    def test_a_batch_that_does_not_continue_the_log_is_refused(self, log: Log) -> None:
+    def test_append_rejects_a_batch_that_does_not_continue_the_log(self, log: Log) -> None:
         log.append([batch(0, 2)], Offset(0))
         before = log.summary()
         for wrong in (batch(0, 2), batch(1, 2), batch(3, 2), batch(2, 1)):
@@ -182,10 +182,10 @@ class LogContract(abc.ABC):
         assert everything(log) == [batch(0, 2)]
         log.close()
 
-    # Cutting
+    # Truncation
 
     @pytest.mark.parametrize("end", [0, 2, 4, 6, 8, 10])
-    def test_a_cut_log_goes_on_from_the_cut(self, log: Log, tmp_path: Path, end: int) -> None:
+    def test_truncated_log_accepts_appends_at_its_new_end(self, log: Log, tmp_path: Path, end: int) -> None:
         batches = [batch(0, 1), batch(2, 1), control(4, 2, V1, voters(1)), batch(6, 2), batch(8, 3)]
         log.append(batches, Offset(0))
         log.flush()
@@ -206,7 +206,7 @@ class LogContract(abc.ABC):
         log = self.expect(log, tmp_path, LogSummary(Offset(0), point(end + 4, 5), starts, (), controls))
         log.close()
 
-    def test_a_cut_above_the_end_or_below_a_snapshot_is_refused(self, log: Log) -> None:
+    def test_truncation_above_the_end_or_below_a_snapshot_is_rejected(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         write_snapshot(log, point(4, 1))
@@ -217,7 +217,7 @@ class LogContract(abc.ABC):
 
     # Snapshots of our own
 
-    def test_a_snapshot_is_there_once_it_is_finished(self, log: Log, tmp_path: Path) -> None:
+    def test_snapshot_is_visible_only_once_it_is_finished(self, log: Log, tmp_path: Path) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         snapshot_id = point(4, 1)
@@ -253,7 +253,7 @@ class LogContract(abc.ABC):
         )
         self.expect(log, tmp_path, expected).close()
 
-    def test_a_snapshot_given_up_was_never_there(self, log: Log, tmp_path: Path) -> None:
+    def test_aborted_snapshot_leaves_no_trace(self, log: Log, tmp_path: Path) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         before = log.summary()
@@ -266,7 +266,7 @@ class LogContract(abc.ABC):
         assert log.summary().snapshots == (point(4, 1),)
         log.close()
 
-    def test_chunks_make_the_whole_snapshot(self, log: Log) -> None:
+    def test_snapshot_chunks_add_up_to_the_whole_snapshot(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         data = write_snapshot(log, point(4, 1), 1)
@@ -289,7 +289,7 @@ class LogContract(abc.ABC):
             log.read_snapshot_chunk(point(4, 1), -1 if beyond is None else size + beyond, 10)
         log.close()
 
-    def test_a_snapshot_that_is_not_held_is_not_found(self, log: Log) -> None:
+    def test_reading_a_missing_snapshot_raises_snapshot_not_found(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         write_snapshot(log, point(4, 1))
@@ -362,9 +362,9 @@ class LogContract(abc.ABC):
         assert log.summary().end == point(100, 4)
         log.close()
 
-    # Letting go
+    # Retention
 
-    def test_what_retention_lets_go_is_gone(self, log: Log, tmp_path: Path) -> None:
+    def test_drop_prefix_deletes_old_batches_and_snapshots(self, log: Log, tmp_path: Path) -> None:
         log.append([batch(0, 1), batch(2, 1), batch(4, 2), batch(6, 2), batch(8, 3)], Offset(0))
         log.flush()
         write_snapshot(log, point(4, 1), 1)
@@ -385,7 +385,7 @@ class LogContract(abc.ABC):
         expected = LogSummary(Offset(6), point(8, 2), epoch_starts((2, 5)), (point(6, 2),), control_records)
         self.expect(log, tmp_path, expected).close()
 
-    def test_the_newest_snapshot_stays(self, log: Log) -> None:
+    def test_drop_prefix_rejects_deleting_all_snapshots(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         write_snapshot(log, point(2, 1))
@@ -399,7 +399,7 @@ class LogContract(abc.ABC):
         assert everything(log) == row(3)
         log.close()
 
-    def test_the_whole_log_may_go(self, log: Log) -> None:
+    def test_drop_prefix_can_empty_the_log(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         write_snapshot(log, point(6, 1))
@@ -410,7 +410,7 @@ class LogContract(abc.ABC):
         assert everything(log) == [batch(6, 2)]
         log.close()
 
-    def test_the_newest_snapshot_is_never_let_go(self, log: Log) -> None:
+    def test_drop_prefix_rejects_deleting_or_passing_the_only_snapshot(self, log: Log) -> None:
         log.append(row(3), Offset(0))
         log.flush()
         write_snapshot(log, point(4, 1))
@@ -423,7 +423,7 @@ class LogContract(abc.ABC):
         assert everything(log) == row(3)
         log.close()
 
-    def test_what_is_held_is_counted(self, log: Log, tmp_path: Path) -> None:
+    def test_disk_use_counts_segments_and_snapshots(self, log: Log, tmp_path: Path) -> None:
         assert (log.use().byte_count, log.use().snapshots) == (0, ())
         log.append(row(3), Offset(0))
         log.flush()
@@ -448,6 +448,6 @@ class LogContract(abc.ABC):
         assert after.byte_count <= before.byte_count - sizes[0]
         again.close()
 
-    def test_there_is_room(self, log: Log) -> None:
+    def test_free_bytes_is_positive(self, log: Log) -> None:
         assert log.free_bytes() > 0
         log.close()

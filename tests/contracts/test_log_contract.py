@@ -32,7 +32,7 @@ class TestManySegments(OnFiles):
 
 class TestOneSegment(OnFiles):
     config = WIDE
-    lets_go_in_segments = True
+    deletes_whole_segments = True
 
 
 class TestInMemory(LogContract):

@@ -34,7 +34,7 @@ from tests.contracts.zookeepers import Embedded, Ensemble, ThroughKazoo, ours, r
 
 KINDS: Final = ("embedded", "ours", "ours in a chroot", "real")
 _PATIENCE_S: Final = 30.0
-"""For what comes by itself; a failing test waits that long."""
+"""Timeout for events and state changes."""
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +43,7 @@ def real_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield port
 
 
-class Bench:
+class SessionRig:
     """An ensemble, a session, and a znode of this test's own to work below."""
 
     def __init__(self, ensemble: Ensemble, session: ZooKeeper, stack: AsyncExitStack) -> None:
@@ -74,21 +74,21 @@ async def _ensemble(
 
 
 @pytest.fixture(params=KINDS)
-async def bench(request: pytest.FixtureRequest) -> AsyncIterator[Bench]:
+async def rig(request: pytest.FixtureRequest) -> AsyncIterator[SessionRig]:
     async with AsyncExitStack() as stack:
         ensemble = await _ensemble(request.param, request, stack)
         session = await stack.enter_async_context(ensemble.connect())
-        yield Bench(ensemble, session, stack)
+        yield SessionRig(ensemble, session, stack)
 
 
-async def refusal(doing: object) -> ErrorCode:
-    with pytest.raises(ZooKeeperError) as refused:
+async def rejection(doing: object) -> ErrorCode:
+    with pytest.raises(ZooKeeperError) as rejected:
         await doing  # type: ignore[misc]
-    return refused.value.code
+    return rejected.value.code
 
 
-class Heard(list[tuple[EventType, str]]):
-    """What a watcher was told; can be waited for."""
+class Events(list[tuple[EventType, str]]):
+    """The events of a watch; can be waited for."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -121,8 +121,8 @@ class States:
 
 
 class TestData:
-    async def test_the_stat_of_a_life(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_stat_follows_create_set_and_changes_of_children(self, rig: SessionRig) -> None:
+        zk = rig.zk
         assert await zk.create("/a", b"1") == "/a"
         made = (await zk.get("/a")).stat
         assert made.czxid == made.mzxid == made.pzxid > 0
@@ -144,80 +144,84 @@ class TestData:
     @pytest.mark.parametrize(
         "data", [None, b"", b"\x00\xff", b"x" * 100_000], ids=["null", "empty", "bytes", "much"]
     )
-    async def test_data_is_kept_as_it_is(self, bench: Bench, data: bytes | None) -> None:
-        await bench.zk.create("/single", data)
-        await bench.zk.multi([Create("/multi", data)])
-        await bench.zk.create("/set", b"other")
-        await bench.zk.create("/set-in-multi", b"other")
-        await bench.zk.set("/set", data)
-        await bench.zk.multi([SetData("/set-in-multi", data)])
+    async def test_null_empty_and_binary_data_are_preserved(
+        self, rig: SessionRig, data: bytes | None
+    ) -> None:
+        await rig.zk.create("/single", data)
+        await rig.zk.multi([Create("/multi", data)])
+        await rig.zk.create("/set", b"other")
+        await rig.zk.create("/set-in-multi", b"other")
+        await rig.zk.set("/set", data)
+        await rig.zk.multi([SetData("/set-in-multi", data)])
 
-        found = await bench.zk.get_many(["/single", "/multi", "/set", "/set-in-multi"])
+        found = await rig.zk.get_many(["/single", "/multi", "/set", "/set-in-multi"])
         assert [one and one.data for one in found] == [data] * 4
         assert [one.stat.data_length for one in found if one] == [len(data or b"")] * 4
 
-    async def test_a_node_made_again_starts_again(self, bench: Bench) -> None:
-        await bench.zk.create("/a")
-        before = await bench.zk.set("/a", b"x")
-        await bench.zk.delete("/a", 1)
-        await bench.zk.create("/a")
+    async def test_recreated_znode_starts_at_version_0(self, rig: SessionRig) -> None:
+        await rig.zk.create("/a")
+        before = await rig.zk.set("/a", b"x")
+        await rig.zk.delete("/a", 1)
+        await rig.zk.create("/a")
 
-        after = (await bench.zk.get("/a")).stat
+        after = (await rig.zk.get("/a")).stat
         assert (before.version, after.version) == (1, 0)
         assert after.czxid > before.mzxid
 
-    async def test_what_is_not_there(self, bench: Bench) -> None:
-        heard = Heard()
+    async def test_calls_on_a_missing_znode_fail_and_set_no_watch(self, rig: SessionRig) -> None:
+        events = Events()
 
-        assert await bench.zk.exists("/no") is None
-        assert await refusal(bench.zk.get("/no", heard)) is ErrorCode.NO_NODE
-        assert await refusal(bench.zk.children("/no", heard)) is ErrorCode.NO_NODE
-        assert await refusal(bench.zk.set("/no", b"")) is ErrorCode.NO_NODE
-        assert await refusal(bench.zk.delete("/no")) is ErrorCode.NO_NODE
-        assert await refusal(bench.zk.create("/no/a")) is ErrorCode.NO_NODE
-        await bench.zk.create("/no")
-        await bench.zk.set("/no", b"x")
-        await bench.zk.sync()
-        assert heard == []
+        assert await rig.zk.exists("/no") is None
+        assert await rejection(rig.zk.get("/no", events)) is ErrorCode.NO_NODE
+        assert await rejection(rig.zk.children("/no", events)) is ErrorCode.NO_NODE
+        assert await rejection(rig.zk.set("/no", b"")) is ErrorCode.NO_NODE
+        assert await rejection(rig.zk.delete("/no")) is ErrorCode.NO_NODE
+        assert await rejection(rig.zk.create("/no/a")) is ErrorCode.NO_NODE
+        await rig.zk.create("/no")
+        await rig.zk.set("/no", b"x")
+        await rig.zk.sync()
+        assert events == []
 
-    async def test_refusals(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_invalid_writes_are_rejected_and_change_nothing(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/a", b"data")
         await zk.create("/a/b")
         await zk.create("/mine", ephemeral=True)
         before = await zk.get_many(["/a", "/a/b", "/mine"])
 
-        assert await refusal(zk.create("/a")) is ErrorCode.NODE_EXISTS
-        assert await refusal(zk.create("/mine/x")) is ErrorCode.NO_CHILDREN_FOR_EPHEMERALS
-        assert await refusal(zk.create("/mine/x", ephemeral=True)) is ErrorCode.NO_CHILDREN_FOR_EPHEMERALS
-        assert await refusal(zk.create("/x\x01")) is ErrorCode.BAD_ARGUMENTS
-        assert await refusal(zk.create("/x\uf8ff")) is ErrorCode.BAD_ARGUMENTS
-        assert await refusal(zk.create("/x\U0001f600")) is ErrorCode.BAD_ARGUMENTS
-        assert await refusal(zk.set("/a", b"", 5)) is ErrorCode.BAD_VERSION
-        assert await refusal(zk.delete("/a", 5)) is ErrorCode.BAD_VERSION
-        assert await refusal(zk.delete("/a")) is ErrorCode.NOT_EMPTY
+        assert await rejection(zk.create("/a")) is ErrorCode.NODE_EXISTS
+        assert await rejection(zk.create("/mine/x")) is ErrorCode.NO_CHILDREN_FOR_EPHEMERALS
+        assert await rejection(zk.create("/mine/x", ephemeral=True)) is ErrorCode.NO_CHILDREN_FOR_EPHEMERALS
+        assert await rejection(zk.create("/x\x01")) is ErrorCode.BAD_ARGUMENTS
+        assert await rejection(zk.create("/x\uf8ff")) is ErrorCode.BAD_ARGUMENTS
+        assert await rejection(zk.create("/x\U0001f600")) is ErrorCode.BAD_ARGUMENTS
+        assert await rejection(zk.set("/a", b"", 5)) is ErrorCode.BAD_VERSION
+        assert await rejection(zk.delete("/a", 5)) is ErrorCode.BAD_VERSION
+        assert await rejection(zk.delete("/a")) is ErrorCode.NOT_EMPTY
 
         assert await zk.get_many(["/a", "/a/b", "/mine"]) == before
 
-    async def test_odd_names_are_names(self, bench: Bench) -> None:
+    async def test_names_with_special_characters_are_accepted(self, rig: SessionRig) -> None:
         names = ["%2F", "<default>", "ä", "a b", "...", ".hidden", "\u4e2d", "*"]
         for name in names:
-            await bench.zk.create(f"/{name}", name.encode())
+            await rig.zk.create(f"/{name}", name.encode())
 
-        assert set(names) <= set(await bench.zk.children("/"))
-        found = await bench.zk.get_many([f"/{name}" for name in names])
+        assert set(names) <= set(await rig.zk.children("/"))
+        found = await rig.zk.get_many([f"/{name}" for name in names])
         assert [one and one.data for one in found] == [name.encode() for name in names]
 
-    async def test_many_long_paths_are_read_at_once(self, bench: Bench) -> None:
+    async def test_many_long_paths_are_read_at_once(self, rig: SessionRig) -> None:
         paths = [f"/{number}{'€' * 10_000}" for number in range(40)]
         for path in paths:
-            await bench.zk.create(path, b"x")
+            await rig.zk.create(path, b"x")
 
-        assert [one and one.data for one in await bench.zk.get_many(paths)] == [b"x"] * 40
-        assert await bench.zk.children_many(paths) == [[]] * 40
+        assert [one and one.data for one in await rig.zk.get_many(paths)] == [b"x"] * 40
+        assert await rig.zk.children_many(paths) == [[]] * 40
 
-    async def test_many_reads_keep_their_order_and_say_what_is_missing(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_get_many_keeps_the_order_and_returns_none_for_missing_znodes(
+        self, rig: SessionRig
+    ) -> None:
+        zk = rig.zk
         paths = [f"/n{index}" for index in range(1200)]
         await zk.multi([Create(path, path.encode()) for path in paths])
         await zk.multi([Create("/n7/x"), Create("/n7/\u4e2d"), Create("/n8/z")])
@@ -231,17 +235,17 @@ class TestData:
         assert [one if one is None else sorted(one) for one in children] == [[], None, ["x", "\u4e2d"], ["z"]]
         assert await zk.get_many([]) == await zk.children_many([]) == []
 
-    async def test_too_much_data_costs_the_connection_and_nothing_else(self, bench: Bench) -> None:
-        states = States(bench.zk)
-        assert await refusal(bench.zk.create("/much", bytes(1_100_000))) is ErrorCode.CONNECTION_LOSS
+    async def test_oversized_request_closes_the_connection_and_writes_nothing(self, rig: SessionRig) -> None:
+        states = States(rig.zk)
+        assert await rejection(rig.zk.create("/much", bytes(1_100_000))) is ErrorCode.CONNECTION_LOSS
         await states.wait(SessionState.SUSPENDED)
         await states.wait(SessionState.CONNECTED)
 
-        assert await bench.zk.exists("/much") is None
+        assert await rig.zk.exists("/much") is None
 
 
 @pytest.mark.parametrize("kind", ["embedded", "ours", "real"])
-async def test_what_is_there_before_anything_is(kind: str, request: pytest.FixtureRequest) -> None:
+async def test_new_tree_has_zookeepers_reserved_znodes(kind: str, request: pytest.FixtureRequest) -> None:
     """ZooKeeper's own, as 3.8 has it."""
     async with AsyncExitStack() as stack:
         ensemble = await _ensemble(kind, request, stack, chroot=False)
@@ -256,16 +260,16 @@ async def test_what_is_there_before_anything_is(kind: str, request: pytest.Fixtu
         ]
         assert sorted(await zk.children("/zookeeper")) == ["config", "quota"]
         for path in ("/", *paths):
-            assert await refusal(zk.delete(path)) is ErrorCode.BAD_ARGUMENTS
-        assert await refusal(zk.set("/zookeeper/config", b"")) is ErrorCode.NO_AUTH
+            assert await rejection(zk.delete(path)) is ErrorCode.BAD_ARGUMENTS
+        assert await rejection(zk.set("/zookeeper/config", b"")) is ErrorCode.NO_AUTH
         root = await zk.exists("/")
         assert root is not None
         assert (root.czxid, root.ephemeral_owner, root.version) == (0, 0, 0)
 
 
 class TestSequences:
-    async def test_the_number_counts_creations_of_any_kind(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_sequence_number_counts_all_created_children(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/q")
         await zk.create("/q/plain")
         assert await zk.create("/q/n-", sequential=True) == "/q/n-0000000001"
@@ -283,8 +287,8 @@ class TestSequences:
 
 
 class TestMulti:
-    async def test_ops_see_those_before_them_and_share_one_zxid(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_ops_of_a_multi_see_earlier_ones_and_share_one_zxid(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/old", b"old")
         results = await zk.multi(
             [
@@ -329,13 +333,15 @@ class TestMulti:
         ],
     )
     @pytest.mark.parametrize("place", [0, 1, 2])
-    async def test_all_or_nothing(self, bench: Bench, bad: Op, code: ErrorCode, place: int) -> None:
-        zk = bench.zk
+    async def test_failed_multi_changes_nothing_and_fires_no_watch(
+        self, rig: SessionRig, bad: Op, code: ErrorCode, place: int
+    ) -> None:
+        zk = rig.zk
         await zk.create("/a")
         await zk.create("/a/b")
         before = await zk.get_many(["/", "/a", "/a/b"])
-        heard = Heard()
-        await zk.children("/", heard)
+        events = Events()
+        await zk.children("/", events)
         ops: list[Op] = [Create("/x"), SetData("/a/b", b"new")]
         ops.insert(place, bad)
 
@@ -345,17 +351,17 @@ class TestMulti:
         assert (failed.value.code, failed.value.path, failed.value.index) == (code, bad.path, place)
         assert await zk.get_many(["/", "/a", "/a/b"]) == before
         assert await zk.exists("/x") is None
-        assert heard == []
+        assert events == []
 
-    async def test_of_nothing(self, bench: Bench) -> None:
-        assert await bench.zk.multi([]) == []
+    async def test_empty_multi_returns_no_results(self, rig: SessionRig) -> None:
+        assert await rig.zk.multi([]) == []
 
 
 class TestWatches:
-    async def test_each_kind_hears_once_and_before_the_reply(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_each_kind_of_watch_fires_once_before_the_response(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/a")
-        data, child, exist = Heard(), Heard(), Heard()
+        data, child, exist = Events(), Events(), Events()
         await zk.get("/a", data)
         await zk.children("/a", child)
         assert await zk.exists("/a/b", exist) is None
@@ -373,10 +379,10 @@ class TestWatches:
         await zk.delete("/a/b")
         assert list(map(len, (data, child, exist))) == [1, 1, 1]
 
-    async def test_a_deletion_is_heard_by_all_kinds(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_deletion_fires_every_kind_of_watch(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/a")
-        data, child, exist, parent = Heard(), Heard(), Heard(), Heard()
+        data, child, exist, parent = Events(), Events(), Events(), Events()
         await zk.get("/a", data)
         await zk.children("/a", child)
         await zk.exists("/a", exist)
@@ -386,73 +392,73 @@ class TestWatches:
         assert data == child == exist == [(EventType.DELETED, "/a")]
         assert parent == [(EventType.CHILDREN_CHANGED, "/")]
 
-    async def test_what_is_below_the_children_is_not_heard(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_child_watch_ignores_grandchildren_and_data(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/a")
         await zk.create("/a/b")
-        heard = Heard()
-        await zk.children("/a", heard)
+        events = Events()
+        await zk.children("/a", events)
 
         await zk.create("/a/b/c")
         await zk.set("/a/b", b"x")
         await zk.set("/a", b"x")
-        assert heard == []
+        assert events == []
 
-    async def test_the_events_of_a_multi_come_in_its_order(self, bench: Bench) -> None:
-        zk = bench.zk
+    async def test_the_events_of_a_multi_come_in_its_order(self, rig: SessionRig) -> None:
+        zk = rig.zk
         await zk.create("/a")
-        heard = Heard()
-        await zk.get("/a", heard)
-        await zk.exists("/b", heard)
-        await zk.children("/a", heard)
+        events = Events()
+        await zk.get("/a", events)
+        await zk.exists("/b", events)
+        await zk.children("/a", events)
 
         await zk.multi([Create("/b"), Create("/a/x"), SetData("/a", b""), SetData("/a", b"2")])
-        assert heard == [
+        assert events == [
             (EventType.CREATED, "/b"),
             (EventType.CHILDREN_CHANGED, "/a"),
             (EventType.DATA_CHANGED, "/a"),
         ]
 
-    async def test_another_sessions_change_is_heard(self, bench: Bench) -> None:
-        other = await bench.another()
-        heard = Heard()
-        await bench.zk.exists("/a", heard)
+    async def test_write_of_another_session_fires_a_watch(self, rig: SessionRig) -> None:
+        other = await rig.another()
+        events = Events()
+        await rig.zk.exists("/a", events)
         await other.create("/a", b"1")
 
-        assert await heard.wait() == [(EventType.CREATED, "/a")]
-        await bench.zk.sync()
-        assert (await bench.zk.get("/a")).data == b"1"
+        assert await events.wait() == [(EventType.CREATED, "/a")]
+        await rig.zk.sync()
+        assert (await rig.zk.get("/a")).data == b"1"
 
 
 class TestSessions:
-    async def test_ephemerals_are_of_their_session_and_go_with_it(self, bench: Bench) -> None:
-        heard = Heard()
-        async with bench.ensemble.connect() as other:
+    async def test_ephemerals_belong_to_their_session_and_are_deleted_with_it(self, rig: SessionRig) -> None:
+        events = Events()
+        async with rig.ensemble.connect() as other:
             assert other.state is SessionState.CONNECTED
             await other.create("/e1", ephemeral=True)
             await other.create("/e2", ephemeral=True)
-            await bench.zk.sync()
-            stat = await bench.zk.exists("/e1", heard)
+            await rig.zk.sync()
+            stat = await rig.zk.exists("/e1", events)
             assert stat is not None
-            assert stat.ephemeral_owner == other.session_id != bench.zk.session_id
-            before = await bench.zk.exists("/")
+            assert stat.ephemeral_owner == other.session_id != rig.zk.session_id
+            before = await rig.zk.exists("/")
             assert before is not None
 
-        assert await heard.wait() == [(EventType.DELETED, "/e1")]
-        after = await bench.zk.exists("/")
+        assert await events.wait() == [(EventType.DELETED, "/e1")]
+        after = await rig.zk.exists("/")
         assert after is not None
         assert (after.pzxid > before.pzxid, after.num_children) == (True, before.num_children - 2)
         assert after.cversion == before.cversion + 2
 
-    async def test_a_lost_session_is_reported_and_followed_by_a_new_one(self, bench: Bench) -> None:
-        zk = bench.zk
-        heard, states = Heard(), States(zk)
+    async def test_a_lost_session_is_reported_and_followed_by_a_new_one(self, rig: SessionRig) -> None:
+        zk = rig.zk
+        events, states = Events(), States(zk)
         await zk.create("/e", ephemeral=True)
         await zk.create("/kept")
-        await zk.get("/kept", heard)
+        await zk.get("/kept", events)
         before = zk.session_id
 
-        await bench.ensemble.expire(zk)
+        await rig.ensemble.expire(zk)
         await states.wait(SessionState.LOST)
         await states.wait(SessionState.CONNECTED)
 
@@ -460,20 +466,20 @@ class TestSessions:
         assert zk.session_id != before
         assert await zk.exists("/e") is None
         await zk.set("/kept", b"x")
-        assert heard == []
+        assert events == []
         await zk.create("/e", ephemeral=True)
         stat = await zk.exists("/e")
         assert stat is not None
         assert stat.ephemeral_owner == zk.session_id
 
 
-class TestAScript:
+class TestRandomScript:
     """A long random script, drawn once, gives the same on every implementation."""
 
-    async def test_is_the_same_everywhere(self, bench: Bench) -> None:
+    async def test_random_script_gives_the_same_results_as_the_model(self, rig: SessionRig) -> None:
         async with Embedded().connect() as model:
             expected = _normal(await _play(model, 400))
-        assert _normal(await _play(bench.zk, 400)) == expected
+        assert _normal(await _play(rig.zk, 400)) == expected
 
 
 def _counts(stat: Stat) -> tuple[int, ...]:
@@ -516,7 +522,7 @@ async def _play(zk: ZooKeeper, steps: int) -> list[object]:
         else:
             ops = [_draw(rng, single=True)]
         try:
-            seen.append(await _carry_out(zk, ops))
+            seen.append(await _execute(zk, ops))
         except MultiFailed as e:
             seen.append((e.code, e.path, e.index))
         except ZooKeeperError as e:
@@ -526,7 +532,7 @@ async def _play(zk: ZooKeeper, steps: int) -> list[object]:
     return seen
 
 
-async def _carry_out(zk: ZooKeeper, ops: list[Op]) -> list[Result]:
+async def _execute(zk: ZooKeeper, ops: list[Op]) -> list[Result]:
     match ops:
         case [Create(path, data, _, sequential)]:
             return [await zk.create(path, data, sequential=sequential)]
@@ -550,7 +556,7 @@ async def _tree(zk: ZooKeeper) -> list[object]:
 
 
 def _normal(seen: list[object]) -> str:
-    """Times taken out, and zxids as their rank: what a server counts between them is its own affair."""
+    """Times taken out, and zxids as their rank: servers may differ in the zxids between them."""
     zxids: set[int] = set()
     for one in _flat(seen):
         if isinstance(one, Stat):
@@ -576,7 +582,7 @@ def _flat(seen: object) -> Iterator[object]:
             yield seen
 
 
-async def test_a_login_at_a_real_zookeeper(tmp_path: pathlib.Path) -> None:
+async def test_sasl_login_at_a_real_zookeeper_protects_secrets(tmp_path: pathlib.Path) -> None:
     """By SASL, with DIGEST-MD5, as Kafka's brokers do it; with zookeeper.set.acl secrets are for it alone."""
     login = {"mechanism": "DIGEST-MD5", "service": "zookeeper", "username": "kafka", "password": "secret"}
     with real_zookeeper(tmp_path, users={"kafka": "secret"}) as port:
@@ -588,9 +594,9 @@ async def test_a_login_at_a_real_zookeeper(tmp_path: pathlib.Path) -> None:
                 [Create("/config/users", None), Create("/config/users/u", b""), SetData("/config", b"y")]
             )
             assert (await other.get("/config")).data == b"y"
-            assert await refusal(other.set("/config", b"z")) is ErrorCode.NO_AUTH
+            assert await rejection(other.set("/config", b"z")) is ErrorCode.NO_AUTH
             for path in ("/config/users", "/config/users/u"):
-                assert await refusal(other.get(path)) is ErrorCode.NO_AUTH
+                assert await rejection(other.get(path)) is ErrorCode.NO_AUTH
         wrong = attrs.evolve(plain, sasl={**login, "password": "other"}, connect_timeout_ms=30_000)
         with pytest.raises(CannotConnect, match="authentication failed"):
             async with connected(wrong):

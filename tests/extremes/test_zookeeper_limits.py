@@ -17,7 +17,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Writer
 from tests.controller.migration.test_driver import copied
 from tests.extremes.client import SETTINGS, Client
 from tests.extremes.scenarios import BROKER, CLIENT_METRICS, acl, alter, create, credential, quota
-from tests.zookeeper_mode.world import world
+from tests.zookeeper_mode.cluster import broker_cluster
 
 LONG = "x" * 32_000
 DELETE = 1
@@ -83,7 +83,7 @@ def test_a_quorum_without_zookeeper_accepts_writes_beyond_zookeepers_limits(word
 
 @pytest.mark.parametrize("words", [words for words in REFUSED if "/config" in words])
 async def test_zookeeper_mode_rejects_what_zookeeper_cannot_hold_and_stays_active(words, autojump_clock):
-    async with world(brokers=(1,)) as cluster:
+    async with broker_cluster(brokers=(1,)) as cluster:
         leader = await cluster.leader()
 
         assert_refused(await leader.ask(REFUSED[words]), words)

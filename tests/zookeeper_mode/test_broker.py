@@ -87,19 +87,19 @@ async def both_are_known(brokers: Brokers) -> None:
             await trio.lowlevel.checkpoint()
 
 
-async def test_answers_are_those_of_the_broker_and_the_listener_that_were_asked(two: Brokers) -> None:
+async def test_metadata_response_fits_the_broker_and_listener_of_the_request(two: Brokers) -> None:
     for broker_id in (1, 2):
         for listener in ("INT", "EXT"):
             async with two.client(broker_id, listener) as client:
-                answer = await client.call_any(cluster.MetadataRequest(topics=()), TIMEOUT_MS)
+                response = await client.call_any(cluster.MetadataRequest(topics=()), TIMEOUT_MS)
 
-            assert answer.controller_id == broker_id
-            assert {node.node_id: node.port for node in answer.brokers} == {
+            assert response.controller_id == broker_id
+            assert {node.node_id: node.port for node in response.brokers} == {
                 one: two.address(one, listener).port for one in (1, 2)
             }
 
 
-async def test_a_topic_that_is_made_at_one_broker_is_seen_at_the_other_at_once(two: Brokers) -> None:
+async def test_topic_created_at_one_broker_is_visible_at_the_other_at_once(two: Brokers) -> None:
     topic = CreatableTopic(name="orders", num_partitions=2, replication_factor=2)
     for broker_id in (2, 1):
         request = CreateTopicsRequest(topics=(attrs.evolve(topic, name=f"orders-{broker_id}"),))
@@ -111,30 +111,30 @@ async def test_a_topic_that_is_made_at_one_broker_is_seen_at_the_other_at_once(t
         assert f"orders-{broker_id}" in names
 
 
-async def test_each_broker_describes_its_own_file_whichever_node_answers(two: Brokers) -> None:
+async def test_describe_configs_shows_the_file_of_the_forwarding_broker(two: Brokers) -> None:
     for broker_id in (1, 2):
         resource = configs.DescribeConfigsResource(
             resource_type=ResourceType.BROKER, resource_name=str(broker_id)
         )
         async with two.client(broker_id) as client:
             request = configs.DescribeConfigsRequest(resources=(resource,))
-            answer = await client.call_any(request, TIMEOUT_MS)
+            response = await client.call_any(request, TIMEOUT_MS)
 
-        values = {config.name: config.value for config in answer.results[0].configs}
+        values = {config.name: config.value for config in response.results[0].configs}
         assert values["num.partitions"] == str(broker_id)
         assert values["zookeeper.connect"] == "embedded:2181"
         assert values["listeners"] == "INT://127.0.0.1:0,EXT://127.0.0.1:0"
 
 
-async def test_without_an_authorizer_acls_would_protect_nothing_and_are_refused(two: Brokers) -> None:
+async def test_describe_acls_is_rejected_without_an_authorizer(two: Brokers) -> None:
     everything = acls.DescribeAclsRequest(resource_type_filter=1, operation=1, permission_type=1)
     async with two.client(2) as client:
-        answer = await client.call_any(everything, TIMEOUT_MS)
+        response = await client.call_any(everything, TIMEOUT_MS)
 
-    assert answer.error_code is ErrorCode.security_disabled
+    assert response.error_code is ErrorCode.security_disabled
 
 
-async def test_a_topic_is_made_when_somebody_asks_for_it(two: Brokers) -> None:
+async def test_metadata_request_auto_creates_a_topic(two: Brokers) -> None:
     asked = cluster.MetadataRequest(topics=(cluster.MetadataRequestTopic(name="on-demand"),))
     async with two.client(2) as client:
         first = await client.call_any(asked, TIMEOUT_MS)
@@ -145,25 +145,25 @@ async def test_a_topic_is_made_when_somebody_asks_for_it(two: Brokers) -> None:
 
 async def test_brokers_without_a_directory_have_no_log_dirs(two: Brokers) -> None:
     async with two.client(2) as client:
-        answer = await client.call_any(log_dirs.DescribeLogDirsRequest(), TIMEOUT_MS)
+        response = await client.call_any(log_dirs.DescribeLogDirsRequest(), TIMEOUT_MS)
 
-    assert (answer.error_code, answer.results) == (ErrorCode.none, ())
+    assert (response.error_code, response.results) == (ErrorCode.none, ())
 
 
-async def test_when_the_controller_stops_in_order_requests_wait_for_the_next_one(two: Brokers) -> None:
+async def test_requests_wait_for_the_next_controller_after_a_clean_shutdown(two: Brokers) -> None:
     async with two.client(2) as client:
         two.stops[1].set()
         topic = CreatableTopic(name="orders", num_partitions=1, replication_factor=1)
         made = await client.call_controller(CreateTopicsRequest(topics=(topic,)), TIMEOUT_MS)
         while True:
-            answer = await client.call_any(cluster.MetadataRequest(topics=()), TIMEOUT_MS)
-            if [node.node_id for node in answer.brokers] == [2]:
+            response = await client.call_any(cluster.MetadataRequest(topics=()), TIMEOUT_MS)
+            if [node.node_id for node in response.brokers] == [2]:
                 break
 
     assert made.topics[0].error_code is ErrorCode.none
 
 
-async def test_acls_count_at_the_controller_whichever_broker_is_asked(
+async def test_acls_created_at_another_broker_are_stored_by_the_controller(
     nursery: trio.Nursery,
 ) -> None:
     guarded = {

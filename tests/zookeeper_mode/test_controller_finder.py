@@ -1,4 +1,4 @@
-"""Who the controller is, as a broker in ZooKeeper mode finds out."""
+"""How a broker in ZooKeeper mode finds the controller."""
 
 import trio
 from trio.testing import MockClock
@@ -22,24 +22,24 @@ class Found:
     """The controllers that a finder reported, newest last."""
 
     def __init__(self) -> None:
-        self.news: list[LeaderAndEpoch] = []
+        self.reported: list[LeaderAndEpoch] = []
         self._more = trio.Event()
 
     def __call__(self, leader: LeaderAndEpoch) -> None:
-        self.news.append(leader)
+        self.reported.append(leader)
         self._more.set()
 
     @property
     def last(self) -> tuple[int | None, Endpoint | None]:
-        return self.news[-1].leader_id, self.news[-1].endpoint
+        return self.reported[-1].leader_id, self.reported[-1].endpoint
 
     async def until(self, leader: int | None) -> None:
-        while not self.news or self.news[-1].leader_id != leader:
+        while not self.reported or self.reported[-1].leader_id != leader:
             self._more = trio.Event()
             await self._more.wait()
 
 
-def seat(broker_id: int, kraft_epoch: int = -1) -> bytes:
+def controller_data(broker_id: int, kraft_epoch: int = -1) -> bytes:
     return encode_controller(ControllerZnode(broker_id=broker_id, timestamp_ms=0, kraft_epoch=kraft_epoch))
 
 
@@ -61,42 +61,42 @@ async def cluster() -> EmbeddedServer:
     return server
 
 
-async def test_it_is_reached_on_the_listener_of_brokers_among_themselves(
+async def test_finder_reports_the_inter_broker_endpoint(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     server, found = await cluster(), Found()
-    await server.connect().create(paths.CONTROLLER, seat(2))
+    await server.connect().create(paths.CONTROLLER, controller_data(2))
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found).run)
     await found.until(2)
 
     assert found.last == (2, Endpoint("INT", "int", 2002))
 
 
-async def test_each_claim_is_another_controller_even_of_the_same_broker(
+async def test_finder_reports_a_higher_epoch_for_each_claim(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    """Requests that were sent to the former holding must not wait for an answer of the next."""
+    """Requests that were sent to the former controller must not wait for a response of the next."""
     server, found = await cluster(), Found()
     session = server.connect()
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found).run)
     await found.until(None)
-    await session.create(paths.CONTROLLER, seat(1))
+    await session.create(paths.CONTROLLER, controller_data(1))
     await found.until(1)
-    first = found.news[-1]
+    first = found.reported[-1]
     await session.delete(paths.CONTROLLER)
     await found.until(None)
-    await session.create(paths.CONTROLLER, seat(1))
+    await session.create(paths.CONTROLLER, controller_data(1))
     await found.until(1)
 
-    assert found.news[-1].epoch > first.epoch
+    assert found.reported[-1].epoch > first.epoch
 
 
-async def test_a_controller_whose_registration_is_late_is_waited_for(
+async def test_finder_waits_for_the_controllers_registration(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     server, found = await cluster(), Found()
     session = server.connect()
-    await session.create(paths.CONTROLLER, seat(3))
+    await session.create(paths.CONTROLLER, controller_data(3))
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found).run)
     await found.until(None)
     await session.create(f"{paths.BROKER_IDS}/3", broker(3))
@@ -104,13 +104,13 @@ async def test_a_controller_whose_registration_is_late_is_waited_for(
         await found.until(3)
 
 
-async def test_while_a_quorum_has_taken_over_its_active_controller_is(
+async def test_finder_follows_the_quorum_while_it_holds_the_controller_znode(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     server, found = await cluster(), Found()
     session = server.connect()
     quorum = QuorumFollower((), "CONTROLLER", "test", None)
-    await session.create(paths.CONTROLLER, seat(1))
+    await session.create(paths.CONTROLLER, controller_data(1))
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found, quorum=quorum).run)
     await found.until(1)
     active = LeaderAndEpoch(Epoch(1), NodeId(3000), Endpoint("CONTROLLER", "c", 9093))
@@ -119,13 +119,13 @@ async def test_while_a_quorum_has_taken_over_its_active_controller_is(
     assert found.last[0] == 1  # the quorum has not taken over yet
 
     await session.delete(paths.CONTROLLER)
-    await session.create(paths.CONTROLLER, seat(3001, kraft_epoch=4))
+    await session.create(paths.CONTROLLER, controller_data(3001, kraft_epoch=4))
     await found.until(3000)
     quorum.set_active(LeaderAndEpoch(Epoch(2), NodeId(3001), Endpoint("CONTROLLER", "d", 9093)))
     await found.until(3001)
 
     await session.delete(paths.CONTROLLER)
-    await session.create(paths.CONTROLLER, seat(2))
+    await session.create(paths.CONTROLLER, controller_data(2))
     await found.until(2)
 
 
@@ -134,8 +134,8 @@ async def test_a_broker_that_does_not_migrate_finds_no_controller_once_a_quorum_
 ) -> None:
     server, found = await cluster(), Found()
     session = server.connect()
-    await session.create(paths.CONTROLLER, seat(1))
+    await session.create(paths.CONTROLLER, controller_data(1))
     nursery.start_soon(ControllerFinder(server.connect(), "INT", found).run)
     await found.until(1)
-    await session.set(paths.CONTROLLER, seat(3000, kraft_epoch=4))
+    await session.set(paths.CONTROLLER, controller_data(3000, kraft_epoch=4))
     await found.until(None)

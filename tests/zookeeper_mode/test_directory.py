@@ -1,4 +1,4 @@
-"""A broker's directory in ZooKeeper mode: who it is, and nothing of a quorum's log."""
+"""A broker's directory in ZooKeeper mode: its identity, and no metadata log."""
 
 import random
 from pathlib import Path
@@ -43,8 +43,8 @@ def live_in_kraft_mode(directory: Path) -> None:
     found.close()
 
 
-def test_the_log_of_an_earlier_attempt_is_gone_and_the_broker_is_the_same(tmp_path: Path) -> None:
-    """The next quorum begins at epoch 1 under the same cluster id: what lies there could look like its beginning."""
+def test_start_deletes_an_earlier_log_and_keeps_the_directory_id(tmp_path: Path) -> None:
+    """The next quorum begins at epoch 1 under the same cluster id: the old log could pass for its prefix."""
     first = claim_directory(config(tmp_path / "d"), CLUSTER, random.Random(1))
     live_in_kraft_mode(tmp_path / "d")
 

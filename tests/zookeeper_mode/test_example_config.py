@@ -28,7 +28,7 @@ EXAMPLES = {
 """Fields whose commented line is an example, there being no default."""
 
 
-def test_it_loads_without_a_warning() -> None:
+def test_example_loads_without_a_warning() -> None:
     node, warnings = load_zookeeper_node(FILE, {})
 
     assert warnings == ()
@@ -58,7 +58,7 @@ def test_a_commented_key_shows_its_default_or_an_example(tmp_path: pathlib.Path)
         assert different <= EXAMPLES
 
 
-def test_with_its_migration_keys_it_registers_with_a_quorum(tmp_path: pathlib.Path) -> None:
+def test_migration_keys_of_the_example_enable_the_migration(tmp_path: pathlib.Path) -> None:
     text = COMMENTED_KEY.sub("", FILE.read_text()).replace("enable = false", "enable = true", 2)
     migrating = tmp_path / "migrating.toml"
     migrating.write_text(
@@ -71,7 +71,7 @@ def test_with_its_migration_keys_it_registers_with_a_quorum(tmp_path: pathlib.Pa
     assert str(node.broker.bootstrap_servers[0]) == "127.0.0.1:9093"
 
 
-def test_set_acl_is_heard_by_both_parts_and_by_controllers_of_a_migration(tmp_path: pathlib.Path) -> None:
+def test_set_acl_applies_to_brokers_and_to_migrating_controllers(tmp_path: pathlib.Path) -> None:
     guarded = 'zookeeper.set.acl = true\nquorate.zookeeper.digest = "kafka:secret"\n'
     (tmp_path / "broker.toml").write_text(guarded + FILE.read_text())
     (tmp_path / "controller.toml").write_text(
@@ -85,6 +85,6 @@ def test_set_acl_is_heard_by_both_parts_and_by_controllers_of_a_migration(tmp_pa
     assert node.broker.zookeeper.acl == controller.zookeeper.acl == KafkaAcls(set_acl=True)
 
 
-def test_hosts_and_chroot_are_distinguished() -> None:
+def test_connect_string_is_split_into_hosts_and_chroot() -> None:
     assert split_connect("a:2181,b:2181/kafka/one/") == ("a:2181,b:2181", "/kafka/one")
     assert split_connect("a:2181") == ("a:2181", "")

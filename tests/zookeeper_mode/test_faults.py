@@ -14,8 +14,8 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.metadata.zookeeper.faulty import Call, Fault
 from tests.sizes import size
-from tests.zookeeper_mode.test_controller import claim_by_hand
-from tests.zookeeper_mode.world import Moved, World, same_but_for_ids, until, world
+from tests.zookeeper_mode.cluster import BrokerCluster, NotController, broker_cluster, same_but_for_ids, until
+from tests.zookeeper_mode.test_controller import claim_as_another_controller
 
 STEP = size(3, full=1)
 _TRY_AGAIN = (ErrorCode.request_timed_out, ErrorCode.not_controller)
@@ -23,18 +23,18 @@ REPLACED = "replaced"
 """Another controller is elected between the decision and the call, and is gone a moment later."""
 
 
-class Mishap:
+class FaultAtCall:
     """A fault at the n-th call of the active controller."""
 
-    def __init__(self, world: World, kind: Fault | str, at: int) -> None:
+    def __init__(self, broker_cluster: BrokerCluster, kind: Fault | str, at: int) -> None:
         self.calls = 0
         self.happened = False
-        self._world = world
+        self._cluster = broker_cluster
         self._kind = kind
         self._at = at
 
     def __call__(self, call: Call) -> Fault | None:
-        holder = self._world.tree.get(paths.CONTROLLER)
+        holder = self._cluster.tree.get(paths.CONTROLLER)
         if holder is None or holder.stat.ephemeral_owner != call.session:
             return None
         self.calls += 1
@@ -43,40 +43,40 @@ class Mishap:
         self.happened = True
         if isinstance(self._kind, Fault):
             return self._kind
-        rival = claim_by_hand(self._world)
-        self._world.nursery.start_soon(self._gone, rival)
+        rival = claim_as_another_controller(self._cluster)
+        self._cluster.nursery.start_soon(self._gone, rival)
         return None
 
     async def _gone(self, session: int) -> None:
         await trio.sleep(2)
-        self._world.server.expire(session)
+        self._cluster.server.expire(session)
 
 
-async def _tell_story(w: World) -> dict[str, bool]:
-    """What a stubborn client does; topic -> whether it is to be there."""
+async def _run_scenario(cluster: BrokerCluster) -> dict[str, bool]:
+    """A client that retries every change; returns topic -> whether it must exist."""
     there: dict[str, bool] = {}
     for name in ("one", "two", "three"):
-        await _insist(w, "create", name)
+        await _retry(cluster, "create", name)
         there[name] = True
-    await _insist(w, "configure", "two")
-    if 3 in w.brokers:
-        w.kill(w.brokers[3])
-    await _insist(w, "delete", "one")
+    await _retry(cluster, "configure", "two")
+    if 3 in cluster.brokers:
+        cluster.kill(cluster.brokers[3])
+    await _retry(cluster, "delete", "one")
     there["one"] = False
-    await _insist(w, "create", "four")
+    await _retry(cluster, "create", "four")
     there["four"] = True
     return there
 
 
-async def _insist(w: World, what: str, name: str) -> None:
-    """Until it is acknowledged, or it shows that it was done before the answer was lost."""
+async def _retry(cluster: BrokerCluster, what: str, name: str) -> None:
+    """Until it is acknowledged, or it shows that it was done before the response was lost."""
     done = {
         "create": (ErrorCode.none, ErrorCode.topic_already_exists),
         "delete": (ErrorCode.none, ErrorCode.unknown_topic_or_partition),
         "configure": (ErrorCode.none,),
     }[what]
     while True:
-        leader = await w.leader()
+        leader = await cluster.leader()
         try:
             match what:
                 case "create":
@@ -85,7 +85,7 @@ async def _insist(w: World, what: str, name: str) -> None:
                     (code,) = await leader.delete(name)
                 case _:
                     code = await leader.set_config(ResourceType.TOPIC, name, "retention.ms", "7")
-        except Moved:
+        except NotController:
             await trio.sleep(0.01)
             continue
         if code in done:
@@ -93,43 +93,45 @@ async def _insist(w: World, what: str, name: str) -> None:
         assert code in _TRY_AGAIN, code
 
 
-async def _check(w: World, there: dict[str, bool]) -> None:
-    await until(w.all_are_served)
+async def _check(cluster: BrokerCluster, there: dict[str, bool]) -> None:
+    await until(cluster.all_are_served)
     for name, wanted in there.items():
-        assert (paths.topic(name) in w.tree) is wanted, name
-    leader = await w.leader()
-    await until(lambda: _is_settled(w))
+        assert (paths.topic(name) in cluster.tree) is wanted, name
+    leader = await cluster.leader()
+    await until(lambda: _is_settled(cluster))
     image = leader.controller.image()
-    loaded = w.loaded()
+    loaded = cluster.loaded()
     assert image is not None
     assert same_but_for_ids(image, loaded.image) == []
     assert not loaded.repairs
     assert dict(image.configs.of(ResourceType.TOPIC, "two")) == {"retention.ms": "7"}
-    assert not w.reading().of(Severity.BLOCKER)
+    assert not cluster.reading().of(Severity.BLOCKER)
 
 
-def _is_settled(w: World) -> bool:
+def _is_settled(cluster: BrokerCluster) -> bool:
     """Every partition is led by a broker that is there, and has all of them that hold it in sync."""
-    for topic in w.loaded().image.topics:
+    for topic in cluster.loaded().image.topics:
         for index, partition in topic.partitions():
-            living = {one for one in partition.replicas if one in w.brokers}
-            state, _ = w.state(topic.name, index)
+            living = {one for one in partition.replicas if one in cluster.brokers}
+            state, _ = cluster.state(topic.name, index)
             if set(state.isr) != living or state.leader not in living:
                 return False
     return True
 
 
 @pytest.mark.parametrize("kind", [*Fault, REPLACED])
-async def test_one_mishap_at_any_call(kind: Fault | str, autojump_clock: MockClock) -> None:
+async def test_acknowledged_changes_survive_a_fault_at_any_call(
+    kind: Fault | str, autojump_clock: MockClock
+) -> None:
     at, tried = 0, 0
     while True:
-        async with world() as w:
-            mishap = Mishap(w, kind, at)
-            w.server.fault = mishap
-            there = await _tell_story(w)
-            await _check(w, there)
-            w.server.fault = lambda _: None
-        if not mishap.happened:
+        async with broker_cluster() as cluster:
+            fault = FaultAtCall(cluster, kind, at)
+            cluster.server.fault = fault
+            there = await _run_scenario(cluster)
+            await _check(cluster, there)
+            cluster.server.fault = lambda _: None
+        if not fault.happened:
             break
         at, tried = at + STEP, tried + 1
     assert tried >= 10 // STEP
@@ -138,11 +140,11 @@ async def test_one_mishap_at_any_call(kind: Fault | str, autojump_clock: MockClo
 async def test_controller_loads_again_after_a_bug(
     autojump_clock: MockClock, monkeypatch, unexpected_errors
 ) -> None:
-    async with world(brokers=(1,)) as w:
-        leader = await w.leader()
+    async with broker_cluster(brokers=(1,)) as cluster:
+        leader = await cluster.leader()
         with monkeypatch.context() as patch:
             patch.setattr("quorate.zookeeper_mode.watcher.TreeWatcher.check", lambda _: 1 / 0)
-            with pytest.raises(Moved), trio.fail_after(600):
+            with pytest.raises(NotController), trio.fail_after(600):
                 await leader.create("unlucky", replicas=1)
             await until(lambda: unexpected_errors)
         await trio.sleep(10)

@@ -11,7 +11,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
-from tests.zookeeper_mode.world import until
+from tests.zookeeper_mode.cluster import until
 
 PATH = f"{paths.BROKER_IDS}/3"
 PATIENCE_S = 30.0
@@ -32,7 +32,7 @@ def registration(session: FaultyZooKeeper) -> Registration:
     )
 
 
-async def test_the_znode_is_version_5_made_without_data_and_then_set(autojump_clock: MockClock) -> None:
+async def test_registration_writes_kafkas_version_5_znode(autojump_clock: MockClock) -> None:
     server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
@@ -58,7 +58,7 @@ async def test_the_znode_is_version_5_made_without_data_and_then_set(autojump_cl
     assert broker.epoch == node.stat.czxid
 
 
-async def test_what_must_be_there_is_made_with_null_data(autojump_clock: MockClock) -> None:
+async def test_ensure_paths_creates_required_znodes_with_null_data(autojump_clock: MockClock) -> None:
     server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
@@ -70,7 +70,7 @@ async def test_what_must_be_there_is_made_with_null_data(autojump_clock: MockClo
     assert tree[paths.BROKER_SEQUENCE].data == b""
 
 
-async def test_the_first_broker_makes_the_clusters_id_and_the_others_find_it(
+async def test_first_broker_creates_the_cluster_id_and_others_read_it(
     autojump_clock: MockClock,
 ) -> None:
     server = FaultyServer()
@@ -81,7 +81,7 @@ async def test_the_first_broker_makes_the_clusters_id_and_the_others_find_it(
     assert json.loads(server.znodes()[paths.CLUSTER_ID].data or b"") == {"version": "1", "id": made}
 
 
-async def test_a_cluster_id_that_a_file_says_is_made_or_compared(autojump_clock: MockClock) -> None:
+async def test_configured_cluster_id_is_created_or_must_match(autojump_clock: MockClock) -> None:
     session = FaultyServer().connect()
     named, other = "MkU3OEVBNTcwNTJENDM2Qg", "IcRMzbN5rduY1wqmhU07KQ"
 
@@ -92,7 +92,7 @@ async def test_a_cluster_id_that_a_file_says_is_made_or_compared(autojump_clock:
         await find_cluster_id(session, random.Random(1), other)
 
 
-async def test_something_else_in_its_place_is_no_cluster_id(autojump_clock: MockClock) -> None:
+async def test_undecodable_cluster_id_stops_the_broker(autojump_clock: MockClock) -> None:
     session = FaultyServer().connect()
     await session.create("/cluster")
     await session.create(paths.CLUSTER_ID, b"surprise")
@@ -101,7 +101,7 @@ async def test_something_else_in_its_place_is_no_cluster_id(autojump_clock: Mock
         await find_cluster_id(session, random.Random(1))
 
 
-async def test_after_the_end_of_its_session_it_registers_in_the_next_one(autojump_clock: MockClock) -> None:
+async def test_broker_registers_again_after_its_session_expires(autojump_clock: MockClock) -> None:
     server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
@@ -136,7 +136,7 @@ async def test_a_znode_of_its_own_former_session_is_replaced_at_once(autojump_cl
     assert server.znodes()[PATH].stat.ephemeral_owner == session.session_id
 
 
-async def test_an_operator_who_removes_the_znode_gets_it_back(autojump_clock: MockClock) -> None:
+async def test_broker_recreates_its_deleted_znode(autojump_clock: MockClock) -> None:
     server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
@@ -152,7 +152,7 @@ async def test_an_operator_who_removes_the_znode_gets_it_back(autojump_clock: Mo
     assert server.znodes()[PATH].stat.czxid == broker.epoch
 
 
-async def test_who_holds_the_id_is_waited_for_and_then_it_is_refused(autojump_clock: MockClock) -> None:
+async def test_broker_refuses_to_start_while_another_session_keeps_its_id(autojump_clock: MockClock) -> None:
     server = FaultyServer()
     other, session = server.connect(), server.connect()
     await ensure_paths(session)
@@ -165,7 +165,9 @@ async def test_who_holds_the_id_is_waited_for_and_then_it_is_refused(autojump_cl
     assert server.znodes()[PATH].data == b"somebody"
 
 
-async def test_a_killed_brokers_session_is_waited_for(autojump_clock: MockClock) -> None:
+async def test_broker_registers_once_its_killed_predecessors_session_expires(
+    autojump_clock: MockClock,
+) -> None:
     server = FaultyServer()
     killed, session = server.connect(), server.connect()
     await ensure_paths(session)
@@ -180,7 +182,7 @@ async def test_a_killed_brokers_session_is_waited_for(autojump_clock: MockClock)
         nursery.cancel_scope.cancel()
 
 
-async def test_who_leaves_in_order_takes_its_znode_away_and_does_not_come_back(
+async def test_leave_deletes_the_znode_for_good(
     autojump_clock: MockClock,
 ) -> None:
     server = FaultyServer()

@@ -1,4 +1,4 @@
-"""Who may log in at a broker in ZooKeeper mode."""
+"""SCRAM credentials and tokens at a broker in ZooKeeper mode."""
 
 import json
 
@@ -10,12 +10,12 @@ from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.registration import ensure_path, ensure_paths
 from quorate.zookeeper_mode.users import UserFollower, needs_users
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
-from tests.zookeeper_mode.world import until
+from tests.zookeeper_mode.cluster import until
 
 SCRAM = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
 
 
-async def announced(session: FaultyZooKeeper, user: str, config: dict[str, str]) -> None:
+async def write_user(session: FaultyZooKeeper, user: str, config: dict[str, str]) -> None:
     """A user's znode, and the notification of its writer."""
     path = paths.user(user)
     data = json.dumps({"version": 1, "config": config}).encode()
@@ -30,7 +30,7 @@ async def followed(nursery: trio.Nursery) -> tuple[FaultyZooKeeper, UserFollower
     server = FaultyServer()
     session = server.connect()
     await ensure_paths(session)
-    await announced(session, "alice", {"SCRAM-SHA-512": SCRAM, "consumer_byte_rate": "1048576"})
+    await write_user(session, "alice", {"SCRAM-SHA-512": SCRAM, "consumer_byte_rate": "1048576"})
     follower = UserFollower(server.connect())
     await nursery.start(follower.run)
     return session, follower
@@ -40,24 +40,24 @@ def users(follower: UserFollower) -> set[str]:
     return {user for user, _ in follower.image.credentials.by_user}
 
 
-async def test_credentials_are_there_from_the_start(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
+async def test_credentials_are_loaded_at_the_start(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     _, follower = await followed(nursery)
 
     ((_, credential),) = follower.image.credentials.by_user.items()
     assert (users(follower), credential.iterations, credential.salt) == ({"alice"}, 4096, b"msalt")
 
 
-async def test_who_is_added_or_removed_is_known_as_soon_as_it_is_announced(
+async def test_added_and_removed_users_are_seen_after_a_notification(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     session, follower = await followed(nursery)
-    await announced(session, "User/1@prod", {"SCRAM-SHA-256": SCRAM})
+    await write_user(session, "User/1@prod", {"SCRAM-SHA-256": SCRAM})
     await until(lambda: users(follower) == {"alice", "User/1@prod"})
-    await announced(session, "alice", {"consumer_byte_rate": "1048576"})
+    await write_user(session, "alice", {"consumer_byte_rate": "1048576"})
     await until(lambda: users(follower) == {"User/1@prod"})
 
 
-async def test_tokens_are_followed_where_there_were_none_at_first(
+async def test_first_token_is_seen_although_its_parent_was_missing(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     session, follower = await followed(nursery)
@@ -79,7 +79,7 @@ async def test_tokens_are_followed_where_there_were_none_at_first(
     await until(lambda: "p0Xq" in follower.image.tokens.by_id)
 
 
-async def test_news_during_a_lost_connection_are_read_after_it(
+async def test_changes_during_a_disconnect_are_read_after_the_reconnect(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     server = FaultyServer()
@@ -88,14 +88,14 @@ async def test_news_during_a_lost_connection_are_read_after_it(
     follower = UserFollower(its_own)
     await nursery.start(follower.run)
     its_own.disconnect()
-    await announced(session, "bob", {"SCRAM-SHA-256": SCRAM})
+    await write_user(session, "bob", {"SCRAM-SHA-256": SCRAM})
     await trio.sleep(1)
     assert users(follower) == set()
     its_own.reconnect()
     await until(lambda: users(follower) == {"bob"})
 
 
-def test_only_listeners_with_scram_need_them() -> None:
+def test_users_are_followed_only_with_a_scram_listener() -> None:
     common = {"broker.id": "1", "zookeeper.connect": "zk:2181", "listeners": "A://h:1"}
     scram = {
         "listener.security.protocol.map": "A:SASL_PLAINTEXT",

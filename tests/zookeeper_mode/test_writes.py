@@ -80,7 +80,7 @@ def sent(steps: Iterable[Step], there: KnownZnodes) -> list[list[Op]]:
     return [*multis(steps, there, OPTIONS, FENCE)]
 
 
-def test_each_multi_begins_with_the_fence_and_none_is_larger_than_servers_take() -> None:
+def test_each_multi_begins_with_the_fence_and_fits_a_request() -> None:
     found = sent([step(empty(), topic(2_000))], known())
 
     assert len(found) > 1
@@ -91,7 +91,7 @@ def test_each_multi_begins_with_the_fence_and_none_is_larger_than_servers_take()
         assert sum(len(op.path) + len(getattr(op, "data", None) or b"") for op in ops) <= MAX_BYTES
 
 
-def test_what_is_cut_is_a_topic_whose_states_are_missing_at_worst() -> None:
+def test_split_topic_creation_writes_the_states_last() -> None:
     paths_in_order = [op.path for ops in sent([step(empty(), topic(2_000))], known()) for op in ops[1:]]
 
     first = [paths.topic_config("orders"), paths.topic("orders"), paths.partitions("orders")]
@@ -107,7 +107,7 @@ def test_several_operations_share_a_multi() -> None:
     assert [type(op) for op in ops if op.path == paths.topic_config("orders")] == [Create, SetData]
 
 
-def test_a_state_is_written_where_the_known_version_is_and_nowhere_else() -> None:
+def test_state_write_expects_the_known_version() -> None:
     made = step(empty(), topic(1))
     there = known()
     sent([made], there)
@@ -122,7 +122,7 @@ def test_a_state_is_written_where_the_known_version_is_and_nowhere_else() -> Non
     ]
 
 
-def test_a_change_of_replicas_alone_writes_the_state_too_since_the_epoch_is_its_version() -> None:
+def test_change_of_replicas_also_writes_the_state() -> None:
     made = step(empty(), topic(1))
     there = known()
     sent([made], there)
@@ -139,7 +139,7 @@ def test_a_change_of_replicas_alone_writes_the_state_too_since_the_epoch_is_its_
     assert partition.partition_epoch == 1
 
 
-def test_what_is_known_follows_what_was_written() -> None:
+def test_known_znodes_follow_creations_and_deletions() -> None:
     there = known()
     made = step(empty(), topic(2))
     sent([made], there)
@@ -155,7 +155,7 @@ def test_what_is_known_follows_what_was_written() -> None:
         )
 
 
-def test_what_lies_there_unseen_is_removed_with_a_topic() -> None:
+def test_deleting_a_topic_deletes_its_stray_znodes() -> None:
     """A stray znode of a partition that the assignment does not have: without it the topic could not be deleted."""
     made = step(empty(), topic(1))
     there = known()
@@ -166,22 +166,22 @@ def test_what_lies_there_unseen_is_removed_with_a_topic() -> None:
     assert {paths.partition("orders", 9), paths.state("orders", 9)} <= {op.path for op in ops}
 
 
-def test_a_config_that_is_there_and_empty_is_set_and_not_created() -> None:
+def test_existing_empty_config_is_set_instead_of_created() -> None:
     setting = ConfigRecord(resource_type=4, resource_name="1", name="log.cleaner.threads", value="2")
     (ops,) = sent([step(empty(), [setting])], known(paths.broker_config("1")))
 
     assert [type(op) for op in ops if op.path == paths.broker_config("1")] == [SetData]
 
 
-def test_a_znode_that_could_not_be_read_is_in_the_way_unless_it_goes_first() -> None:
+def test_existing_znode_blocks_a_new_topic_unless_it_is_deleted_first() -> None:
     made = step(empty(), topic(1))
-    with pytest.raises(Unwritable, match="is there already"):
+    with pytest.raises(Unwritable, match="already exists"):
         check_new_topics([made], known(paths.topic("orders")))
 
     removed = step(made.after, [RemoveTopicRecord(topic_id=TOPIC)])
     check_new_topics([removed, step(removed.after, topic(1))], known(paths.topic("orders")))
 
 
-def test_what_no_server_would_take_is_not_sent() -> None:
+def test_oversized_znode_is_not_sent() -> None:
     with pytest.raises(Unwritable, match="ZooKeeper accepts at most"):
         sent([step(empty(), topic(9_000, replicas=tuple(range(100_000, 100_020))))], known())

@@ -1,4 +1,4 @@
-"""The session through kazoo, beyond what the contract shows: TLS, logins, a server that goes and comes back."""
+"""The session through kazoo, beyond what the contract shows: TLS, logins, a server restart."""
 
 import pathlib
 import socket
@@ -40,7 +40,7 @@ def settings(port: int, **more: object) -> ConnectSettings:
     return attrs.evolve(ConnectSettings(hosts=f"127.0.0.1:{port}"), **more)
 
 
-async def test_nobody_there() -> None:
+async def test_connect_fails_when_no_server_responds() -> None:
     with pytest.raises(CannotConnect, match="no response within 200 ms"):
         async with connected(settings(1, connect_timeout_ms=200)):
             pass
@@ -49,7 +49,7 @@ async def test_nobody_there() -> None:
 @pytest.mark.filterwarnings(
     "ignore::pytest.PytestUnraisableExceptionWarning"
 )  # kazoo drops what it cannot secure
-async def test_tls(tmp_path: pathlib.Path) -> None:
+async def test_tls_connects_with_a_trusted_ca_and_fails_with_another(tmp_path: pathlib.Path) -> None:
     ca, stranger = trustme.CA(), trustme.CA()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.issue_cert("localhost").configure_cert(context)
@@ -99,7 +99,7 @@ def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
             assert _Handler(None).select([client], [], [], 0)[0] == []
 
 
-async def test_what_a_login_makes_is_for_that_login(tmp_path: pathlib.Path) -> None:
+async def test_znodes_with_a_digest_acl_reject_other_clients(tmp_path: pathlib.Path) -> None:
     mine = Acl(31, "digest", make_digest_acl("me", "secret", all=True).id.id)
     async with running_server(tmp_path) as running:
         port = running.address.port
@@ -117,7 +117,7 @@ async def test_what_a_login_makes_is_for_that_login(tmp_path: pathlib.Path) -> N
                 await other.get_many(["/", "/mine"])
 
 
-async def test_ensembles_that_do_not_know_many_reads(
+async def test_get_many_falls_back_to_single_reads_without_multi_read(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Before ZooKeeper 3.6."""
@@ -135,11 +135,11 @@ async def test_ensembles_that_do_not_know_many_reads(
 
         assert [one and one.data for one in found] == [None, *(str(i).encode() for i in range(1100)), None]
         assert await zookeeper.children_many(["/1", "/no"]) == [[], None]
-        assert len(asked) == 1, "it is asked once, and believed"
+        assert len(asked) == 1, "the client tries MultiRead only once"
 
 
-async def test_a_server_that_goes_and_comes_back(tmp_path: pathlib.Path) -> None:
-    """The session lives through it; what is asked meanwhile fails at once, and watches are gone."""
+async def test_session_survives_a_server_restart_without_its_watches(tmp_path: pathlib.Path) -> None:
+    """Calls during the outage fail at once."""
     states: list[SessionState] = []
     moved = trio.Event()
     events: list[WatchEvent] = []
@@ -198,7 +198,7 @@ async def _serve(
     ended.set()
 
 
-async def test_events_come_before_the_replies_that_follow_them(tmp_path: pathlib.Path) -> None:
+async def test_watch_events_arrive_before_later_responses(tmp_path: pathlib.Path) -> None:
     """However slow kazoo's thread for events is: here it stands still."""
     events: list[WatchEvent] = []
     gate = threading.Event()
@@ -212,7 +212,7 @@ async def test_events_come_before_the_replies_that_follow_them(tmp_path: pathlib
         assert [event.path for event in events] == ["/a"]
 
 
-async def test_candidates_over_the_wire(tmp_path: pathlib.Path) -> None:
+async def test_second_candidate_leads_when_the_first_session_closes(tmp_path: pathlib.Path) -> None:
     """As on the embedded tree: the second one takes over when the first session ends."""
     told: dict[str, list[Leading | None]] = {"a": [], "b": []}
     leads = {name: trio.Event() for name in told}
@@ -241,7 +241,7 @@ async def test_candidates_over_the_wire(tmp_path: pathlib.Path) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_trees_are_read_and_loaded(tmp_path: pathlib.Path) -> None:
+async def test_loading_a_tree_keeps_its_data_and_versions(tmp_path: pathlib.Path) -> None:
     async with running_server(tmp_path) as running:
         port = running.address.port
         async with connected(settings(port)) as root:

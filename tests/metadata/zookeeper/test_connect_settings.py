@@ -1,4 +1,4 @@
-"""Kafka's `zookeeper.` keys, and what they make of a connection."""
+"""Kafka's `zookeeper.` keys, and the connection settings that result."""
 
 import pytest
 
@@ -7,18 +7,18 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
 
-def made(texts: dict[str, str]) -> tuple[ConnectSettings, dict[str, str]]:
-    """And what was refused."""
-    refused: dict[str, str] = {}
-    return connect_settings("a:2181/kafka", texts, refused.__setitem__), refused
+def parsed(texts: dict[str, str]) -> tuple[ConnectSettings, dict[str, str]]:
+    """The settings, and the problems by key."""
+    problems: dict[str, str] = {}
+    return connect_settings("a:2181/kafka", texts, problems.__setitem__), problems
 
 
-def test_nothing_said_is_kafkas_defaults() -> None:
-    assert made({}) == (ConnectSettings(hosts="a:2181/kafka", acl=KafkaAcls()), {})
+def test_empty_settings_give_kafkas_defaults() -> None:
+    assert parsed({}) == (ConnectSettings(hosts="a:2181/kafka", acl=KafkaAcls()), {})
 
 
-def test_everything_said() -> None:
-    found, refused = made(
+def test_every_key_sets_its_connection_setting() -> None:
+    found, problems = parsed(
         {
             "zookeeper.session.timeout.ms": "6000",
             "zookeeper.ssl.client.enable": "true",
@@ -33,7 +33,7 @@ def test_everything_said() -> None:
         }
     )
 
-    assert refused == {}
+    assert problems == {}
     assert found == ConnectSettings(
         hosts="a:2181/kafka",
         session_timeout_ms=6000,
@@ -63,13 +63,15 @@ def test_everything_said() -> None:
         ("zookeeper.set.acl", "true"),
     ],
 )
-def test_what_will_not_do(key: str, value: str) -> None:
-    assert list(made({key: value})[1]) == [key]
+def test_invalid_value_is_reported_with_its_key(key: str, value: str) -> None:
+    assert list(parsed({key: value})[1]) == [key]
 
 
-def test_half_a_login() -> None:
-    assert list(made({"quorate.zookeeper.sasl.username": "kafka"})[1]) == ["quorate.zookeeper.sasl.password"]
+def test_sasl_username_without_a_password_is_reported() -> None:
+    assert list(parsed({"quorate.zookeeper.sasl.username": "kafka"})[1]) == [
+        "quorate.zookeeper.sasl.password"
+    ]
 
 
-def test_secrets_are_keys() -> None:
+def test_secret_keys_are_known_keys() -> None:
     assert SECRET < KEYS

@@ -20,31 +20,31 @@ from tests.metadata.zookeeper.faulty import Fault, FaultyServer, FaultyZooKeeper
 CONNECTED: Final = SessionState.CONNECTED
 
 
-class Bench:
+class TwoClients:
     def __init__(self) -> None:
         self.server = FaultyServer()
         self.zk = self.server.connect()
         self.other = self.server.connect()
-        self.told: list[SessionState] = []
+        self.states: list[SessionState] = []
         self.events: list[tuple[EventType, str]] = []
-        self.zk.on_state(self.told.append)
+        self.zk.on_state(self.states.append)
 
-    def hear(self, event: WatchEvent) -> None:
+    def record(self, event: WatchEvent) -> None:
         self.events.append((event.type, event.path))
 
-    async def strike(self, fault: Fault) -> ErrorCode:
+    async def inject(self, fault: Fault) -> ErrorCode:
         """In a creation of /a."""
         self.server.fault = lambda call: fault if call.paths == ("/a",) and call.writes else None
-        with pytest.raises(ZooKeeperError) as struck:
+        with pytest.raises(ZooKeeperError) as raised:
             await self.zk.create("/a")
         self.server.fault = lambda call: None
-        assert struck.value.outcome_unknown
-        return struck.value.code
+        assert raised.value.outcome_unknown
+        return raised.value.code
 
 
 @pytest.fixture
-def bench() -> Bench:
-    return Bench()
+def rig() -> TwoClients:
+    return TwoClients()
 
 
 @pytest.mark.parametrize(
@@ -56,101 +56,103 @@ def bench() -> Bench:
         (Fault.EXPIRY_AFTER, ErrorCode.SESSION_EXPIRED, True),
     ],
 )
-async def test_faults(bench: Bench, fault: Fault, code: ErrorCode, is_done: bool) -> None:
-    session = bench.zk.session_id
-    await bench.zk.create("/e", ephemeral=True)
-    await bench.zk.exists("/x", bench.hear)
+async def test_injected_fault_fails_the_call_and_drops_watches(
+    rig: TwoClients, fault: Fault, code: ErrorCode, is_done: bool
+) -> None:
+    session = rig.zk.session_id
+    await rig.zk.create("/e", ephemeral=True)
+    await rig.zk.exists("/x", rig.record)
 
-    assert await bench.strike(fault) is code
+    assert await rig.inject(fault) is code
 
-    assert (await bench.other.exists("/a") is not None) is is_done
+    assert (await rig.other.exists("/a") is not None) is is_done
     expired = code is ErrorCode.SESSION_EXPIRED
-    assert (await bench.other.exists("/e") is None) is expired
-    assert (bench.zk.session_id != session) is expired
-    assert bench.told == [SessionState.LOST if expired else SessionState.SUSPENDED, CONNECTED]
-    await bench.other.create("/x")
-    assert bench.events == [], "watches are the connection's, and it is another one now"
+    assert (await rig.other.exists("/e") is None) is expired
+    assert (rig.zk.session_id != session) is expired
+    assert rig.states == [SessionState.LOST if expired else SessionState.SUSPENDED, CONNECTED]
+    await rig.other.create("/x")
+    assert rig.events == [], "watches end with their connection"
 
 
-async def test_a_failed_write_whose_reply_is_lost_is_a_lost_connection(bench: Bench) -> None:
-    await bench.zk.create("/a")
+async def test_rejected_write_with_a_lost_response_raises_connection_loss(rig: TwoClients) -> None:
+    await rig.zk.create("/a")
 
-    assert await bench.strike(Fault.LOSS_AFTER) is ErrorCode.CONNECTION_LOSS
+    assert await rig.inject(Fault.LOSS_AFTER) is ErrorCode.CONNECTION_LOSS
 
 
-async def test_held_back_fails_at_once_and_ends_when_its_time_is_over(bench: Bench) -> None:
-    await bench.zk.create("/e", ephemeral=True)
-    bench.zk.disconnect()
+async def test_disconnected_client_fails_at_once_and_expires_after_its_timeout(rig: TwoClients) -> None:
+    await rig.zk.create("/e", ephemeral=True)
+    rig.zk.disconnect()
     with pytest.raises(ZooKeeperError, match="CONNECTION_LOSS /e"):
-        await bench.zk.get("/e")
-    bench.server.advance(18_000)
-    assert await bench.other.exists("/e") is not None
-    bench.server.advance(2_000)
-    assert await bench.other.exists("/e") is None
-    assert bench.told == [SessionState.SUSPENDED], "nobody has told it yet"
+        await rig.zk.get("/e")
+    rig.server.advance(18_000)
+    assert await rig.other.exists("/e") is not None
+    rig.server.advance(2_000)
+    assert await rig.other.exists("/e") is None
+    assert rig.states == [SessionState.SUSPENDED], "the client learns of the expiry only when it reconnects"
 
-    bench.zk.reconnect()
-    assert bench.told == [SessionState.SUSPENDED, SessionState.LOST, CONNECTED]
-    await bench.zk.create("/e", ephemeral=True)
+    rig.zk.reconnect()
+    assert rig.states == [SessionState.SUSPENDED, SessionState.LOST, CONNECTED]
+    await rig.zk.create("/e", ephemeral=True)
 
 
-async def test_who_is_in_touch_lives_for_ever(bench: Bench) -> None:
-    await bench.zk.create("/e", ephemeral=True)
+async def test_connected_session_never_expires(rig: TwoClients) -> None:
+    await rig.zk.create("/e", ephemeral=True)
     for _ in range(10):
-        bench.server.advance(18_000)
+        rig.server.advance(18_000)
 
-    assert await bench.zk.exists("/e") is not None
+    assert await rig.zk.exists("/e") is not None
 
 
 class TestLagging:
-    async def test_sees_the_past_until_sync(self, bench: Bench) -> None:
-        await bench.other.create("/a", b"old")
-        bench.zk.lag()
-        await bench.other.set("/a", b"new")
-        await bench.other.create("/b")
+    async def test_lagging_client_reads_old_data_until_sync(self, rig: TwoClients) -> None:
+        await rig.other.create("/a", b"old")
+        rig.zk.lag()
+        await rig.other.set("/a", b"new")
+        await rig.other.create("/b")
 
-        assert (await bench.zk.get("/a")).data == b"old"
-        assert await bench.zk.exists("/b") is None
-        assert set(await bench.zk.children("/")) == {"zookeeper", "a"}
-        await bench.zk.sync()
-        assert (await bench.zk.get("/a")).data == b"new"
-        assert await bench.zk.get("/b") == await bench.other.get("/b")
+        assert (await rig.zk.get("/a")).data == b"old"
+        assert await rig.zk.exists("/b") is None
+        assert set(await rig.zk.children("/")) == {"zookeeper", "a"}
+        await rig.zk.sync()
+        assert (await rig.zk.get("/a")).data == b"new"
+        assert await rig.zk.get("/b") == await rig.other.get("/b")
 
-    async def test_its_own_write_brings_it_up_to_date(self, bench: Bench) -> None:
-        bench.zk.lag()
-        await bench.other.create("/a")
+    async def test_lagging_client_catches_up_at_its_own_write(self, rig: TwoClients) -> None:
+        rig.zk.lag()
+        await rig.other.create("/a")
         with pytest.raises(ZooKeeperError, match="NODE_EXISTS"):  # writes are decided by the newest state
-            await bench.zk.create("/a")
-        assert await bench.zk.exists("/a") is None
-        await bench.zk.create("/mine")
+            await rig.zk.create("/a")
+        assert await rig.zk.exists("/a") is None
+        await rig.zk.create("/mine")
 
-        assert await bench.zk.exists("/a") is not None
+        assert await rig.zk.exists("/a") is not None
 
-    async def test_events_come_with_what_they_tell_of_and_in_order(self, bench: Bench) -> None:
-        await bench.zk.exists("/before", bench.hear)
-        bench.zk.lag()
-        await bench.zk.exists("/during", bench.hear)
-        await bench.zk.exists("/never", bench.hear)
-        await bench.other.create("/during")
-        await bench.other.create("/before")
-        assert bench.events == []
+    async def test_lagging_client_gets_events_in_order_when_it_catches_up(self, rig: TwoClients) -> None:
+        await rig.zk.exists("/before", rig.record)
+        rig.zk.lag()
+        await rig.zk.exists("/during", rig.record)
+        await rig.zk.exists("/never", rig.record)
+        await rig.other.create("/during")
+        await rig.other.create("/before")
+        assert rig.events == []
 
-        bench.zk.catch_up()
-        assert bench.events == [(EventType.CREATED, "/during"), (EventType.CREATED, "/before")]
-        await bench.other.create("/never")
-        assert bench.events[2:] == [(EventType.CREATED, "/never")]
+        rig.zk.catch_up()
+        assert rig.events == [(EventType.CREATED, "/during"), (EventType.CREATED, "/before")]
+        await rig.other.create("/never")
+        assert rig.events[2:] == [(EventType.CREATED, "/never")]
 
-    async def test_a_lost_connection_forgets_it(self, bench: Bench) -> None:
-        bench.zk.lag()
-        await bench.zk.exists("/x", bench.hear)
-        await bench.other.create("/x")
-        await bench.strike(Fault.LOSS_BEFORE)
+    async def test_connection_loss_ends_the_lag_and_drops_watches(self, rig: TwoClients) -> None:
+        rig.zk.lag()
+        await rig.zk.exists("/x", rig.record)
+        await rig.other.create("/x")
+        await rig.inject(Fault.LOSS_BEFORE)
 
-        assert await bench.zk.exists("/x") is not None
-        assert bench.events == []
+        assert await rig.zk.exists("/x") is not None
+        assert rig.events == []
 
 
-async def test_a_dump_is_kept_as_it_was() -> None:
+async def test_server_made_from_a_dump_keeps_its_stats() -> None:
     """With zxids and owners: Kafka's broker epochs are czxids."""
     stat = Stat(7, 9, 1, 2, 3, 4, 5, 0, 1, 2, 11)
     child = Stat(8, 8, 1, 1, 0, 0, 0, 77, 0, 0, 8)
@@ -172,7 +174,7 @@ async def test_a_dump_is_kept_as_it_was() -> None:
     assert await zk.children("/a") == ["n0000000003"]
 
 
-async def test_children_can_come_in_any_order() -> None:
+async def test_shuffling_server_lists_children_in_varying_order() -> None:
     server = FaultyServer(shuffle=random.Random(1))
     zk = server.connect()
     await zk.multi([Create(f"/{index}") for index in range(20)])

@@ -1,4 +1,4 @@
-"""Journal and snapshots on disk: what a crash leaves, what is mended and what is refused."""
+"""Journal and snapshots on disk: recovery after a crash, and refusal to start after a loss."""
 
 import random
 from pathlib import Path
@@ -17,7 +17,7 @@ from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData
 SESSION: Final = 5
 
 
-class Bench:
+class JournalRig:
     """A journal that is kept as a server keeps it, without the server."""
 
     def __init__(self, directory: Path) -> None:
@@ -55,8 +55,8 @@ class Bench:
         write_parts(encoder, file)
         self.journal.finish_snapshot(file, encoder.zxid)
 
-    def picture(self) -> object:
-        return picture(self.state)
+    def contents(self) -> object:
+        return contents(self.state)
 
     @property
     def newest(self) -> Path:
@@ -70,7 +70,7 @@ def write_parts(encoder: SnapshotEncoder, file: Any) -> None:
         position += len(part)
 
 
-def picture(state: ServerState[Any]) -> object:
+def contents(state: ServerState[Any]) -> object:
     nodes = {
         path: (node.data, node.stat(), node.creates, node.stored_acl)
         for path, node in state.tree.nodes.items()
@@ -80,118 +80,116 @@ def picture(state: ServerState[Any]) -> object:
 
 
 @pytest.fixture
-def bench(tmp_path: Path) -> Bench:
-    return Bench(tmp_path / "zk")
+def rig(tmp_path: Path) -> JournalRig:
+    return JournalRig(tmp_path / "zk")
 
 
-def test_what_was_flushed_comes_back(bench: Bench) -> None:
-    bench.do(Create("/a", None), Create("/a/b", b""), Create("/a/e", b"x", ephemeral=True))
-    bench.do(SetData("/a", b"y"), Create("/a/n", sequential=True), Delete("/a/b"))
-    before = bench.picture()
-    bench.reopen()
+def test_flushed_transactions_are_recovered(rig: JournalRig) -> None:
+    rig.do(Create("/a", None), Create("/a/b", b""), Create("/a/e", b"x", ephemeral=True))
+    rig.do(SetData("/a", b"y"), Create("/a/n", sequential=True), Delete("/a/b"))
+    before = rig.contents()
+    rig.reopen()
 
-    assert bench.picture() == before
-    assert (bench.found.snapshot_zxid, bench.found.transactions, bench.found.notes) == (0, 7, ())
-    bench.do(Create("/more"))
-    bench.reopen()
-    assert "/more" in bench.state.tree.nodes
-
-
-def test_what_was_not_flushed_is_gone(bench: Bench) -> None:
-    bench.do(Create("/a"))
-    bench.do(Create("/b"), flush=False)
-    bench.reopen()
-
-    assert "/a" in bench.state.tree.nodes
-    assert "/b" not in bench.state.tree.nodes
+    assert rig.contents() == before
+    assert (rig.found.snapshot_zxid, rig.found.transactions, rig.found.notes) == (0, 7, ())
+    rig.do(Create("/more"))
+    rig.reopen()
+    assert "/more" in rig.state.tree.nodes
 
 
-def test_a_directory_has_one_process(bench: Bench) -> None:
+def test_unflushed_transactions_are_not_recovered(rig: JournalRig) -> None:
+    rig.do(Create("/a"))
+    rig.do(Create("/b"), flush=False)
+    rig.reopen()
+
+    assert "/a" in rig.state.tree.nodes
+    assert "/b" not in rig.state.tree.nodes
+
+
+def test_second_open_of_a_directory_is_refused(rig: JournalRig) -> None:
     with pytest.raises(DirectoryLocked):
-        open_journal(bench.directory)
+        open_journal(rig.directory)
 
 
 class TestTornTails:
     @pytest.mark.parametrize("cut", [1, 5, 11, 20])
-    def test_a_half_written_group_is_cut_off_and_reported(self, bench: Bench, cut: int) -> None:
-        bench.do(Create("/a"))
-        before, end = bench.picture(), self.end(bench)
-        bench.do(Create("/b"), Create("/c"))
-        with bench.newest.open("r+b") as file:
+    def test_torn_frame_is_truncated_and_reported(self, rig: JournalRig, cut: int) -> None:
+        rig.do(Create("/a"))
+        before, end = rig.contents(), self.end(rig)
+        rig.do(Create("/b"), Create("/c"))
+        with rig.newest.open("r+b") as file:
             file.truncate(end + cut)
-        bench.reopen()
+        rig.reopen()
 
-        assert bench.picture() == before
-        assert len(bench.found.notes) == 1
-        bench.do(Create("/d"))
-        bench.reopen()
-        assert bench.found.notes == ()
-        assert "/d" in bench.state.tree.nodes
+        assert rig.contents() == before
+        assert len(rig.found.notes) == 1
+        rig.do(Create("/d"))
+        rig.reopen()
+        assert rig.found.notes == ()
+        assert "/d" in rig.state.tree.nodes
 
-    def test_unflushed_groups_in_any_order(self, bench: Bench) -> None:
+    def test_unflushed_frame_behind_a_lost_one_is_truncated(self, rig: JournalRig) -> None:
         """The kernel may write a later page first: a whole group behind a lost one, neither ever acknowledged."""
-        bench.do(Create("/a"))
-        before, end = bench.picture(), self.end(bench)
-        bench.do(Create("/b"))
-        middle = self.end(bench)
-        bench.do(Create("/c"))
-        data = bytearray(bench.newest.read_bytes())
+        rig.do(Create("/a"))
+        before, end = rig.contents(), self.end(rig)
+        rig.do(Create("/b"))
+        middle = self.end(rig)
+        rig.do(Create("/c"))
+        data = bytearray(rig.newest.read_bytes())
         # as if /c had been written before anybody knew that /b was on disk
         payload = frame_at(bytes(data), middle)
         assert payload is not None
-        ignorant = frame((bench.state.last_zxid - 2).to_bytes(8, "big") + payload[8:])
+        ignorant = frame((rig.state.last_zxid - 2).to_bytes(8, "big") + payload[8:])
         data[middle : middle + len(ignorant)] = ignorant
         data[end:middle] = bytes(middle - end)
-        bench.newest.write_bytes(data)
-        bench.reopen()
+        rig.newest.write_bytes(data)
+        rig.reopen()
 
-        assert bench.picture() == before
-        assert len(bench.found.notes) == 1
+        assert rig.contents() == before
+        assert len(rig.found.notes) == 1
 
     @pytest.mark.parametrize("byte", [0, 4, 8, 12, 30])
-    def test_damage_of_what_was_acknowledged_is_refused(self, bench: Bench, byte: int) -> None:
-        start = self.end(bench)
-        bench.do(Create("/a"))
-        bench.do(Create("/b"))
-        data = bytearray(bench.newest.read_bytes())
+    def test_open_refuses_a_damaged_acknowledged_frame(self, rig: JournalRig, byte: int) -> None:
+        start = self.end(rig)
+        rig.do(Create("/a"))
+        rig.do(Create("/b"))
+        data = bytearray(rig.newest.read_bytes())
         data[start + byte] ^= 0xFF
-        bench.newest.write_bytes(data)
-        bench.journal.close()
+        rig.newest.write_bytes(data)
+        rig.journal.close()
 
         with pytest.raises(JournalRefused, match=f"(?s)acknowledged are lost.*byte {start}") as refused:
-            open_journal(bench.directory)
+            open_journal(rig.directory)
         assert "quorate zookeeper dump" in str(refused.value)
 
     @staticmethod
-    def end(bench: Bench) -> int:
-        bench.flush()
-        data = bench.newest.read_bytes()
+    def end(rig: JournalRig) -> int:
+        rig.flush()
+        data = rig.newest.read_bytes()
         return scan(data).end
 
 
 class TestSnapshots:
-    def test_replace_the_journal_before_them(self, bench: Bench) -> None:
-        bench.do(*(Create(f"/{index}") for index in range(20)), Create("/e", ephemeral=True))
-        bench.snapshot()
-        bench.do(Create("/after"))
-        before = bench.picture()
-        bench.reopen()
+    def test_snapshot_replaces_the_journal_before_it(self, rig: JournalRig) -> None:
+        rig.do(*(Create(f"/{index}") for index in range(20)), Create("/e", ephemeral=True))
+        rig.snapshot()
+        rig.do(Create("/after"))
+        before = rig.contents()
+        rig.reopen()
 
-        assert bench.picture() == before
-        assert (bench.found.snapshot_zxid, bench.found.transactions) == (22, 1)
-        assert (
-            len(list(bench.directory.glob("journal.*"))) == len(list(bench.directory.glob("snapshot.*"))) == 1
-        )
+        assert rig.contents() == before
+        assert (rig.found.snapshot_zxid, rig.found.transactions) == (22, 1)
+        assert len(list(rig.directory.glob("journal.*"))) == len(list(rig.directory.glob("snapshot.*"))) == 1
 
-    def test_show_one_moment_whatever_is_written_meanwhile(self, bench: Bench) -> None:
-        """Everything that can change a znode, at a random moment of the drawing; the journal after it is lost."""
+    def test_snapshot_is_consistent_despite_concurrent_writes(self, rig: JournalRig) -> None:
+        """Everything that can change a znode, at a random moment of the snapshot; the journal after it is lost."""
         rng = random.Random(3)
-        bench.do(*(Create(f"/{index}", b"old") for index in range(40)))
-        bench.do(Create("/0/child"), Create("/late"), Create("/late/child", b"old"))
-        expected = bench.picture()
-        bench.journal.roll()
-        encoder = SnapshotEncoder(bench.state)
-        file = bench.journal.open_snapshot()
+        rig.do(*(Create(f"/{index}", b"old") for index in range(40)))
+        rig.do(Create("/0/child"), Create("/late"), Create("/late/child", b"old"))
+        expected = rig.contents()
+        rig.journal.roll()
+        encoder = SnapshotEncoder(rig.state)
+        file = rig.journal.open_snapshot()
         position, index = 0, 0
         while (part := encoder.next_frame(4)) is not None:
             file.pwritev([part], position)
@@ -202,64 +200,64 @@ class TestSnapshots:
                     [SetData(path, b"new"), Create(f"/new{index}"), Create("/0/n", sequential=True)]
                 )
                 index += 1
-                bench.do(op)
+                rig.do(op)
             if index == 6:
-                bench.do(Delete("/0/child"), Delete("/late/child"), Delete("/late"))
-        bench.journal.finish_snapshot(file, encoder.zxid)
-        newest = bench.newest
-        after = bench.picture()
-        bench.reopen()
-        assert bench.picture() == after
-        bench.journal.close()
+                rig.do(Delete("/0/child"), Delete("/late/child"), Delete("/late"))
+        rig.journal.finish_snapshot(file, encoder.zxid)
+        newest = rig.newest
+        after = rig.contents()
+        rig.reopen()
+        assert rig.contents() == after
+        rig.journal.close()
         newest.unlink()
-        bench.open()
+        rig.open()
 
-        assert bench.picture() == expected
+        assert rig.contents() == expected
 
-    def test_one_that_was_not_finished_is_nothing(self, bench: Bench) -> None:
-        bench.do(Create("/a"))
-        before = bench.picture()
-        bench.journal.roll()
-        encoder = SnapshotEncoder(bench.state)
-        file = bench.journal.open_snapshot()
+    def test_unfinished_snapshot_is_ignored(self, rig: JournalRig) -> None:
+        rig.do(Create("/a"))
+        before = rig.contents()
+        rig.journal.roll()
+        encoder = SnapshotEncoder(rig.state)
+        file = rig.journal.open_snapshot()
         first = encoder.next_frame(2)
         assert first is not None
         file.pwritev([first], 0)
         file.close()
-        bench.reopen()
+        rig.reopen()
 
-        assert bench.picture() == before
+        assert rig.contents() == before
 
-    def test_a_damaged_one_is_refused(self, bench: Bench) -> None:
-        bench.do(Create("/a"))
-        bench.snapshot()
-        bench.journal.close()
-        (path,) = bench.directory.glob("snapshot.*")
+    def test_open_refuses_a_damaged_snapshot(self, rig: JournalRig) -> None:
+        rig.do(Create("/a"))
+        rig.snapshot()
+        rig.journal.close()
+        (path,) = rig.directory.glob("snapshot.*")
         data = bytearray(path.read_bytes())
         data[len(data) // 2] ^= 1
         path.write_bytes(data)
 
         with pytest.raises(JournalRefused, match="newest snapshot is damaged"):
-            open_journal(bench.directory)
+            open_journal(rig.directory)
 
-    def test_a_missing_journal_is_a_hole(self, bench: Bench) -> None:
-        bench.do(Create("/a"))
-        first = bench.newest
-        bench.journal.roll()
-        bench.do(Create("/b"))
-        bench.journal.close()
+    def test_open_refuses_a_directory_with_a_missing_journal_file(self, rig: JournalRig) -> None:
+        rig.do(Create("/a"))
+        first = rig.newest
+        rig.journal.roll()
+        rig.do(Create("/b"))
+        rig.journal.close()
         first.unlink()
 
         with pytest.raises(JournalRefused, match="hole between zxid 0x0 and 0x3"):
-            open_journal(bench.directory)
+            open_journal(rig.directory)
 
 
-def test_the_files_bytes_are_for_ever(bench: Bench) -> None:
+def test_journal_bytes_match_the_released_format(rig: JournalRig) -> None:
     """A journal that was written once must be readable always."""
-    bench.do(Create("/a", b"x", ephemeral=True))
-    data = bench.newest.read_bytes()[: scan(bench.newest.read_bytes()).end]
+    rig.do(Create("/a", b"x", ephemeral=True))
+    data = rig.newest.read_bytes()[: scan(rig.newest.read_bytes()).end]
 
-    assert RealFiles().names(bench.directory)[-1] == "journal.0000000000000000"
+    assert RealFiles().names(rig.directory)[-1] == "journal.0000000000000000"
     assert data[:4] == b"QZK1"
     assert int.from_bytes(data[4:8], "big") == len(data) - 12
     assert data[12:].hex() == (

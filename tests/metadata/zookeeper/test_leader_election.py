@@ -1,4 +1,4 @@
-"""The queue of candidates, on the embedded tree: who leads, who takes over, who wakes, and what nobody believes."""
+"""The queue of candidates, on the embedded tree: election, failover, watches and fencing."""
 
 import random
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -17,15 +17,15 @@ QUEUE: Final = "/quorate/candidates"
 
 
 class Member:
-    """A candidate and all that it was told."""
+    """A candidate, and the changes of leadership that it saw."""
 
     def __init__(self, name: str, server: FaultyServer) -> None:
         self.name = name
         self.zk: FaultyZooKeeper = server.connect()
-        self.told: list[Leading | None] = []
+        self.changes: list[Leading | None] = []
         self.scope = trio.CancelScope()
         count = iter(range(100))
-        self.candidacy = Candidacy(self.zk, QUEUE, self.told.append, nonce=lambda: f"{name}{next(count)}")
+        self.candidacy = Candidacy(self.zk, QUEUE, self.changes.append, nonce=lambda: f"{name}{next(count)}")
 
     async def run(self) -> None:
         with self.scope:
@@ -36,7 +36,7 @@ class Member:
         return self.candidacy.leading is not None
 
 
-class Bench:
+class ElectionRig:
     def __init__(self, nursery: trio.Nursery) -> None:
         self.after_call: Callable[[], None] = lambda: None
         self.server = FaultyServer(shuffle=random.Random(5), pause=self._pause)
@@ -67,9 +67,9 @@ quiet = trio.testing.wait_all_tasks_blocked
 
 
 @pytest.fixture
-async def bench() -> AsyncIterator[Bench]:
+async def rig() -> AsyncIterator[ElectionRig]:
     async with trio.open_nursery() as nursery:
-        yield Bench(nursery)
+        yield ElectionRig(nursery)
         nursery.cancel_scope.cancel()
 
 
@@ -78,49 +78,49 @@ def leaders(members: Sequence[Member]) -> list[str]:
 
 
 def once(what: Callable[[Call], bool], fault: Fault) -> Callable[[Call], Fault | None]:
-    """Befalls the first call of that kind."""
+    """Injects the fault into the first matching call."""
     left = [fault]
     return lambda call: left.pop() if left and what(call) else None
 
 
-def queues_up(call: Call) -> bool:
+def is_enqueue(call: Call) -> bool:
     return call.name == "create" and "-n-" in call.paths[0]
 
 
-async def test_the_lowest_leads_and_the_next_takes_over(bench: Bench) -> None:
-    members = a, b, _ = await bench.queue("a", "b", "c")
+async def test_lowest_candidate_leads_and_the_next_takes_over(rig: ElectionRig) -> None:
+    members = a, b, _ = await rig.queue("a", "b", "c")
     assert leaders(members) == ["a"]
-    assert bench.names() == ["a0", "b0", "c0"]
-    first = a.told[0]
+    assert rig.names() == ["a0", "b0", "c0"]
+    first = a.changes[0]
 
     a.scope.cancel()
     await quiet()
     assert leaders(members) == ["b"]
-    assert a.told == [first, None]
+    assert a.changes == [first, None]
     b.scope.cancel()
     await quiet()
     assert leaders(members) == ["c"]
-    assert bench.names() == ["c0"]
+    assert rig.names() == ["c0"]
 
 
-async def test_tokens_grow_from_leader_to_leader(bench: Bench) -> None:
-    a, b = await bench.queue("a", "b")
+async def test_tokens_grow_from_leader_to_leader(rig: ElectionRig) -> None:
+    a, b = await rig.queue("a", "b")
     a.scope.cancel()
     await quiet()
 
-    assert a.told[0] is not None
+    assert a.changes[0] is not None
     assert b.candidacy.leading is not None
-    assert a.told[0].token < b.candidacy.leading.token
-    assert b.candidacy.leading.token == bench.server.state.get(bench.path(b)).stat.czxid
+    assert a.changes[0].token < b.candidacy.leading.token
+    assert b.candidacy.leading.token == rig.server.state.get(rig.path(b)).stat.czxid
 
 
-async def test_one_going_wakes_the_one_behind_it_alone(bench: Bench) -> None:
-    members = await bench.queue(*"abcdefgh")
+async def test_leaving_candidate_wakes_only_its_successor(rig: ElectionRig) -> None:
+    members = await rig.queue(*"abcdefgh")
     calls: list[Call] = []
-    assert bench.server.state.watches.count() == len(members)  # one each; the leader watches itself
-    bench.server.fault = lambda call: calls.append(call)  # type: ignore[func-returns-value]
+    assert rig.server.state.watches.count() == len(members)  # one each; the leader watches itself
+    rig.server.fault = lambda call: calls.append(call)  # type: ignore[func-returns-value]
 
-    bench.server.expire(members[0].zk.session_id)
+    rig.server.expire(members[0].zk.session_id)
     members[0].scope.cancel()
     await quiet()
 
@@ -128,159 +128,159 @@ async def test_one_going_wakes_the_one_behind_it_alone(bench: Bench) -> None:
     assert {call.session for call in calls} <= {members[1].zk.session_id, members[0].zk.session_id}
 
 
-async def test_a_predecessor_that_leaves_the_middle_makes_no_leader(bench: Bench) -> None:
-    members = a, b, c = await bench.queue("a", "b", "c")
+async def test_candidate_does_not_lead_when_a_middle_predecessor_leaves(rig: ElectionRig) -> None:
+    members = a, b, c = await rig.queue("a", "b", "c")
     b.scope.cancel()
     await quiet()
     assert leaders(members) == ["a"]
-    assert c.told == []
+    assert c.changes == []
 
     a.scope.cancel()
     await quiet()
     assert leaders(members) == ["c"]
 
 
-async def test_a_lost_session_queues_again_at_the_end(bench: Bench) -> None:
-    members = a, _, _ = await bench.queue("a", "b", "c")
-    bench.server.expire(a.zk.session_id)
+async def test_candidate_with_an_expired_session_queues_again_at_the_end(rig: ElectionRig) -> None:
+    members = a, _, _ = await rig.queue("a", "b", "c")
+    rig.server.expire(a.zk.session_id)
     await quiet()
 
     assert leaders(members) == ["b"]
-    assert a.told[-1] is None
-    assert bench.names() == ["b0", "c0", "a1"]
+    assert a.changes[-1] is None
+    assert rig.names() == ["b0", "c0", "a1"]
 
 
-async def test_who_cannot_be_sure_leads_no_longer(bench: Bench) -> None:
+async def test_suspended_leader_stops_leading_until_it_reconnects(rig: ElectionRig) -> None:
     """Suspended: its znode is there, so nobody else leads either."""
-    members = a, b = await bench.queue("a", "b")
-    token = a.told[0]
+    members = a, b = await rig.queue("a", "b")
+    token = a.changes[0]
     a.zk.disconnect()
-    assert a.told[1:] == [None]
+    assert a.changes[1:] == [None]
     await quiet()
     assert leaders(members) == []
 
     a.zk.reconnect()
     await quiet()
     assert leaders(members) == ["a"]
-    assert a.told[-1] == token
-    assert b.told == []
+    assert a.changes[-1] == token
+    assert b.changes == []
 
 
-async def test_nobody_leads_who_lost_the_connection_while_it_found_out(bench: Bench) -> None:
-    """Between the server's answer and its arrival: what it says was true."""
+async def test_candidate_disconnected_during_its_check_does_not_lead(rig: ElectionRig) -> None:
+    """The connection is lost between the server's response and its arrival."""
     seen: list[Call] = []
-    bench.server.fault = lambda call: seen.append(call)  # type: ignore[func-returns-value]
+    rig.server.fault = lambda call: seen.append(call)  # type: ignore[func-returns-value]
     held: list[FaultyZooKeeper] = []
 
     def cut() -> None:
         if seen and seen[-1].name == "exists" and not held:
-            held.append(bench.server.client_of(seen[-1].session))
+            held.append(rig.server.client_of(seen[-1].session))
             held[0].disconnect()
 
-    bench.after_call = cut
-    (a,) = await bench.queue("a")
+    rig.after_call = cut
+    (a,) = await rig.queue("a")
     assert held == [a.zk]
-    assert a.told == []
+    assert a.changes == []
 
     a.zk.reconnect()
     await quiet()
     assert a.leads
 
 
-async def test_who_is_away_for_too_long_is_followed(bench: Bench) -> None:
-    members = a, _ = await bench.queue("a", "b")
+async def test_disconnected_leader_is_replaced_after_its_session_expires(rig: ElectionRig) -> None:
+    members = a, _ = await rig.queue("a", "b")
     a.zk.disconnect()
-    bench.server.advance(60_000)
+    rig.server.advance(60_000)
     await quiet()
     assert leaders(members) == ["b"]
 
     a.zk.reconnect()
     await quiet()
     assert leaders(members) == ["b"]
-    assert bench.names() == ["b0", "a1"]
+    assert rig.names() == ["b0", "a1"]
 
 
-async def test_a_leader_whose_znode_is_removed_leads_no_longer(bench: Bench) -> None:
-    members = a, _ = await bench.queue("a", "b")
-    operator = bench.server.connect()
-    await operator.delete(bench.path(a))
-    assert a.told[-1] is None
+async def test_a_leader_whose_znode_is_removed_leads_no_longer(rig: ElectionRig) -> None:
+    members = a, _ = await rig.queue("a", "b")
+    operator = rig.server.connect()
+    await operator.delete(rig.path(a))
+    assert a.changes[-1] is None
     await quiet()
 
     assert leaders(members) == ["b"]
-    assert bench.names() == ["b0", "a0"]
+    assert rig.names() == ["b0", "a0"]
 
 
 @pytest.mark.parametrize("fault", [Fault.LOSS_BEFORE, Fault.LOSS_AFTER])
-async def test_a_creation_whose_reply_is_lost_makes_one_candidate(
-    bench: Bench, autojump_clock: trio.testing.MockClock, fault: Fault
+async def test_lost_create_response_leaves_one_candidate_znode(
+    rig: ElectionRig, autojump_clock: trio.testing.MockClock, fault: Fault
 ) -> None:
-    (a,) = await bench.queue("a")
-    bench.server.fault = once(queues_up, fault)
-    (b,) = await bench.queue("b")
+    (a,) = await rig.queue("a")
+    rig.server.fault = once(is_enqueue, fault)
+    (b,) = await rig.queue("b")
     await trio.sleep(1)
 
-    assert bench.names() == ["a0", "b0"]
+    assert rig.names() == ["a0", "b0"]
     a.scope.cancel()
     await quiet()
     assert b.leads
 
 
-async def test_a_session_that_ends_while_it_queues_leaves_nothing(
-    bench: Bench, autojump_clock: trio.testing.MockClock
+async def test_expiry_during_the_create_leaves_no_stale_candidate(
+    rig: ElectionRig, autojump_clock: trio.testing.MockClock
 ) -> None:
-    bench.server.fault = once(queues_up, Fault.EXPIRY_AFTER)
-    (a,) = await bench.queue("a")
+    rig.server.fault = once(is_enqueue, Fault.EXPIRY_AFTER)
+    (a,) = await rig.queue("a")
     await trio.sleep(1)
 
-    assert bench.names() == ["a1"]
+    assert rig.names() == ["a1"]
     assert a.leads
 
 
 @pytest.mark.parametrize("fault", list(Fault))
 @pytest.mark.parametrize("place", range(11))
-async def test_whatever_befalls_any_call_there_is_one_leader_in_the_end(
-    bench: Bench, autojump_clock: trio.testing.MockClock, fault: Fault, place: int
+async def test_election_ends_with_one_leader_after_a_fault_at_any_call(
+    rig: ElectionRig, autojump_clock: trio.testing.MockClock, fault: Fault, place: int
 ) -> None:
     """Every call of two candidates, from nothing: the fault strikes exactly one of them."""
     seen: list[Call] = []
 
-    def strike(call: Call) -> Fault | None:
+    def inject(call: Call) -> Fault | None:
         seen.append(call)
         return fault if len(seen) == place + 1 else None
 
-    bench.server.fault = strike
-    members = await bench.queue("a", "b")
+    rig.server.fault = inject
+    members = await rig.queue("a", "b")
     await trio.sleep(5)
 
     assert len(seen) > place
     assert len(leaders(members)) == 1
-    assert len(bench.names()) == 2
+    assert len(rig.names()) == 2
 
 
-async def test_a_fault_of_the_right_ends_it(bench: Bench) -> None:
-    bench.server.state.write(
-        bench.server.connect().session_id, Create("/quorate", acl=(Acl(1, "world", "anyone"),)), time_ms=0
+async def test_candidacy_raises_no_auth_without_permission(rig: ElectionRig) -> None:
+    rig.server.state.write(
+        rig.server.connect().session_id, Create("/quorate", acl=(Acl(1, "world", "anyone"),)), time_ms=0
     )
-    zk = bench.server.connect()
+    zk = rig.server.connect()
 
-    with pytest.raises(ZooKeeperError) as refused:
+    with pytest.raises(ZooKeeperError) as rejected:
         await Candidacy(zk, QUEUE, lambda leading: None).run()
-    assert refused.value.code is ErrorCode.NO_AUTH
+    assert rejected.value.code is ErrorCode.NO_AUTH
 
 
-async def test_a_paused_leader_that_wakes_up_cannot_write(bench: Bench) -> None:
+async def test_a_paused_leader_that_wakes_up_cannot_write(rig: ElectionRig) -> None:
     """What a token is for: the protected write checks the epoch that a later leader has moved on."""
-    members = a, b = await bench.queue("a", "b")
-    epoch = bench.server.connect()
+    members = a, b = await rig.queue("a", "b")
+    epoch = rig.server.connect()
     await epoch.create("/epoch", b"0")
     assert a.leads
     stat = await a.zk.set("/epoch", b"a")
-    bench.server.expire(a.zk.session_id)  # and its process sleeps: it is told, and does not hear
+    rig.server.expire(a.zk.session_id)  # as if its process were paused
     await quiet()
     assert leaders(members) == ["b"]
     await b.zk.set("/epoch", b"b")
 
-    with pytest.raises(MultiFailed) as refused:
+    with pytest.raises(MultiFailed) as rejected:
         await a.zk.multi([Check("/epoch", stat.version), SetData("/epoch", b"late")])
-    assert refused.value.code is ErrorCode.BAD_VERSION
+    assert rejected.value.code is ErrorCode.BAD_VERSION

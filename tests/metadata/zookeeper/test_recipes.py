@@ -1,4 +1,4 @@
-"""kazoo's own recipes against our server: what other people's programs expect of a ZooKeeper."""
+"""kazoo's own recipes against our server: the behaviour that other programs expect of ZooKeeper."""
 
 import pathlib
 import threading
@@ -38,8 +38,8 @@ def clients(port: int) -> Iterator[Connect]:
             client.close()
 
 
-class Told:
-    """What a callback was told, for another thread."""
+class Recorder:
+    """Records the values of a callback for another thread."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -66,7 +66,7 @@ def locks(connect: Connect) -> None:
         second.acquire(timeout=0.1)
     assert first.contenders() == ["a"]
     waiting = threading.Thread(target=second.acquire, kwargs={"timeout": PATIENCE_S})
-    watcher = Told()
+    watcher = Recorder()
     a.ChildrenWatch("/lock", watcher)
     waiting.start()
     watcher.wait(lambda names: len(names) == 2)
@@ -104,7 +104,7 @@ def elections(connect: Connect) -> None:
     assert leads.wait(PATIENCE_S)
     second_election = b.Election("/election", "b")
     second = threading.Thread(target=second_election.run, args=(lead, "b"))
-    watcher = Told()
+    watcher = Recorder()
     a.ChildrenWatch("/election", watcher)
     second.start()
     watcher.wait(lambda names: len(names) == 2)
@@ -133,28 +133,28 @@ def counters(connect: Connect) -> None:
 
 def data_watches(connect: Connect) -> None:
     a, b = connect(), connect()
-    told = Told()
-    a.DataWatch("/data", lambda data, stat: told(data))
-    told.wait(lambda data: data is None)
+    recorder = Recorder()
+    a.DataWatch("/data", lambda data, stat: recorder(data))
+    recorder.wait(lambda data: data is None)
     b.create("/data", b"1")
-    told.wait(lambda data: data == b"1")
+    recorder.wait(lambda data: data == b"1")
     for number in range(50):
         b.set("/data", str(number).encode())
-    told.wait(lambda data: data == b"49")
+    recorder.wait(lambda data: data == b"49")
     b.delete("/data")
-    told.wait(lambda data: data is None)
+    recorder.wait(lambda data: data is None)
 
 
 def children_watches(connect: Connect) -> None:
     a, b = connect(), connect()
-    told = Told()
+    recorder = Recorder()
     b.create("/parent")
-    a.ChildrenWatch("/parent", told)
+    a.ChildrenWatch("/parent", recorder)
     for number in range(50):
         b.create("/parent/n", sequence=True, ephemeral=number % 2 == 1)
-    told.wait(lambda names: len(names) == 50)
+    recorder.wait(lambda names: len(names) == 50)
     b.stop()
-    told.wait(lambda names: len(names) == 25)
+    recorder.wait(lambda names: len(names) == 25)
 
 
 def parties(connect: Connect) -> None:
@@ -288,7 +288,9 @@ def sequences_in_containers(connect: Connect) -> None:
     ],
     ids=lambda recipe: recipe.__name__,
 )
-async def test_kazoos_recipes(recipe: Callable[[Connect], None], tmp_path: pathlib.Path) -> None:
+async def test_kazoo_recipe_works_on_the_server(
+    recipe: Callable[[Connect], None], tmp_path: pathlib.Path
+) -> None:
     def run(port: int) -> None:
         with clients(port) as connect:
             recipe(connect)

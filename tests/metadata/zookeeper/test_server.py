@@ -1,4 +1,4 @@
-"""The server over real sockets: sessions over connections, the disk before every answer, and the end of both."""
+"""The server over real sockets: sessions, requests, four letter words, flushes and snapshots."""
 
 import re
 from collections.abc import AsyncIterator
@@ -32,7 +32,7 @@ async def rig(tmp_path: Path) -> AsyncIterator[ServerRig]:
 
 
 class TestSessions:
-    async def test_go_on_over_another_connection(self, rig: ServerRig) -> None:
+    async def test_session_resumes_on_another_connection_without_watches(self, rig: ServerRig) -> None:
         first = await rig.connected()
         await first.request(1, create("/e", 1))
         await first.request(2, kazoo.GetData("/e", True))
@@ -44,14 +44,16 @@ class TestSessions:
         await second.send(1, kazoo.SetData("/e", b"", -1))
         assert (await second.response())[0] == 1, "the watch was the first connection's"
 
-    async def test_take_their_former_connection_away(self, rig: ServerRig) -> None:
+    async def test_resuming_a_session_closes_its_former_connection(self, rig: ServerRig) -> None:
         first = await rig.connected()
         await rig.connected(session=first.session, password=first.password)
 
         assert await first.receive() is None
 
     @pytest.mark.parametrize("which", ["password", "session"])
-    async def test_are_of_who_knows_the_password(self, rig: ServerRig, which: str) -> None:
+    async def test_resuming_fails_with_a_wrong_password_or_session_id(
+        self, rig: ServerRig, which: str
+    ) -> None:
         first = await rig.connected()
         session = first.session if which == "password" else first.session + 1
         thief = await rig.connected(session=session, password=b"?" * 16)
@@ -60,13 +62,13 @@ class TestSessions:
         assert await thief.receive() is None
         assert await first.request(1, kazoo.Exists("/", None)) == 0
 
-    async def test_of_clients_that_have_seen_more_are_refused(self, rig: ServerRig) -> None:
+    async def test_client_with_a_newer_zxid_is_refused(self, rig: ServerRig) -> None:
         """It would go back in time: this server has lost something, or is another one."""
         wire = await rig.open()
 
         assert not await wire.connect(zxid=99)
 
-    async def test_end_when_nobody_is_heard(self, rig: ServerRig) -> None:
+    async def test_silent_session_expires_with_its_ephemerals(self, rig: ServerRig) -> None:
         wire = await rig.connected(timeout_ms=1)
         assert wire.timeout_ms == 2 * TICK_MS
         await wire.request(1, create("/e", 1))
@@ -79,7 +81,7 @@ class TestSessions:
         again = await rig.connected(session=wire.session, password=wire.password)
         assert again.timeout_ms == 0
 
-    async def test_live_as_long_as_they_ping(self, rig: ServerRig) -> None:
+    async def test_pings_keep_a_session_alive(self, rig: ServerRig) -> None:
         wire = await rig.connected(timeout_ms=1)
         await wire.request(1, create("/e", 1))
         expired = await rig.connected(timeout_ms=1)
@@ -94,8 +96,8 @@ class TestSessions:
             await wire.frame(kazoo.int_int_struct.pack(PING_XID, 11))
             assert (await wire.response())[0] == PING_XID
 
-    async def test_that_are_over_answer_nothing_more(self, rig: ServerRig) -> None:
-        """Whatever is asked between the end and the close of the connection."""
+    async def test_requests_of_an_expired_session_are_rejected(self, rig: ServerRig) -> None:
+        """Requests between the expiry and the close of the connection."""
         wire = await rig.connected()
         rig.server.service.expire(now_ms=2**60, time_ms=0)
         body = kazoo.int_int_struct.pack(1, 101) + bytes(20)
@@ -114,7 +116,7 @@ class TestSessions:
         while await wire.receive() is not None:  # and then the connection ends
             pass
 
-    async def test_are_closed_by_their_client(self, rig: ServerRig) -> None:
+    async def test_close_request_deletes_ephemerals_and_ends_the_connection(self, rig: ServerRig) -> None:
         wire = await rig.connected()
         await wire.request(1, create("/e", 1))
         assert await wire.request(2, kazoo.CloseInstance) == 0
@@ -122,7 +124,7 @@ class TestSessions:
         assert await wire.receive() is None
         assert not rig.has("/e")
 
-    async def test_outlive_the_server(self, tmp_path: Path) -> None:
+    async def test_session_survives_a_server_restart(self, tmp_path: Path) -> None:
         async with running_server(tmp_path) as running, AsyncExitStack() as stack:
             rig = ServerRig(running, stack)
             first = await rig.connected()
@@ -139,7 +141,7 @@ class TestSessions:
 
 
 class TestRequests:
-    async def test_are_answered_in_their_order(self, rig: ServerRig) -> None:
+    async def test_responses_keep_the_order_of_requests(self, rig: ServerRig) -> None:
         """Reads behind writes that wait for the disk too."""
         wire = await rig.connected()
         for xid in range(1, 101):
@@ -151,7 +153,7 @@ class TestRequests:
         zxids = [zxid for _, zxid, _ in responses]
         assert zxids == sorted(zxids)
 
-    async def test_that_are_unknown_cost_nothing_more(self, rig: ServerRig) -> None:
+    async def test_unknown_request_type_is_rejected_and_keeps_the_connection(self, rig: ServerRig) -> None:
         wire = await rig.connected()
         await wire.frame(kazoo.int_int_struct.pack(5, 77))
 
@@ -159,14 +161,14 @@ class TestRequests:
         assert await wire.request(6, kazoo.Exists("/", None)) == 0
 
     @pytest.mark.parametrize("data", [b"\x7f\xff\xff\xff", b"\0\0\0\3abc"], ids=["too long", "no header"])
-    async def test_that_are_none_cost_the_connection(self, rig: ServerRig, data: bytes) -> None:
+    async def test_invalid_frame_closes_only_its_connection(self, rig: ServerRig, data: bytes) -> None:
         wire = await rig.connected()
         await wire.stream.send_all(data)
 
         assert await wire.receive() is None
         assert await (await rig.connected()).request(1, kazoo.Exists("/", None)) == 0
 
-    async def test_watches_come_back_with_a_client(self, rig: ServerRig) -> None:
+    async def test_set_watches_restores_watches(self, rig: ServerRig) -> None:
         """SetWatches, as the Java client sends it."""
         wire = await rig.connected()
         body = kazoo.long_struct.pack(0) + b"".join(
@@ -182,7 +184,7 @@ class TestRequests:
 
         assert [(await wire.response())[0] for _ in range(2)] == [WATCH_XID, 1]
 
-    async def test_credentials_that_are_none_end_the_connection(self, rig: ServerRig) -> None:
+    async def test_malformed_credentials_close_the_connection(self, rig: ServerRig) -> None:
         wire = await rig.connected()
         await wire.send(-4, kazoo.Auth(0, "digest", "nocolon"))
 
@@ -190,8 +192,8 @@ class TestRequests:
         assert await wire.receive() is None
 
 
-class TestWords:
-    async def test_of_four_letters(self, rig: ServerRig) -> None:
+class TestFourLetterWords:
+    async def test_four_letter_words_report_the_servers_state(self, rig: ServerRig) -> None:
         wire = await rig.connected()
         await wire.request(1, create("/a"))
 
@@ -210,8 +212,8 @@ class TestWords:
         assert "not in the whitelist" in await rig.four_letter_word(b"dump")
 
 
-class TestTheDisk:
-    async def test_comes_before_every_answer(self, tmp_path: Path) -> None:
+class TestDisk:
+    async def test_responses_and_events_wait_for_the_flush(self, tmp_path: Path) -> None:
         """Before the writer's own, before events, and before what others read of it."""
         disk = StallingDisk()
         async with running_server(tmp_path, files=disk.files()) as running, AsyncExitStack() as stack:
@@ -223,7 +225,7 @@ class TestTheDisk:
             while not rig.has("/a"):
                 await trio.lowlevel.checkpoint()
             await reader.send(2, kazoo.GetData("/a", None))
-            while len(rig.server.service.outgoing) < 3:  # the event, the reply to the writer, what is read
+            while len(rig.server.service.outgoing) < 3:  # the event and two responses
                 await trio.lowlevel.checkpoint()
             for wire in (writer, reader):
                 with pytest.raises(BlockingIOError):
@@ -233,7 +235,7 @@ class TestTheDisk:
             assert (await writer.response())[0] == 1
             assert [(await reader.response())[0] for _ in range(2)] == [WATCH_XID, 2]
 
-    async def test_that_fails_ends_the_server(self, tmp_path: Path) -> None:
+    async def test_failed_flush_ends_the_server(self, tmp_path: Path) -> None:
         with pytest.raises(BaseExceptionGroup) as ended:
             await self._serve_on_a_failing_disk(tmp_path)
         # perhaps twice: by the flush thread, and by whoever waited for it
@@ -270,7 +272,7 @@ class TestTheDisk:
             assert await running.server.write_snapshot()
             running.server.journal.check_files()
 
-    async def test_snapshots_are_taken_while_it_serves(self, tmp_path: Path) -> None:
+    async def test_snapshot_is_written_while_requests_are_served(self, tmp_path: Path) -> None:
         async with running_server(tmp_path) as running, AsyncExitStack() as stack:
             rig = ServerRig(running, stack)
             wire = await rig.connected()
@@ -308,7 +310,7 @@ async def test_snapshot_that_cannot_be_written_is_tried_again(
             assert await wire.request(3, kazoo.Exists("/meanwhile", None)) == 0
 
 
-async def test_bug_in_a_request_costs_its_connection(rig: ServerRig, monkeypatch) -> None:
+async def test_bug_in_a_request_closes_only_its_connection(rig: ServerRig, monkeypatch) -> None:
     unlucky, other = await rig.connected(), await rig.connected()
     with monkeypatch.context() as patch:
         patch.setattr(type(rig.server.service), "handle_in_steps", lambda *_, **__: 1 / 0)

@@ -1,4 +1,4 @@
-"""Messages: read back what kazoo writes, byte by byte; what is no message costs the connection or the request."""
+"""Messages: kazoo's requests are decoded; invalid ones are rejected or close the connection."""
 
 import pytest
 from kazoo.protocol import serialization as kazoo
@@ -55,7 +55,7 @@ def sent(request: object, xid: int = 7) -> bytes:
     ],
     ids=lambda one: type(one).__name__,
 )
-def test_what_kazoo_says(theirs: object, ours: object) -> None:
+def test_kazoos_requests_are_decoded_and_truncated_ones_rejected(theirs: object, ours: object) -> None:
     request = decoded(sent(theirs))
 
     assert (request.xid, request.body) == (7, ours)
@@ -66,7 +66,7 @@ def test_what_kazoo_says(theirs: object, ours: object) -> None:
         assert (invalid.value.xid, invalid.value.code) == (7, ErrorCode.MARSHALLING_ERROR)
 
 
-def test_open_acls_are_one_object() -> None:
+def test_open_acls_are_decoded_to_one_shared_object() -> None:
     """Of which a large tree has hundreds of thousands."""
     body = decoded(sent(kazoo.Create("/a", b"x", OPEN_ACL_UNSAFE, 0))).body
 
@@ -74,7 +74,7 @@ def test_open_acls_are_one_object() -> None:
     assert body.acl is OPEN
 
 
-def test_many_reads_in_one_request() -> None:
+def test_multi_read_request_is_decoded() -> None:
 
     assert decoded(sent(Theirs(8, ["/a", "/b"]))).body == MultiRead(
         [(Kind.GET_CHILDREN, "/a"), (Kind.GET_CHILDREN, "/b")]
@@ -91,18 +91,18 @@ def test_many_reads_in_one_request() -> None:
         (kazoo.int_int_struct.pack(7, 101) + bytes(8) + b"\x7f\xff\xff\xff", ErrorCode.MARSHALLING_ERROR),
     ],
 )
-def test_what_cannot_be_said(data: bytes, code: ErrorCode) -> None:
+def test_unsupported_or_invalid_request_gets_its_error_code(data: bytes, code: ErrorCode) -> None:
     with pytest.raises(InvalidRequest) as invalid:
         decoded(data)
     assert invalid.value.code is code
 
 
-def test_no_header_is_no_request() -> None:
+def test_message_without_a_header_is_a_protocol_error() -> None:
     with pytest.raises(RemoteProtocolError):
         decoded(b"\0\0\0\1\0")
 
 
-def test_connect_of_new_and_old_clients() -> None:
+def test_connect_request_is_decoded_with_and_without_read_only() -> None:
     data = bytes(kazoo.Connect(0, 9, 4000, 77, b"p" * 16, False).serialize())
 
     assert read_connect(data) == Connect(9, 4000, 77, b"p" * 16, True)
@@ -111,7 +111,7 @@ def test_connect_of_new_and_old_clients() -> None:
         read_connect(data[:-10])
 
 
-def test_frames_come_whole_however_they_arrive() -> None:
+def test_frames_are_reassembled_from_pieces_of_any_size() -> None:
     stream = b"".join(len(one).to_bytes(4, "big") + one for one in (b"", b"a", b"bc" * 300))
 
     for step in (1, 3, 1000):
@@ -124,7 +124,7 @@ def test_frames_come_whole_however_they_arrive() -> None:
 
 
 @pytest.mark.parametrize("size", [-1, JUTE_MAXBUFFER + 1])
-def test_too_long_a_frame(size: int) -> None:
+def test_frame_with_an_invalid_length_is_a_protocol_error(size: int) -> None:
     frames = FrameBuffer(JUTE_MAXBUFFER)
     frames.feed(size.to_bytes(4, "big", signed=True))
     with pytest.raises(RemoteProtocolError, match=str(size)):

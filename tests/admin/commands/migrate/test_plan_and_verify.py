@@ -29,7 +29,7 @@ from quorate.metadata.zookeeper.tree_dump import dump_lines
 from tests.admin.command import Ran, check_golden, dev_cluster
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.disks import Disk
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, healthy_and, real
 
@@ -280,7 +280,7 @@ def test_plan_and_verify_read_a_running_zookeeper(run, config, tmp_path, ensembl
 def _tree_of(image, cluster_id):
     """What a ZooKeeper would hold that says the same."""
     options = WriteOptions(controller_epoch=58, entropy=entropy())
-    tree = carried_out(new_cluster(), writes(MetadataImage.EMPTY, image, options))
+    tree = applied_writes(new_cluster(), writes(MetadataImage.EMPTY, image, options))
     told = json.dumps({"version": "1", "id": cluster_id}).encode()
     return {**tree, "/cluster/id": attrs.evolve(tree["/cluster/id"], data=told)}
 

@@ -57,14 +57,16 @@ def server(directory: pathlib.Path, *options: str) -> Iterator[dict[str, Any]]:
             assert process.wait(timeout=30) == 0, process.stderr.read()
 
 
-def asked(address: str, *words: str, code: int = 0) -> Any:
+def json_of(address: str, *words: str, code: int = 0) -> Any:
     """The document."""
     ran = quorate("zookeeper", *words, "--zookeeper", address, "--output", "json")
     assert ran.code == code, ran
     return json.loads(ran.out)
 
 
-def told(name: str, address: str, ran: Ran, *paths: pathlib.Path, shown: str = "127.0.0.1:2181") -> None:
+def check_output(
+    name: str, address: str, ran: Ran, *paths: pathlib.Path, shown: str = "127.0.0.1:2181"
+) -> None:
     replaced = {address: shown} | {str(path): f"DIR{index or ''}" for index, path in enumerate(paths)}
     check_golden(f"zookeeper-{name}", f"exit code {ran.code}\n{ran.out}{ran.err}", replaced)
 
@@ -74,28 +76,28 @@ def small() -> pathlib.Path:
     return found
 
 
-def test_a_real_clusters_tree_is_loaded_looked_at_and_dumped(tmp_path: pathlib.Path) -> None:
+def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None:
     tree = load_lines(small().read_text().splitlines())
     with server(tmp_path / "zk") as ready:
         assert members({key: ready[key] for key in ready if key != "process"}) == members(
             json.loads(EXAMPLES["zookeeper start"])
         )
         address = ready["address"]
-        loaded = asked(address, "load", str(small()))
+        loaded = json_of(address, "load", str(small()))
         assert loaded == {"file": str(small()), "znodes": len(tree) - 1}
         assert members(loaded) == members(json.loads(EXAMPLES["zookeeper load"]))
 
-        listed = asked(address, "ls", "/brokers/ids")
+        listed = json_of(address, "ls", "/brokers/ids")
         assert members(listed) == members(json.loads(EXAMPLES["zookeeper ls"]))
         assert [child["name"] for child in listed["children"]] == ["1", "2", "3"]
-        got = asked(address, "get", "/controller_epoch")
+        got = json_of(address, "get", "/controller_epoch")
         assert members(got) == members(json.loads(EXAMPLES["zookeeper get"]))
         assert got["data"].encode() == tree["/controller_epoch"].data
         assert got["stat"]["version"] == tree["/controller_epoch"].stat.version
-        assert asked(address, "get", "/brokers")["data_b64"] is None
+        assert json_of(address, "get", "/brokers")["data_b64"] is None
 
         out = tmp_path / "out.jsonl.gz"
-        dumped = asked(address, "dump", str(out))
+        dumped = json_of(address, "dump", str(out))
         assert members(dumped) == members(json.loads(EXAMPLES["zookeeper dump"]))
         again = load_lines(gzip.decompress(out.read_bytes()).decode().splitlines())
         assert {path: (node.data, node.stat.version) for path, node in again.items()} == {
@@ -105,20 +107,24 @@ def test_a_real_clusters_tree_is_loaded_looked_at_and_dumped(tmp_path: pathlib.P
         ran = quorate("zookeeper", "ls", "/config", "--zookeeper", address)
         assert ran.code == 0
         assert ran.out.splitlines()[0].split() == ["NAME", "BYTES", "VERSION", "CHILDREN", "OWNER", "MZXID"]
-        told("load-not-empty", address, quorate("zookeeper", "load", str(small()), "--zookeeper", address))
-        told("no-node", address, quorate("zookeeper", "get", "/no", "--zookeeper", address))
-        told(
+        check_output(
+            "load-not-empty", address, quorate("zookeeper", "load", str(small()), "--zookeeper", address)
+        )
+        check_output("no-node", address, quorate("zookeeper", "get", "/no", "--zookeeper", address))
+        check_output(
             "no-chroot",
             address,
             quorate("zookeeper", "dump", str(out), "--zookeeper", f"{address}/no"),
             tmp_path,
         )
-        told("json-error", address, quorate("zookeeper", "get", "/no", "-o", "json", "--zookeeper", address))
-        assert asked(f"{address}/a/chroot", "load", str(small()))["znodes"] == len(tree) - 1
-        assert asked(f"{address}/a", "ls")["children"][0]["name"] == "chroot"
+        check_output(
+            "json-error", address, quorate("zookeeper", "get", "/no", "-o", "json", "--zookeeper", address)
+        )
+        assert json_of(f"{address}/a/chroot", "load", str(small()))["znodes"] == len(tree) - 1
+        assert json_of(f"{address}/a", "ls")["children"][0]["name"] == "chroot"
 
 
-def test_a_killed_server_has_kept_what_it_acknowledged(tmp_path: pathlib.Path) -> None:
+def test_killed_server_keeps_acknowledged_writes(tmp_path: pathlib.Path) -> None:
     with server(tmp_path / "zk") as ready:
         client = KazooClient(hosts=ready["address"])
         client.start()
@@ -128,23 +134,23 @@ def test_a_killed_server_has_kept_what_it_acknowledged(tmp_path: pathlib.Path) -
         client.stop()
         client.close()
     with server(tmp_path / "zk") as ready:
-        there = {f"/{child['name']}" for child in asked(ready["address"], "ls", "/")["children"]}
+        there = {f"/{child['name']}" for child in json_of(ready["address"], "ls", "/")["children"]}
         assert set(acknowledged) <= there
         assert ready["replayed"] > 300
 
 
-def test_ephemerals_and_versions_can_be_left_out(tmp_path: pathlib.Path) -> None:
+def test_load_can_skip_ephemerals_and_versions(tmp_path: pathlib.Path) -> None:
     tree = load_lines(small().read_text().splitlines())
     ephemerals = {path for path, node in tree.items() if node.stat.ephemeral_owner}
     assert ephemerals
     with server(tmp_path / "zk") as ready:
         options = ("--ephemeral", "skip", "--no-versions")
-        loaded = asked(ready["address"], "load", str(small()), *options)
+        loaded = json_of(ready["address"], "load", str(small()), *options)
         assert loaded["znodes"] == len(tree) - 1 - len(ephemerals)
-        assert asked(ready["address"], "get", "/controller_epoch")["stat"]["version"] == 0
+        assert json_of(ready["address"], "get", "/controller_epoch")["stat"]["version"] == 0
 
 
-def test_what_goes_wrong_is_reported(tmp_path: pathlib.Path) -> None:
+def test_errors_match_their_golden_texts(tmp_path: pathlib.Path) -> None:
     broken = tmp_path / "broken.jsonl"
     broken.write_text('{"path": "/a"}\n')
     settings = tmp_path / "client.properties"
@@ -161,12 +167,12 @@ def test_what_goes_wrong_is_reported(tmp_path: pathlib.Path) -> None:
         "bad-listen": f"start -d {tmp_path} --listen nowhere",
     }
     for name, line in lines.items():
-        told(name, nobody, quorate("zookeeper", *line.split()), tmp_path)
+        check_output(name, nobody, quorate("zookeeper", *line.split()), tmp_path)
     with server(tmp_path / "zk") as ready:
-        told(
+        check_output(
             "bad-dump",
             ready["address"],
             quorate("zookeeper", "load", str(broken), "--zookeeper", ready["address"]),
         )
         ran = quorate("zookeeper", "start", "-d", str(tmp_path / "zk"), "--listen", "127.0.0.1:0")
-        told("locked", str(ready["process"].pid), ran, tmp_path, shown="PID")
+        check_output("locked", str(ready["process"].pid), ran, tmp_path, shown="PID")

@@ -1,4 +1,4 @@
-"""Carrying writes out on a tree, with ZooKeeper's rules: a multi happens as a whole or not at all."""
+"""A model that applies writes to a tree by ZooKeeper's rules: a multi is atomic."""
 
 from collections.abc import Iterable, Mapping
 
@@ -52,12 +52,12 @@ def multi(tree: Mapping[str, Znode], ops: Iterable[Op]) -> dict[str, Znode]:
 
 def _all_of(tree: dict[str, Znode], ops: Iterable[Op]) -> None:
     for index, op in enumerate(ops):
-        code = _carry_out(tree, op)
+        code = _apply(tree, op)
         if code is not ErrorCode.OK:
             raise MultiFailed(code, op.path, index)
 
 
-def carried_out(tree: Mapping[str, Znode], writes: Iterable[Write]) -> dict[str, Znode]:
+def applied_writes(tree: Mapping[str, Znode], writes: Iterable[Write]) -> dict[str, Znode]:
     """All of them, one after the other.
 
     Raises:
@@ -69,7 +69,7 @@ def carried_out(tree: Mapping[str, Znode], writes: Iterable[Write]) -> dict[str,
     return after
 
 
-def _carry_out(tree: dict[str, Znode], op: Op) -> ErrorCode:
+def _apply(tree: dict[str, Znode], op: Op) -> ErrorCode:
     parent = op.path.rpartition("/")[0] or "/"
     there = tree.get(op.path)
     match op:
@@ -119,7 +119,7 @@ _STAT = Stat(
 )
 
 
-def announced(tree: Mapping[str, Znode]) -> list[str]:
+def notifications(tree: Mapping[str, Znode]) -> list[str]:
     """The data of all notifications, by path."""
     folders = (
         paths.CONFIG_CHANGES,

@@ -1,4 +1,4 @@
-"""Reading a healthy tree with something added or taken away, and what is said about it."""
+"""Reading a healthy tree with znodes added or removed, and listing its issues."""
 
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -14,9 +14,9 @@ def read_with(more: Content, *without: str, **options: object) -> Reading:
 def found(reading: Reading) -> list[tuple[str, str, str]]:
     """(severity, code, path) of all but the reassignment that the healthy tree has."""
     return [
-        (trouble.severity.value, trouble.code, trouble.path)
-        for trouble in reading.issues
-        if trouble.code != "reassigning"
+        (issue.severity.value, issue.code, issue.path)
+        for issue in reading.issues
+        if issue.code != "reassigning"
     ]
 
 

@@ -1,4 +1,4 @@
-"""Older versions of znodes are read, and what is none of them is an error that names its kind."""
+"""Older versions of znodes are read, and invalid data raises an error with a code."""
 
 from collections.abc import Callable
 
@@ -27,7 +27,7 @@ PLAIN = nodes.BrokerListener(name="PLAINTEXT", host="h", port=9092, security_pro
         ('{"version":6,"endpoints":["PLAINTEXT://h:9092"],"more":1}', [PLAIN]),
     ],
 )
-def test_brokers_of_every_version(text: str, listeners: list[nodes.BrokerListener]) -> None:
+def test_broker_znodes_of_every_version_are_decoded(text: str, listeners: list[nodes.BrokerListener]) -> None:
     broker = nodes.decode_broker(text.encode())
 
     assert list(broker.listeners) == listeners
@@ -35,14 +35,14 @@ def test_brokers_of_every_version(text: str, listeners: list[nodes.BrokerListene
     assert again == broker
 
 
-def test_features_of_a_broker() -> None:
+def test_broker_features_survive_a_round_trip() -> None:
     text = b'{"version":5,"endpoints":[],"features":{"f":{"min_version":1,"max_version":3}}}'
 
     assert nodes.decode_broker(text).features == {"f": (1, 3)}
     assert nodes.decode_broker(nodes.encode_broker(nodes.decode_broker(text))).features == {"f": (1, 3)}
 
 
-def test_older_forms() -> None:
+def test_old_controller_topic_and_token_znodes_are_decoded() -> None:
     assert nodes.decode_controller(b'{"version":1,"brokerid":3,"timestamp":"12"}') == nodes.ControllerZnode(
         broker_id=3, timestamp_ms=12
     )
@@ -57,7 +57,7 @@ def test_older_forms() -> None:
         assert (token.issue_timestamp, token.expiration_timestamp, token.max_timestamp) == (1, 2, 3)
 
 
-def test_members_of_our_own_survive_in_the_migration_znode() -> None:
+def test_extra_members_of_the_migration_znode_survive_a_round_trip() -> None:
     znode = nodes.MigrationZnode(
         offset=812, epoch=4, controller_id=3000, controller_epoch=4, extra={"attempt": "x"}
     )
@@ -67,7 +67,7 @@ def test_members_of_our_own_survive_in_the_migration_znode() -> None:
     assert not nodes.MigrationZnode().is_copied
 
 
-def test_a_state_says_recovering_only_while_it_does() -> None:
+def test_recovering_partition_state_survives_a_round_trip() -> None:
     state = topics.PartitionState(
         leader=1, leader_epoch=2, isr=(1,), controller_epoch=3, leader_recovery_state=1
     )
@@ -76,7 +76,7 @@ def test_a_state_says_recovering_only_while_it_does() -> None:
     assert topics.decode_state(topics.encode_state(state)) == state
 
 
-def test_requests_and_notifications() -> None:
+def test_reassignment_and_election_requests_are_decoded() -> None:
     partition = admin_nodes.TopicPartition("orders", 0)
 
     data = b'{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[2,3,4]}]}'
@@ -148,7 +148,7 @@ def test_requests_and_notifications() -> None:
         (admin_nodes.decode_reassignment, b'{"version":1,"partitions":[1]}', "wrong-type"),
     ],
 )
-def test_what_is_no_such_znode(
+def test_invalid_znode_data_raises_its_error_code(
     decode: Callable[[bytes | None], object], text: bytes | None, code: str
 ) -> None:
     with pytest.raises(ZnodeFormatError) as caught:
@@ -156,7 +156,7 @@ def test_what_is_no_such_znode(
     assert caught.value.code == code
 
 
-def test_a_config_may_be_nothing() -> None:
+def test_null_or_empty_config_decodes_to_no_settings() -> None:
     assert configs.decode_config(None) == {}
     assert configs.decode_config(b'{"version":1}') == {}
     assert configs.decode_config(b'{"version":1,"config":{}}') == {}
@@ -166,12 +166,12 @@ def test_a_config_may_be_nothing() -> None:
     ("text", "value"),
     [("1024", 1024.0), ("1e3", 1000.0), (" 0.1\n", 0.1), ("1.d", 1.0), ("-0.0", 0.0), (".5F", 0.5)],
 )
-def test_quotas_as_java_reads_them(text: str, value: float) -> None:
+def test_quota_is_parsed_like_javas_double(text: str, value: float) -> None:
     assert configs.quota_value("request_percentage", text) == value
 
 
 @pytest.mark.parametrize("text", ["", "x", "NaN", "Infinity", "1e999", "0x1p3", "1_000", "1,5", "٣"])
-def test_what_is_no_quota(text: str) -> None:
+def test_quota_that_is_not_a_finite_number_is_rejected(text: str) -> None:
     with pytest.raises(ZnodeFormatError):
         configs.quota_value("producer_byte_rate", text)
 
@@ -189,7 +189,7 @@ def test_what_is_no_quota(text: str) -> None:
         ("ip", "connection_creation_rate", float(2**31 - 1), "2147483647"),
     ],
 )
-def test_quotas_as_kafka_writes_them(kind: str, key: str, value: float, text: str) -> None:
+def test_quota_is_formatted_as_kafka_formats_it(kind: str, key: str, value: float, text: str) -> None:
     assert configs.quota_text(kind, key, value) == text
 
 
@@ -202,7 +202,7 @@ def test_quotas_as_kafka_writes_them(kind: str, key: str, value: float, text: st
         ("user", "nonsense", 1.0),
     ],
 )
-def test_quotas_that_zookeeper_cannot_hold(kind: str, key: str, value: float) -> None:
+def test_quota_that_zookeeper_cannot_store_is_rejected(kind: str, key: str, value: float) -> None:
     with pytest.raises(ZnodeFormatError):
         configs.quota_text(kind, key, value)
 
@@ -210,7 +210,7 @@ def test_quotas_that_zookeeper_cannot_hold(kind: str, key: str, value: float) ->
 GOOD = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
 
 
-def test_a_credential() -> None:
+def test_scram_credential_survives_a_round_trip() -> None:
     credential = ScramCredential(salt=b"msalt", stored_key=b"sk", server_key=b"sv", iterations=4096)
 
     assert configs.decode_credential(GOOD) == credential
@@ -230,14 +230,14 @@ def test_a_credential() -> None:
         GOOD.replace("salt", "pepper"),
     ],
 )
-def test_a_damaged_credential(text: str) -> None:
+def test_damaged_credential_is_rejected_without_showing_it(text: str) -> None:
     with pytest.raises(ZnodeFormatError) as caught:
         configs.decode_credential(text)
     assert caught.value.code == "bad-credential"
     assert "c3Y=" not in str(caught.value)
 
 
-def test_what_the_node_of_a_client_may_hold() -> None:
+def test_client_config_accepts_credentials_only_for_users() -> None:
     settings = {
         "SCRAM-SHA-256": GOOD,
         "SCRAM-SHA-1": GOOD,
@@ -258,7 +258,7 @@ def test_what_the_node_of_a_client_may_hold() -> None:
     assert ("SCRAM-SHA-256", "misplaced-credential") in [(bad.key, bad.code) for bad in client.bad]
 
 
-def test_words_of_acls_in_any_case_and_unknown_ones() -> None:
+def test_acl_names_are_case_insensitive_and_unknown_ones_reported() -> None:
     node = security.AclNode(2, 3, "orders")
     entry = '{"principal":"User:a","permissionType":"%s","operation":"%s","host":"*"}'
     rows = [("allow", "DESCRIBECONFIGS"), ("Deny", "Fly"), ("Perhaps", "Read")]

@@ -1,4 +1,4 @@
-"""Who may do what to new znodes: as Kafka's brokers say with `zookeeper.set.acl`, and never more than above them."""
+"""ACLs of new znodes: Kafka's with `zookeeper.set.acl`, and never more open than the parent's."""
 
 import pathlib
 
@@ -14,7 +14,7 @@ from quorate.metadata.zookeeper.tree_loading import load_tree
 from quorate.metadata.zookeeper.znodes import Create, ErrorCode, ZooKeeperError
 from tests.metadata.zookeeper.kafka_znodes.trees import real
 
-MAKER = Acl(31, "auth", "")
+CREATOR = Acl(31, "auth", "")
 EVERYBODY_READS = Acl(1, "world", "anyone")
 BROKERS = Acl(31, "sasl", "kafka")
 
@@ -22,19 +22,19 @@ BROKERS = Acl(31, "sasl", "kafka")
 @pytest.mark.parametrize(
     ("path", "acl"),
     [
-        ("/controller", (MAKER, EVERYBODY_READS)),
-        ("/migration", (MAKER, EVERYBODY_READS)),
-        ("/brokers/topics/t", (MAKER, EVERYBODY_READS)),
-        ("/config/topics/t", (MAKER, EVERYBODY_READS)),
-        ("/config/users", (MAKER,)),
-        ("/config/users/alice/clients/c", (MAKER,)),
-        ("/config/brokers/1", (MAKER,)),
-        ("/delegation_token/tokens/x", (MAKER,)),
-        ("/delegation_token/token_changes/x", (MAKER, EVERYBODY_READS)),
+        ("/controller", (CREATOR, EVERYBODY_READS)),
+        ("/migration", (CREATOR, EVERYBODY_READS)),
+        ("/brokers/topics/t", (CREATOR, EVERYBODY_READS)),
+        ("/config/topics/t", (CREATOR, EVERYBODY_READS)),
+        ("/config/users", (CREATOR,)),
+        ("/config/users/alice/clients/c", (CREATOR,)),
+        ("/config/brokers/1", (CREATOR,)),
+        ("/delegation_token/tokens/x", (CREATOR,)),
+        ("/delegation_token/token_changes/x", (CREATOR, EVERYBODY_READS)),
         ("/consumers", OPEN),
     ],
 )
-def test_with_set_acl_it_is_kafkas_rule(path: str, acl: tuple[Acl, ...]) -> None:
+def test_set_acl_gives_new_znodes_kafkas_acls(path: str, acl: tuple[Acl, ...]) -> None:
     assert KafkaAcls(set_acl=True)(path, OPEN) == acl
 
 
@@ -47,18 +47,18 @@ def test_with_set_acl_it_is_kafkas_rule(path: str, acl: tuple[Acl, ...]) -> None
         ("/config/users", (BROKERS, Acl(5, "world", "anyone")), (BROKERS, Acl(4, "world", "anyone"))),
         ("/config/users/u", (BROKERS,), (BROKERS,)),
         ("/brokers/topics/t", (Acl(31, "ip", "10.0.0.0/8"),), (Acl(31, "ip", "10.0.0.0/8"),)),
-        ("/a/b", (Acl(31, "digest", "kafka:x"), EVERYBODY_READS), (MAKER, EVERYBODY_READS)),
+        ("/a/b", (Acl(31, "digest", "kafka:x"), EVERYBODY_READS), (CREATOR, EVERYBODY_READS)),
         ("/consumers", (BROKERS,), OPEN),
     ],
 )
-def test_without_it_nothing_is_more_open_than_above(
+def test_without_set_acl_a_new_znode_is_no_more_open_than_its_parent(
     path: str, above: tuple[Acl, ...], acl: tuple[Acl, ...]
 ) -> None:
     assert KafkaAcls()(path, above) == acl
 
 
-def test_a_parent_that_nobody_else_reads_has_such_children() -> None:
-    assert KafkaAcls(set_acl=True)("/kafka-acl/Topic", (BROKERS,)) == (MAKER,)
+def test_child_of_a_private_znode_is_private() -> None:
+    assert KafkaAcls(set_acl=True)("/kafka-acl/Topic", (BROKERS,)) == (CREATOR,)
 
 
 async def _may_read(zookeeper: ZooKeeper, path: str) -> bool:
@@ -71,7 +71,7 @@ async def _may_read(zookeeper: ZooKeeper, path: str) -> bool:
     return True
 
 
-async def test_a_whole_cluster_that_a_login_makes(tmp_path: pathlib.Path) -> None:
+async def test_set_acl_hides_secrets_and_rejects_writes_of_other_clients(tmp_path: pathlib.Path) -> None:
     """Every kind of znode that Kafka has: strangers see no credentials, tokens, passwords, and change nothing."""
     async with running_server(tmp_path) as running:
         plain = ConnectSettings(hosts=f"127.0.0.1:{running.address.port}", acl=KafkaAcls())
@@ -95,13 +95,13 @@ async def test_a_whole_cluster_that_a_login_makes(tmp_path: pathlib.Path) -> Non
     assert len(hidden) > 5
 
 
-async def test_who_does_not_say_set_acl_opens_nothing_that_was_guarded(tmp_path: pathlib.Path) -> None:
+async def test_client_without_set_acl_keeps_protected_subtrees_protected(tmp_path: pathlib.Path) -> None:
     async with running_server(tmp_path) as running:
         plain = ConnectSettings(hosts=f"127.0.0.1:{running.address.port}", acl=KafkaAcls())
         login = attrs.evolve(plain, digest="kafka:secret")
-        guarding = attrs.evolve(login, acl=KafkaAcls(set_acl=True))
+        protecting = attrs.evolve(login, acl=KafkaAcls(set_acl=True))
         async with (
-            connected(guarding) as broker,
+            connected(protecting) as broker,
             connected(login) as controller,
             connected(plain) as stranger,
         ):

@@ -1,4 +1,4 @@
-"""What people wrote into ZooKeeper by hand and no broker heeds: it is reported, not copied, and never lost."""
+"""Settings in ZooKeeper that brokers ignore: they are reported, not copied, and preserved."""
 
 import json
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.znodes import Tree, Znode
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out
+from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, healthy_and
@@ -59,7 +59,7 @@ def _settings(tree: Tree, path: str) -> Mapping[str, str]:
         ("/config/ips/1.2.3.4", "producer_byte_rate", "10", None),
     ],
 )
-def test_a_quota_counts_if_kafkas_brokers_heed_it(
+def test_quota_is_copied_only_if_kafkas_brokers_apply_it(
     path: str, key: str, value: str, quota: float | None
 ) -> None:
     """Java's Long.parseLong, Integer.parseInt, Double.parseDouble; and either way nothing is written to ZooKeeper."""
@@ -91,8 +91,8 @@ def _quota(value: float, *, remove: bool = False, client: str | None = None) -> 
     return ClientQuotaRecord(entity=tuple(parts), key="consumer_byte_rate", value=value, remove=remove)
 
 
-def test_a_write_to_its_znode_leaves_it_there() -> None:
-    """A quota comes and goes, of the user and of a client of his; a credential comes."""
+def test_writes_preserve_ignored_settings() -> None:
+    """Quotas of the user and its clients are set and removed; then a credential is added."""
     tree = _tree({USER: _config(producer_byte_rate="10.5"), PAIR: _config(misspelt="1")})
     options = attrs.evolve(OPTIONS, kept=read(tree, ReadOptions()).kept)
     credential = UserScramCredentialRecord(
@@ -107,7 +107,7 @@ def test_a_write_to_its_znode_leaves_it_there() -> None:
         [credential],
     ):
         after = _later(image, *records)
-        tree = carried_out(tree, writes(image, after, options))
+        tree = applied_writes(tree, writes(image, after, options))
         image = after
 
         assert _settings(tree, USER)["producer_byte_rate"] == "10.5"
@@ -117,7 +117,7 @@ def test_a_write_to_its_znode_leaves_it_there() -> None:
     assert set(_settings(tree, USER)) == {"producer_byte_rate", "SCRAM-SHA-256"}
 
 
-def test_reconciling_takes_only_what_the_log_answers_for() -> None:
+def test_reconcile_removes_applied_settings_and_keeps_ignored_ones() -> None:
     tree = _tree(
         {
             USER: _config(producer_byte_rate="10.5", consumer_byte_rate="7"),
@@ -127,7 +127,7 @@ def test_reconciling_takes_only_what_the_log_answers_for() -> None:
     )
     empty = image_of(_tree({}))
 
-    after = carried_out(tree, reconcile(tree, empty, OPTIONS))
+    after = applied_writes(tree, reconcile(tree, empty, OPTIONS))
 
     assert _settings(after, USER) == {"producer_byte_rate": "10.5"}
     assert PAIR not in after
@@ -135,7 +135,7 @@ def test_reconciling_takes_only_what_the_log_answers_for() -> None:
     assert list(reconcile(after, empty, OPTIONS)) == []
 
 
-def test_of_two_znodes_of_one_user_the_one_that_kafka_writes_counts() -> None:
+def test_kafkas_spelling_wins_among_duplicate_user_znodes() -> None:
     first, second = "/config/users/a%20b", "/config/users/a b"
     tree = _tree(
         {
@@ -161,7 +161,7 @@ def test_of_two_znodes_of_one_user_the_one_that_kafka_writes_counts() -> None:
             remove=True,
         ),
     )
-    after = carried_out(tree, writes(image, gone, attrs.evolve(OPTIONS, kept=reading.kept)))
+    after = applied_writes(tree, writes(image, gone, attrs.evolve(OPTIONS, kept=reading.kept)))
 
     assert _settings(after, first) == {}
     assert _settings(after, second) == {"consumer_byte_rate": "2"}
@@ -170,12 +170,12 @@ def test_of_two_znodes_of_one_user_the_one_that_kafka_writes_counts() -> None:
     assert verify(after, gone, options).is_equal
 
 
-def test_the_only_znode_of_a_user_counts_whatever_it_is_called() -> None:
+def test_only_znode_of_a_user_is_read_in_any_spelling() -> None:
     """As in Kafka's own copy; the log's image has it under the name that Kafka writes."""
     tree = _tree({"/config/users/a b": _config(consumer_byte_rate="2")})
 
     assert found(read_with({"/config/users/a b": _config(consumer_byte_rate="2")})) == []
     assert len(of(read(tree, ReadOptions()), ClientQuotaRecord)) == 1
-    after = carried_out(tree, reconcile(tree, image_of(tree), OPTIONS))
+    after = applied_writes(tree, reconcile(tree, image_of(tree), OPTIONS))
     assert _settings(after, "/config/users/a%20b") == {"consumer_byte_rate": "2"}
     assert "/config/users/a b" not in after

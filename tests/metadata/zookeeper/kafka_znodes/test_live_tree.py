@@ -1,4 +1,4 @@
-"""Reading a living tree: what is asked for, what changes meanwhile, what a write has to know."""
+"""Reading a live tree: which znodes are read, concurrent changes, and resolving writes."""
 
 import random
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Remove, 
 from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Delete, Znode, ZooKeeperError
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, is_done, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, real_image
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, Content, healthy_and, real
 
@@ -26,7 +26,7 @@ def _server(tree: Mapping[str, Znode]) -> FaultyServer:
 
 
 @pytest.mark.parametrize("name", [name for name in REAL if name != "large"])
-async def test_a_living_tree_reads_as_its_dump(name: str) -> None:
+async def test_read_tree_equals_the_dump(name: str) -> None:
     found = await read_tree(_server(real(name)).connect())
 
     kafkas = {path: node for path, node in real(name).items() if not path.startswith("/zookeeper")}
@@ -34,7 +34,7 @@ async def test_a_living_tree_reads_as_its_dump(name: str) -> None:
     assert list(found) == sorted(found)
 
 
-async def test_only_what_is_kafkas_is_read() -> None:
+async def test_read_tree_skips_foreign_znodes_and_consumer_offsets() -> None:
     server = _server(healthy_and({"/consumers/g/offsets/t/0": "7", "/somebody/else": "x"}))
 
     without = await read_tree(server.connect())
@@ -59,7 +59,7 @@ async def test_progress_is_reported_by_category() -> None:
     assert Category.BROKERS in told
 
 
-async def test_what_vanishes_meanwhile_is_left_out() -> None:
+async def test_read_tree_omits_znodes_deleted_meanwhile() -> None:
     server = _server(healthy_and({}))
     janitor = server.connect()
     session = server.connect()
@@ -87,7 +87,7 @@ async def test_a_read_that_fails_is_not_retried() -> None:
     assert caught.value.outcome_unknown
 
 
-async def test_a_second_reading_tells_who_wrote_meanwhile() -> None:
+async def test_differences_lists_the_paths_written_between_two_reads() -> None:
     server = _server(healthy_and({"/config/users/a": None, "/admin/delete_topics/x": None}))
     session, other = server.connect(), server.connect()
     first = await read_tree(session)
@@ -109,7 +109,7 @@ async def test_a_second_reading_tells_who_wrote_meanwhile() -> None:
     )
 
 
-async def test_an_unchanged_tree_reports_nothing() -> None:
+async def test_unchanged_tree_has_no_differences() -> None:
     session = _server(real("rich")).connect()
 
     assert differences(await read_tree(session), await read_tree(session)) == ()
@@ -120,7 +120,7 @@ def _write(*steps: Step) -> Write:
     return Write(category=Category.TOPICS, steps=steps, ops=())
 
 
-async def test_what_a_write_has_to_know() -> None:
+async def test_resolved_write_deletes_descendants_and_creates_parents() -> None:
     more: Content = {"/brokers/topics/orders/partitions/9/odd/deep": None, "/config/topics/other": None}
     session = _server(healthy_and(more)).connect()
     write = _write(
@@ -155,10 +155,10 @@ async def test_what_a_write_has_to_know() -> None:
 
 
 @pytest.mark.parametrize("name", ["small", "rich"])
-async def test_what_is_written_to_a_real_tree_reads_the_same(name: str) -> None:
-    """The tests of the writer carry it out by rules of their own; these are the tree's."""
+async def test_writes_give_the_same_tree_on_the_server_as_on_the_model(name: str) -> None:
+    """The writer's tests use a model of ZooKeeper; this compares the model with the server."""
     session = _server(new_cluster()).connect()
-    by_rules = carried_out(new_cluster(), writes(MetadataImage.EMPTY, real_image(name), OPTIONS))
+    by_rules = applied_writes(new_cluster(), writes(MetadataImage.EMPTY, real_image(name), OPTIONS))
 
     for write in writes(MetadataImage.EMPTY, real_image(name), OPTIONS):
         await session.multi(write.ops)
@@ -172,8 +172,8 @@ async def test_what_is_written_to_a_real_tree_reads_the_same(name: str) -> None:
     assert image_of(await read_tree(session)).same_metadata(MetadataImage.EMPTY)
 
 
-async def test_a_write_whose_outcome_is_unknown_is_asked_for_again() -> None:
-    """Applied or not: what is read afterwards says what is left to be done."""
+async def test_write_with_an_unknown_outcome_can_be_resolved_and_repeated() -> None:
+    """A read after the fault shows whether the write was applied."""
     for fault in (Fault.LOSS_BEFORE, Fault.LOSS_AFTER):
         server = _server(new_cluster())
         session = server.connect()
@@ -200,5 +200,5 @@ async def test_a_write_whose_outcome_is_unknown_is_asked_for_again() -> None:
         ("/controller", Category.CLUSTER),
     ],
 )
-def test_categories_of_paths(path: str, category: Category) -> None:
+def test_path_maps_to_its_category(path: str, category: Category) -> None:
     assert category_of(path) is category

@@ -1,4 +1,4 @@
-"""Names in paths, and what ZooKeeper takes as a name."""
+"""Names in paths, and which names ZooKeeper accepts."""
 
 import pytest
 from hypothesis import given
@@ -29,17 +29,17 @@ def test_names_are_sanitized_as_java_does(name: str, node: str) -> None:
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_sanitizing_loses_nothing(name: str) -> None:
+def test_sanitized_name_survives_a_round_trip(name: str) -> None:
     assert paths.desanitized(paths.sanitized(name)) == name
     assert paths.entity_name(paths.entity_node(name)) == name
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1))
-def test_only_dots_are_no_node_once_sanitized(name: str) -> None:
+def test_sanitized_names_are_valid_znode_names_except_dots(name: str) -> None:
     assert (paths.why_no_node(paths.sanitized(name)) is None) == (name not in (".", ".."))
 
 
-def test_the_default_is_nobodys_name() -> None:
+def test_default_entity_differs_from_a_user_named_default() -> None:
     assert paths.entity_node(None) == "<default>"
     assert paths.entity_name("<default>") is None
     assert paths.entity_name("%3Cdefault%3E") == "<default>"
@@ -51,10 +51,10 @@ def test_a_malformed_escape_is_an_error(node: str) -> None:
         paths.desanitized(node)
 
 
-def test_a_plus_is_a_blank_as_javas_decoder_has_it() -> None:
+def test_plus_is_decoded_as_a_space() -> None:
     assert paths.desanitized("a+b") == "a b"
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\0b", "a\x7fb", "\ue000", "\ufff9"])
-def test_what_zookeeper_refuses_as_a_name(name: str) -> None:
+def test_invalid_znode_names_are_detected(name: str) -> None:
     assert paths.why_no_node(name) is not None

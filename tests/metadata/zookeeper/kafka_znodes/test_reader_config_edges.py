@@ -25,13 +25,13 @@ from tests.metadata.zookeeper.kafka_znodes.trees import Content
     ("settings", "severity"),
     [('{"cleanup.policy":"compact"}', "warning"), ("{}", None), ('{"a":1}', "blocker")],
 )
-def test_configs_of_topics_that_do_not_exist(settings: str, severity: str | None) -> None:
+def test_configs_of_a_missing_topic_are_reported_unless_empty(settings: str, severity: str | None) -> None:
     reading = read_with({"/config/topics/ghost": f'{{"version":1,"config":{settings}}}'})
 
     assert [one[0] for one in found(reading)] == ([] if severity is None else [severity])
 
 
-def test_any_text_may_be_a_value() -> None:
+def test_config_values_with_any_characters_are_copied() -> None:
     odd = '{"version":1,"config":{"no.such.key":"","a=b":"x=y\\n\\u0000\\"ü"}}'
 
     reading = read_with({"/config/topics/orders": odd})
@@ -42,7 +42,7 @@ def test_any_text_may_be_a_value() -> None:
 
 
 @pytest.mark.parametrize("data", ["", '{"version":1,"config":{"a":1}}', '{"version":9}'])
-def test_undecodable_configs_of_a_topic(data: str) -> None:
+def test_undecodable_topic_config_blocks_unless_lenient(data: str) -> None:
     strict = read_with({"/config/topics/orders": data})
     lenient = read_with({"/config/topics/orders": data}, lenient=frozenset({Category.TOPIC_CONFIGS}))
 
@@ -52,11 +52,11 @@ def test_undecodable_configs_of_a_topic(data: str) -> None:
 
 
 @pytest.mark.parametrize("data", [None, '{"version":1}'])
-def test_configs_may_be_nothing(data: str | None) -> None:
+def test_null_or_empty_topic_config_is_no_issue(data: str | None) -> None:
     assert found(read_with({"/config/topics/orders": data})) == []
 
 
-def test_configs_of_brokers() -> None:
+def test_broker_configs_are_copied_in_id_order_and_bad_ids_block() -> None:
     config = '{"version":1,"config":{"log.cleaner.threads":"2"}}'
 
     reading = read_with({f"/config/brokers/{name}": config for name in ("10", "9", "<default>", "x")})
@@ -78,7 +78,7 @@ def _secret_config(secret: str, key: str = "ssl.key.password") -> Content:
 @pytest.mark.parametrize(
     ("secrets", "code"), [((), "no-secret"), (("wrong",), "wrong-secret"), (("wrong", "bad"), "wrong-secret")]
 )
-def test_a_secret_that_cannot_be_read_is_never_copied_as_it_is(secrets: tuple[str, ...], code: str) -> None:
+def test_password_that_cannot_be_decrypted_is_not_copied(secrets: tuple[str, ...], code: str) -> None:
     strict = read_with(_secret_config("right"), secrets=secrets)
     lenient = read_with(
         _secret_config("right"), secrets=secrets, lenient=frozenset({Category.BROKER_CONFIGS})
@@ -92,7 +92,7 @@ def test_a_secret_that_cannot_be_read_is_never_copied_as_it_is(secrets: tuple[st
 
 
 @pytest.mark.parametrize("secrets", [("right",), ("new", "right")])
-def test_an_old_secret_counts_while_it_is_being_changed(secrets: tuple[str, ...]) -> None:
+def test_password_is_decrypted_with_the_old_secret_too(secrets: tuple[str, ...]) -> None:
     reading = read_with(_secret_config("right"), secrets=secrets)
 
     assert found(reading) == []
@@ -100,7 +100,7 @@ def test_an_old_secret_counts_while_it_is_being_changed(secrets: tuple[str, ...]
     assert values["ssl.key.password"] == "geheim"
 
 
-def test_a_password_in_clear_text_is_said_and_copied() -> None:
+def test_clear_text_password_is_reported_and_copied() -> None:
     reading = read_with({"/config/brokers/2": '{"version":1,"config":{"ssl.key.password":"oh"}}'})
 
     assert found(reading) == [("warning", "clear-password", "/config/brokers/2")]
@@ -115,7 +115,7 @@ def _quota(value: str = "1024", key: str = "producer_byte_rate") -> str:
     return f'{{"version":1,"config":{{"{key}":"{value}"}}}}'
 
 
-def test_every_place_of_a_default() -> None:
+def test_default_quota_entities_are_read_in_every_position() -> None:
     folders = ["users/<default>", "users/u", "clients/<default>", "clients/c"]
     folders += [
         f"users/{u}/clients/{c}" for u in ("<default>", "u", "%3Cdefault%3E") for c in ("<default>", "c")
@@ -159,7 +159,7 @@ def test_every_place_of_a_default() -> None:
         ("%20", " "),
     ],
 )
-def test_odd_names_of_users(node: str, name: str) -> None:
+def test_escaped_user_names_are_decoded(node: str, name: str) -> None:
     (record,) = of(read_with({f"/config/users/{node}": _quota()}), ClientQuotaRecord)
 
     assert isinstance(record, ClientQuotaRecord)
@@ -173,21 +173,21 @@ def test_a_malformed_name_blocks_once() -> None:
 
 
 @pytest.mark.parametrize("value", ["x", "NaN", ""])
-def test_a_quota_that_is_no_number_blocks_alone(value: str) -> None:
+def test_non_numeric_quota_blocks_and_others_are_still_read(value: str) -> None:
     reading = read_with({"/config/users/a": _quota(value), "/config/users/b": _quota()})
 
     assert found(reading) == [("blocker", "not-a-number", "/config/users/a")]
     assert len(of(reading, ClientQuotaRecord)) == 1
 
 
-def test_a_quota_that_kafka_does_not_know() -> None:
+def test_unknown_quota_is_reported_and_not_copied() -> None:
     reading = read_with({"/config/ips/1.2.3.4": _quota()})
 
     assert found(reading) == [("warning", "unknown-quota", "/config/ips/1.2.3.4")]
     assert of(reading, ClientQuotaRecord) == []
 
 
-def test_users_with_a_credential_a_quota_both_or_only_clients() -> None:
+def test_users_are_read_with_any_mix_of_credentials_and_quotas() -> None:
     both = f'{{"version":1,"config":{{"SCRAM-SHA-256":"{GOOD}","SCRAM-SHA-512":"{GOOD}","producer_byte_rate":"1"}}}}'
     more: Content = {
         "/config/users/both": both,
@@ -211,7 +211,7 @@ def test_users_with_a_credential_a_quota_both_or_only_clients() -> None:
 @pytest.mark.parametrize(
     "path", ["/config/clients/c", "/config/users/u/clients/c", "/config/users/<default>"]
 )
-def test_a_credential_where_nobody_logs_in(path: str) -> None:
+def test_credential_outside_a_named_user_blocks(path: str) -> None:
     reading = read_with({path: f'{{"version":1,"config":{{"SCRAM-SHA-512":"{GOOD}"}}}}'})
 
     assert found(reading) == [("blocker", "misplaced-credential", path)]
@@ -222,7 +222,7 @@ def test_a_credential_where_nobody_logs_in(path: str) -> None:
     ("key", "value", "code"),
     [("SCRAM-SHA-512", "salt=x", "bad-credential"), ("SCRAM-SHA-1", GOOD, "unknown-mechanism")],
 )
-def test_credentials_that_mean_nothing(key: str, value: str, code: str) -> None:
+def test_invalid_credential_blocks(key: str, value: str, code: str) -> None:
     reading = read_with({"/config/users/u": _quota(value, key)})
 
     assert [(s, c) for s, c, _ in found(reading)] == [("blocker", code)]
@@ -236,7 +236,7 @@ def test_credentials_that_mean_nothing(key: str, value: str, code: str) -> None:
         ('{"version":1,"broker":2,"block_start":"1","block_end":"9223372036854775806"}', 2**63 - 1),
     ],
 )
-def test_producer_ids(data: str | None, following: int | None) -> None:
+def test_next_producer_id_follows_the_last_block(data: str | None, following: int | None) -> None:
     reading = read_with({"/latest_producer_id_block": data})
 
     ids = [r.next_producer_id for r in of(reading, ProducerIdsRecord) if isinstance(r, ProducerIdsRecord)]
@@ -247,7 +247,7 @@ def test_producer_ids(data: str | None, following: int | None) -> None:
 @pytest.mark.parametrize(
     "data", ["", '{"version":1,"broker":2,"block_start":"0","block_end":"9223372036854775807"}']
 )
-def test_producer_ids_that_mean_nothing(data: str) -> None:
+def test_invalid_producer_id_block_blocks(data: str) -> None:
     path = "/latest_producer_id_block"
 
     assert [(s, p) for s, _, p in found(read_with({path: data}))] == [("blocker", path)]
@@ -261,7 +261,7 @@ def _acls(*rows: tuple[str, str, str]) -> str:
     return '{"version":1,"acls":[' + ",".join(entry % row for row in rows) + "]}"
 
 
-def test_acls_of_both_stores() -> None:
+def test_literal_and_prefixed_acls_are_read_with_stable_ids() -> None:
     one = _acls(("User:CN=a/b,O=x", "Allow", "Read"))
     more: Content = {
         "/kafka-acl/Topic/*": one,
@@ -296,14 +296,16 @@ def test_acls_of_both_stores() -> None:
         (("User:b", "ALLOW", "READ"), "note", "double-acl", 1),
     ],
 )
-def test_odd_acls(row: tuple[str, str, str], severity: str, code: str, count: int) -> None:
+def test_invalid_or_duplicate_acl_is_reported(
+    row: tuple[str, str, str], severity: str, code: str, count: int
+) -> None:
     reading = read_with({"/kafka-acl/Topic/t": _acls(("User:b", "Allow", "Read"), row)})
 
     assert found(reading) == [(severity, code, "/kafka-acl/Topic/t")]
     assert len(of(reading, AccessControlEntryRecord)) == count
 
 
-def test_acls_that_mean_nothing() -> None:
+def test_unknown_acl_version_blocks_and_unknown_resource_is_noted() -> None:
     more: Content = {"/kafka-acl/Topic/t": '{"version":2,"acls":[]}', "/kafka-acl/Planet/x": _acls()}
 
     assert found(read_with(more)) == [
@@ -328,7 +330,7 @@ def _token(token_id: str, **more: str) -> str:
     )
 
 
-def test_tokens() -> None:
+def test_tokens_are_read_and_deleted_ones_skipped() -> None:
     more: Content = {
         "/delegation_token/tokens/t": _token("t"),
         "/delegation_token/tokens/gone": None,
@@ -352,7 +354,7 @@ def test_tokens() -> None:
 
 
 @pytest.mark.parametrize("data", ["{", _token("other"), _token("t", owner="alice")])
-def test_tokens_that_mean_nothing(data: str) -> None:
+def test_invalid_token_blocks(data: str) -> None:
     assert [(s, p) for s, _, p in found(read_with({"/delegation_token/tokens/t": data}))] == [
         ("blocker", "/delegation_token/tokens/t")
     ]

@@ -1,4 +1,4 @@
-"""Trees with something wrong in them: what is copied all the same, and what is said about it."""
+"""Trees with something wrong in them: what is still copied, and which issues are reported."""
 
 import pytest
 
@@ -66,7 +66,7 @@ def test_a_topic_without_an_id_blocks() -> None:
 @pytest.mark.parametrize(
     ("topic_id", "code"), [(ORDERS_ID, "duplicate-topic-id"), ("AAAAAAAAAAAAAAAAAAAAAQ", "reserved-topic-id")]
 )
-def test_an_id_that_nobody_else_may_have(topic_id: str, code: str) -> None:
+def test_duplicate_or_reserved_topic_id_blocks(topic_id: str, code: str) -> None:
     reading = read_with({"/brokers/topics/other": f'{{"partitions":{{}},"topic_id":"{topic_id}"}}'})
 
     assert [one[1] for one in found(reading) if one[0] == "blocker"] == [code]
@@ -86,7 +86,7 @@ def test_all_issues_are_collected() -> None:
     assert len(reading.of(Severity.BLOCKER)) == 7
 
 
-def test_topic_znodes_of_older_versions() -> None:
+def test_version_1_topic_znode_is_read() -> None:
     more: Content = {
         "/brokers/topics/v1": f'{{"version":1,"partitions":{{"0":[1,2]}},"topic_id":"{OTHER_ID}"}}',
         "/brokers/topics/v1/partitions/0/state": HEALTHY_STATE,
@@ -101,7 +101,7 @@ def test_topic_znodes_of_older_versions() -> None:
     assert (record.adding_replicas, record.removing_replicas) == ((), ())
 
 
-def test_no_topics_at_all() -> None:
+def test_tree_without_topics_has_no_issues() -> None:
     reading = read_with({}, "/brokers/topics/orders", "/config/topics/orders")
 
     assert found(reading) == []
@@ -119,11 +119,11 @@ def test_no_topics_at_all() -> None:
         ('"partitions":{"0":[1,2]}', 2, ["extra-partition"]),
     ],
 )
-def test_odd_assignments(assignment: str, states: int, expected: list[str]) -> None:
+def test_inconsistent_assignment_is_reported(assignment: str, states: int, expected: list[str]) -> None:
     reading = read_with(_topic("odd", assignment, *[HEALTHY_STATE] * states))
 
     assert sorted(code for _, code, _ in found(reading)) == expected
-    blocked = [trouble.code for trouble in reading.of(Severity.BLOCKER)]
+    blocked = [issue.code for issue in reading.of(Severity.BLOCKER)]
     assert blocked == [code for code in expected if code == "partition-number"]
 
 
@@ -145,7 +145,7 @@ def test_two_names_that_collide_in_metrics_are_two_topics() -> None:
 
 
 @pytest.mark.parametrize("more", [{}, {"/brokers/topics/fresh/partitions/0": None}])
-def test_a_half_born_topic_is_taken_as_kafkas_copy_takes_it(more: dict[str, None]) -> None:
+def test_partition_without_a_state_gets_kafkas_defaults(more: dict[str, None]) -> None:
     reading = read_with({"/brokers/topics/fresh": TOPIC.replace("[1,2]", "[3,1]"), **more})
 
     assert reading.defaulted == (("fresh", 0),)
@@ -182,7 +182,7 @@ def _state(**fields: object) -> str:
         ("{", [("blocker", "not-json"), ("warning", "no-state")]),
     ],
 )
-def test_odd_states(state: str, expected: list[tuple[str, str]]) -> None:
+def test_inconsistent_partition_state_is_reported(state: str, expected: list[tuple[str, str]]) -> None:
     reading = read_with(_topic("odd", '"partitions":{"0":[1,2]}', state))
 
     assert sorted((severity, code) for severity, code, _ in found(reading)) == sorted(expected)
@@ -192,13 +192,13 @@ def test_odd_states(state: str, expected: list[tuple[str, str]]) -> None:
 
 
 @pytest.mark.parametrize(("replicas", "code"), [("[]", "no-replicas"), ("[1,1]", "double-replica")])
-def test_odd_replicas(replicas: str, code: str) -> None:
+def test_empty_or_duplicate_replicas_are_reported(replicas: str, code: str) -> None:
     reading = read_with(_topic("odd", f'"partitions":{{"0":{replicas}}}', _state(isr=[1])))
 
     assert code in [one[1] for one in found(reading)]
 
 
-def test_an_undecodable_state_of_a_lenient_category_is_none() -> None:
+def test_undecodable_state_counts_as_missing_when_lenient() -> None:
     more = _topic("odd", '"partitions":{"0":[1,2]}', "{")
 
     reading = read_with(more, lenient=frozenset({Category.PARTITIONS}))
@@ -219,7 +219,7 @@ def test_the_epoch_of_a_partition_is_the_version_of_its_state() -> None:
 # ---- the cluster
 
 
-def test_dead_brokers_are_named_with_what_they_hold() -> None:
+def test_unregistered_brokers_with_replicas_are_reported() -> None:
     reading = read_with({}, "/brokers/ids/3", "/brokers/ids/4")
 
     assert found(reading) == [
@@ -230,7 +230,7 @@ def test_dead_brokers_are_named_with_what_they_hold() -> None:
     assert sorted(reading.brokers) == [1, 2]
 
 
-def test_brokers_that_mean_nothing() -> None:
+def test_invalid_broker_znode_blocks() -> None:
     reading = read_with({"/brokers/ids/x": "{}", "/brokers/ids/9": "{}"})
 
     assert found(reading) == [
@@ -249,19 +249,19 @@ def test_the_epoch_of_a_broker_is_its_czxid() -> None:
 
 
 @pytest.mark.parametrize("path", ["/cluster/id", "/controller_epoch"])
-def test_what_every_cluster_has(path: str) -> None:
+def test_missing_or_invalid_cluster_id_or_controller_epoch_blocks(path: str) -> None:
     assert found(read_with({}, path)) == [("blocker", "no-znode", path)]
     assert [(s, p) for s, _, p in found(read_with({path: "{"}))] == [("blocker", path)]
 
 
-def test_no_controller_is_nothing_to_worry_about() -> None:
+def test_missing_controller_znode_is_no_issue() -> None:
     reading = read_with({}, "/controller")
 
     assert found(reading) == []
     assert reading.controller is None
 
 
-def test_leftovers_of_an_earlier_attempt() -> None:
+def test_znodes_of_an_earlier_migration_are_read_without_issues() -> None:
     more: Content = {
         "/controller": '{"version":2,"brokerid":3000,"timestamp":"1","kraftControllerEpoch":4}',
         "/migration": '{"version":0,"kraft_controller_id":3000,"kraft_controller_epoch":4,'
@@ -270,21 +270,21 @@ def test_leftovers_of_an_earlier_attempt() -> None:
 
     reading = read_with(more)
 
-    assert found(reading) == [], "whose they are is another question"
+    assert found(reading) == [], "the migration decides whose they are"
     assert not reading.controller_is_ephemeral
     assert reading.migration is not None
     assert reading.migration.offset == 812
 
 
 @pytest.mark.parametrize("data", [None, "", '{"version":1}'])
-def test_a_migration_znode_that_means_nothing(data: str | None) -> None:
-    """KAFKA-19480: null data there made Kafka's driver loop for ever. `migration.ownership` minds the others."""
+def test_undecodable_migration_znode_reads_as_missing(data: str | None) -> None:
+    """KAFKA-19480: null data there made Kafka's driver loop for ever. `migration.ownership` handles the other cases."""
     reading = read_with({"/migration": data})
     assert reading.migration is None
     assert found(reading) == []
 
 
-def test_requests_that_nobody_took_up() -> None:
+def test_unstarted_admin_requests_are_reported() -> None:
     more: Content = {
         "/admin/reassign_partitions": '{"version":1,"partitions":[]}',
         "/admin/preferred_replica_election": "{",
@@ -296,14 +296,14 @@ def test_requests_that_nobody_took_up() -> None:
     ]
 
 
-def test_a_znode_that_is_too_large_for_zookeeper() -> None:
+def test_oversized_znode_is_reported() -> None:
     assert found(read_with({"/consumers/huge": b"x" * 1_048_577})) == [
         ("warning", "oversized", "/consumers/huge")
     ]
 
 
-def test_the_healthy_topic_is_what_it_is() -> None:
-    """The healthy tree is the ground of all others here: it must not be healthy for nothing."""
+def test_healthy_tree_yields_its_topic_record() -> None:
+    """All other tests here start from the healthy tree, so it must not be empty."""
     assert ORDERS_ID in ORDERS
     (topic,) = of(read_with({}), TopicRecord)
     assert topic == TopicRecord(name="orders", topic_id=uuid_from_text(ORDERS_ID))

@@ -55,15 +55,15 @@ ODD = {
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_a_real_tree_has_no_errors_and_its_oddities_are_noted(name: str) -> None:
+def test_real_tree_has_only_the_expected_notes(name: str) -> None:
     reading = _read(name)
 
-    assert sorted(trouble.code for trouble in reading.issues) == sorted(ODD[name])
-    assert {trouble.severity.value for trouble in reading.issues} <= {"note"}
+    assert sorted(issue.code for issue in reading.issues) == sorted(ODD[name])
+    assert {issue.severity.value for issue in reading.issues} <= {"note"}
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_the_cluster_as_the_admin_client_saw_it(name: str) -> None:
+def test_cluster_matches_kafkas_admin_client(name: str) -> None:
     reading, seen = _read(name), truth(name)
 
     assert reading.cluster_id == seen["cluster_id"]
@@ -78,7 +78,7 @@ def test_the_cluster_as_the_admin_client_saw_it(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_topics_as_the_admin_client_saw_them(name: str) -> None:
+def test_topics_match_kafkas_admin_client(name: str) -> None:
     image, seen = _image(_read(name)), truth(name)
 
     assert {topic.name: uuid_to_text(topic.id) for topic in image.topics} == {
@@ -105,7 +105,7 @@ def test_topics_as_the_admin_client_saw_them(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_configs_as_the_admin_client_saw_them(name: str) -> None:
+def test_configs_match_kafkas_admin_client(name: str) -> None:
     image, seen = _image(_read(name)), truth(name)
     configs = {resource: dict(settings) for resource, settings in image.configs.resources()}
 
@@ -123,8 +123,8 @@ def test_configs_as_the_admin_client_saw_them(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["small", "rich"])
-def test_secrets_are_what_they_were_set_to(name: str) -> None:
-    """DescribeConfigs never tells them: they were written down when they were set."""
+def test_passwords_decrypt_to_their_original_values(name: str) -> None:
+    """DescribeConfigs never shows them: they were written down when they were set."""
     image = _image(_read(name))
 
     for broker, keys in secrets()[name].items():
@@ -136,7 +136,7 @@ def _key(value: object) -> str:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_quotas_and_users_as_the_admin_client_saw_them(name: str) -> None:
+def test_quotas_and_users_match_kafkas_admin_client(name: str) -> None:
     image, seen = _image(_read(name)), truth(name)
 
     assert {_key(dict(entity)): dict(quotas) for entity, quotas in image.quotas.entities()} == {
@@ -149,7 +149,7 @@ def test_quotas_and_users_as_the_admin_client_saw_them(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_acls_and_tokens_as_the_admin_client_saw_them(name: str) -> None:
+def test_acls_and_tokens_match_kafkas_admin_client(name: str) -> None:
     image, seen = _image(_read(name)), truth(name)
     ours = Counter(
         (
@@ -278,7 +278,7 @@ def _without_id(records: Iterator[AnyDataRecord]) -> Iterator[str]:
         yield f"{type(record).__name__} v{record.version} {fields}"
 
 
-def test_the_records_are_those_of_kafkas_own_copy() -> None:
+def test_records_equal_those_of_kafkas_migration() -> None:
     ours = Counter(_without_id(_read("before-copy", metadata_version=LEVEL_OF_THE_COPY).records()))
     rows = copy_records()
 
@@ -289,7 +289,7 @@ def test_the_records_are_those_of_kafkas_own_copy() -> None:
     assert ours == theirs
 
 
-def test_the_steps_come_in_the_order_of_kafkas_copy() -> None:
+def test_record_kinds_have_the_order_of_kafkas_migration() -> None:
     def steps(kinds: Iterator[str]) -> list[str]:
         names = {
             "PARTITION_RECORD": "topic",
@@ -329,7 +329,7 @@ def test_a_batch_is_a_whole_topic_with_its_configs() -> None:
     assert kinds == ["TopicRecord", *["ConfigRecord"] * 3, *["PartitionRecord"] * 12]
 
 
-def test_two_readings_say_the_same_in_any_order_of_the_tree() -> None:
+def test_reading_does_not_depend_on_the_order_of_znodes() -> None:
     tree = real("rich")
     backwards = dict(reversed(tree.items()))
 

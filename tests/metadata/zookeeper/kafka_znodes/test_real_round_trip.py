@@ -64,7 +64,7 @@ def _acls(path: str, data: bytes | None) -> bytes | None:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_every_form_of_the_real_trees(name: str) -> None:
+def test_real_znodes_survive_a_round_trip(name: str) -> None:
     checked: Counter[str] = Counter()
     for path, node in real(name).items():
         if re.fullmatch("/kafka-acl(?:-extended/prefixed)?/(?!prefixed)[A-Z][^/]+/[^/]+", path):
@@ -84,7 +84,7 @@ def test_every_form_of_the_real_trees(name: str) -> None:
     assert {pattern for pattern in _FORMS if not checked[pattern]} <= never
 
 
-def test_notifications_of_the_real_trees() -> None:
+def test_acl_notifications_are_encoded_as_kafka_wrote_them() -> None:
     tree = real("rich")
     literal = [n.data for p, n in tree.items() if p.startswith("/kafka-acl-changes/")]
     prefixed = [n.data for p, n in tree.items() if p.startswith("/kafka-acl-extended-changes/")]

@@ -27,7 +27,7 @@ def entropy() -> Entropy:
 
 
 @pytest.mark.parametrize("name", ["small", "rich"])
-def test_what_kafka_encrypted_is_read(name: str) -> None:
+def test_passwords_that_kafka_encrypted_are_decrypted(name: str) -> None:
     ciphers = set()
     for broker, keys in secrets()[name].items():
         settings = decode_config(real(name)[f"/config/brokers/{broker}"].data)
@@ -41,7 +41,7 @@ def test_what_kafka_encrypted_is_read(name: str) -> None:
 
 @pytest.mark.parametrize("cipher", [CBC, GCM])
 @pytest.mark.parametrize("clear", ["", "x", "a,b:c=d é", "😀" * 20, "p" * 300])
-def test_what_is_written_is_read(cipher: str, clear: str) -> None:
+def test_encrypted_password_decrypts_only_with_its_secret(cipher: str, clear: str) -> None:
     settings = EncoderSettings(cipher=cipher, iterations=10, key_bits=256)
 
     value = encode_secret(clear, "s3cret ü", settings, entropy())
@@ -54,7 +54,7 @@ def test_what_is_written_is_read(cipher: str, clear: str) -> None:
     assert "another" not in str(caught.value)
 
 
-def test_kafkas_own_parameters_in_kafkas_order() -> None:
+def test_encrypted_value_has_kafkas_parameters_in_kafkas_order() -> None:
     value = encode_secret("x", SECRET, EncoderSettings(), entropy())
     theirs = decode_config(real("small")["/config/brokers/2"].data)
     (encrypted,) = (one for one in theirs.values() if looks_encrypted(one))
@@ -92,7 +92,7 @@ def _changed(value: str, name: str, part: str | None) -> str:
     ],
 )
 @pytest.mark.parametrize("cipher", [CBC, GCM])
-def test_a_damaged_value_is_an_error_that_says_nothing_of_it(
+def test_damaged_value_is_rejected_without_showing_the_password(
     cipher: str, name: str, part: str | None, code: str
 ) -> None:
     value = encode_secret("geheim", "s", EncoderSettings(cipher=cipher, iterations=10), entropy())
@@ -105,5 +105,5 @@ def test_a_damaged_value_is_an_error_that_says_nothing_of_it(
 
 
 @pytest.mark.parametrize("value", ["", "x", "1,2", "encryptedPassword:", "a:b,c:d", "compression.type:x"])
-def test_what_is_not_encrypted(value: str) -> None:
+def test_plain_values_do_not_look_encrypted(value: str) -> None:
     assert not looks_encrypted(value)

@@ -29,7 +29,13 @@ from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_OPS, Write
 from quorate.metadata.zookeeper.znodes import Create, Delete, ErrorCode, MultiFailed, SetData, Znode
-from tests.metadata.zookeeper.kafka_znodes.applying import announced, carried_out, is_done, multi, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import (
+    applied_writes,
+    is_done,
+    multi,
+    new_cluster,
+    notifications,
+)
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS
 from tests.metadata.zookeeper.kafka_znodes.trees import made
@@ -70,7 +76,7 @@ def _change(before: MetadataImage, *records: AnyDataRecord) -> list[Write]:
 
 
 def _holding(image: MetadataImage) -> dict[str, Znode]:
-    return carried_out(new_cluster(), writes(MetadataImage.EMPTY, image, OPTIONS))
+    return applied_writes(new_cluster(), writes(MetadataImage.EMPTY, image, OPTIONS))
 
 
 def _quota(entity: dict[str, str | None], key: str, value: float | None) -> ClientQuotaRecord:
@@ -102,7 +108,7 @@ def _acl(number: int = 1, principal: str = "User:a", **fields: object) -> Access
 # ---- topics
 
 
-def test_a_topic_is_made_in_one_multi_configs_first() -> None:
+def test_topic_is_created_in_one_multi_configs_first() -> None:
     config = ConfigRecord(resource_type=2, resource_name="t", name="retention.ms", value="1")
 
     (write,) = _change(MetadataImage.EMPTY, TOPIC, config, _partition())
@@ -136,7 +142,7 @@ def test_states_carry_the_claimed_epoch_of_zookeeper() -> None:
     )
 
 
-def test_a_change_that_zookeeper_cannot_see_is_not_written() -> None:
+def test_changes_of_directories_and_features_write_nothing() -> None:
     before = _image(TOPIC, _partition())
     directories = (uuid.UUID(int=0x2000), uuid.UUID(int=0x2001))
 
@@ -147,7 +153,7 @@ def test_a_change_that_zookeeper_cannot_see_is_not_written() -> None:
     assert _change(before, FeatureLevelRecord(name="metadata.version", feature_level=21)) == []
 
 
-def test_an_assignment_comes_before_new_partitions() -> None:
+def test_assignment_is_written_before_new_partitions() -> None:
     before = _image(TOPIC, _partition())
 
     made = _change(before, _partition(1), PartitionChangeRecord(partition_id=0, topic_id=T, isr=(1,)))
@@ -160,7 +166,7 @@ def test_an_assignment_comes_before_new_partitions() -> None:
     ]
 
 
-def test_a_running_reassignment_stands_in_the_topics_znode() -> None:
+def test_running_reassignment_is_written_to_the_topic_znode() -> None:
     before = _image(TOPIC, _partition())
     change = PartitionChangeRecord(
         partition_id=0, topic_id=T, replicas=(3, 1, 2), adding_replicas=(3,), removing_replicas=(1,)
@@ -175,7 +181,7 @@ def test_a_running_reassignment_stands_in_the_topics_znode() -> None:
     assert b'"adding_replicas":{"0":[3]},"removing_replicas":{"0":[1]}' in op.data
 
 
-def test_a_topic_is_taken_away_with_its_configs_children_first() -> None:
+def test_topic_is_deleted_with_its_configs_children_first() -> None:
     before = _image(TOPIC, _partition())
 
     (write,) = _change(before, RemoveTopicRecord(topic_id=T))
@@ -191,7 +197,7 @@ def test_a_topic_is_taken_away_with_its_configs_children_first() -> None:
     assert "/brokers/topics/t" in write.removes
 
 
-def test_a_name_that_comes_back_is_deleted_first() -> None:
+def test_recreated_topic_is_deleted_first() -> None:
     before = _image(TOPIC, _partition())
     again = TopicRecord(name="t", topic_id=uuid.UUID(int=0x1001))
 
@@ -199,10 +205,10 @@ def test_a_name_that_comes_back_is_deleted_first() -> None:
 
     assert {type(op) for op in first.ops} == {Delete}
     assert {type(op) for op in second.ops} == {Create}
-    carried_out(_holding(before), [first, second])
+    applied_writes(_holding(before), [first, second])
 
 
-def test_a_very_large_topic_is_made_and_taken_away_in_pieces() -> None:
+def test_large_topic_is_created_and_deleted_in_several_multis() -> None:
     image = _image(TOPIC, *(_partition(i) for i in range(1000)))
 
     made = list(writes(MetadataImage.EMPTY, image, OPTIONS))
@@ -210,14 +216,14 @@ def test_a_very_large_topic_is_made_and_taken_away_in_pieces() -> None:
 
     assert [len(write.ops) <= MAX_WRITE_OPS for write in made + gone] == [True] * (len(made) + len(gone))
     assert len(made) == len(gone) == 5
-    tree = carried_out(carried_out(new_cluster(), made), gone)
+    tree = applied_writes(applied_writes(new_cluster(), made), gone)
     assert [path for path in tree if path.startswith("/brokers/topics/")] == []
 
 
 # ---- configs, quotas, credentials
 
 
-def test_a_notification_is_in_the_multi_of_what_it_announces() -> None:
+def test_notification_is_in_the_multi_of_its_change() -> None:
     before = _image(TOPIC)
     (topic,) = _change(before, ConfigRecord(resource_type=2, resource_name="t", name="a", value="1"))
     (broker,) = _change(before, ConfigRecord(resource_type=4, resource_name="", name="a", value="1"))
@@ -229,7 +235,7 @@ def test_a_notification_is_in_the_multi_of_what_it_announces() -> None:
     assert [op.path for op in broker.ops] == ["/config/brokers/<default>", "/config/changes/config_change_"]
 
 
-def test_configs_of_a_topic_or_broker_that_are_gone_leave_an_empty_node() -> None:
+def test_removing_all_configs_leaves_an_empty_znode() -> None:
     records = [
         ConfigRecord(resource_type=k, resource_name=n, name="a", value="1") for k, n in ((2, "t"), (4, "7"))
     ]
@@ -238,7 +244,7 @@ def test_configs_of_a_topic_or_broker_that_are_gone_leave_an_empty_node() -> Non
         ConfigRecord(resource_type=k, resource_name=n, name="a", value=None) for k, n in ((2, "t"), (4, "7"))
     ]
 
-    tree = carried_out(_holding(before), _change(before, *gone))
+    tree = applied_writes(_holding(before), _change(before, *gone))
 
     assert tree["/config/topics/t"].data == tree["/config/brokers/7"].data == b'{"version":1,"config":{}}'
 
@@ -292,22 +298,22 @@ def test_quotas_and_credentials_of_a_user_are_written_together() -> None:
         ([{"client-id": "c"}], {"client-id": "c"}, []),
     ],
 )
-def test_empty_nodes_of_clients_are_pruned_upward(
+def test_removing_the_last_quota_deletes_empty_parents(
     there: list[dict[str, str | None]], gone: dict[str, str | None], left: list[str]
 ) -> None:
     before = _image(*(_quota(entity, "producer_byte_rate", 1.0) for entity in there))
     removal = _quota(gone, "producer_byte_rate", None)
     tree = _holding(before)
 
-    by_delta = carried_out(tree, _change(before, removal))
-    by_reconcile = carried_out(tree, reconcile(tree, _image(removal, on=before), OPTIONS))
+    by_delta = applied_writes(tree, _change(before, removal))
+    by_reconcile = applied_writes(tree, reconcile(tree, _image(removal, on=before), OPTIONS))
 
     for after in (by_delta, by_reconcile):
         assert sorted(p for p in after if p.startswith(("/config/users/", "/config/clients/"))) == left
-        assert len(announced(after)) == len(announced(tree)) + 1
+        assert len(notifications(after)) == len(notifications(tree)) + 1
 
 
-def test_producer_ids_are_the_block_that_was_given_last() -> None:
+def test_producer_ids_are_written_as_the_last_allocated_block() -> None:
     def block(following: int) -> bytes | None:
         record = ProducerIdsRecord(broker_id=1, broker_epoch=1, next_producer_id=following)  # type: ignore[arg-type]
         (write,) = _change(MetadataImage.EMPTY, record)
@@ -323,7 +329,7 @@ def test_producer_ids_are_the_block_that_was_given_last() -> None:
 # ---- ACLs and tokens
 
 
-def test_all_acls_of_a_resource_are_one_node() -> None:
+def test_all_acls_of_a_resource_are_written_to_one_znode() -> None:
     before = _image(_acl(1))
 
     (added,) = _change(before, _acl(2, "User:b"))
@@ -336,7 +342,7 @@ def test_all_acls_of_a_resource_are_one_node() -> None:
     assert isinstance(gone.ops[1], Create)
 
 
-def test_a_prefix_is_announced_in_its_own_form() -> None:
+def test_prefixed_acl_gets_a_json_notification() -> None:
     (write,) = _change(MetadataImage.EMPTY, _acl(pattern_type=4, resource_type=5, resource_name="tx-"))
 
     assert [op.path for op in write.ops] == [
@@ -348,7 +354,7 @@ def test_a_prefix_is_announced_in_its_own_form() -> None:
     )
 
 
-def test_tokens_are_announced_too() -> None:
+def test_token_change_gets_a_notification() -> None:
     token = DelegationTokenRecord(
         owner="User:a",
         requester="User:a",
@@ -394,7 +400,7 @@ def test_tokens_are_announced_too() -> None:
         (_scram("."), "'.'"),
     ],
 )
-def test_what_has_no_form_is_said_and_not_written(record: AnyDataRecord, words: str) -> None:
+def test_unstorable_record_is_reported_and_not_written(record: AnyDataRecord, words: str) -> None:
     image = _image(record)
 
     (told,) = unwritable(image, with_secret=True)
@@ -423,7 +429,7 @@ def test_directories_and_eligible_leaders_are_reported_by_topic() -> None:
 # ---- operations for what is really there
 
 
-def test_a_write_is_resolved_against_what_is_really_there() -> None:
+def test_resolving_a_write_creates_missing_parents() -> None:
     before = _image(TOPIC, _partition())
     (write,) = _change(before, PartitionChangeRecord(partition_id=0, topic_id=T, leader=2))
     tree = new_cluster()
@@ -443,7 +449,7 @@ def test_a_write_is_resolved_against_what_is_really_there() -> None:
     assert is_done(write, multi(tree, resolved.ops))
 
 
-def test_a_removal_takes_what_nobody_knew_of() -> None:
+def test_resolving_a_removal_deletes_unknown_descendants() -> None:
     before = _image(TOPIC, _partition())
     (write,) = _change(before, RemoveTopicRecord(topic_id=T))
     tree = dict(
@@ -460,13 +466,13 @@ def test_a_removal_takes_what_nobody_knew_of() -> None:
 # ---- reconciling
 
 
-def test_pending_deletions_and_strange_topics_go() -> None:
+def test_reconcile_deletes_deletion_markers_and_unknown_topics() -> None:
     tree = _holding(_image(TOPIC, _partition()))
     tree |= made(
         {**{p: n.data for p, n in tree.items()}, "/admin/delete_topics/x": None, "/brokers/topics/x": "{}"}
     )
 
-    after = carried_out(tree, reconcile(tree, _image(TOPIC, _partition()), OPTIONS))
+    after = applied_writes(tree, reconcile(tree, _image(TOPIC, _partition()), OPTIONS))
 
     assert "/admin/delete_topics" in after
     assert not any(path.endswith("/x") for path in after)
@@ -493,11 +499,11 @@ def test_a_topic_that_has_the_same_name_and_another_id_is_recreated() -> None:
 
     assert {type(op) for op in gone.ops} == {Delete}
     assert {type(op) for op in come.ops} == {Create}
-    assert "/brokers/topics/t/partitions/1" not in carried_out(tree, [gone, come])
+    assert "/brokers/topics/t/partitions/1" not in applied_writes(tree, [gone, come])
 
 
-def test_a_state_of_a_later_controller_is_rewritten() -> None:
-    """KAFKA-20488: no broker could lead it after the way back."""
+def test_reconcile_rewrites_a_state_with_a_higher_controller_epoch() -> None:
+    """KAFKA-20488: after a rollback, no controller could elect its leader."""
     image = _image(TOPIC, _partition())
     path = "/brokers/topics/t/partitions/0/state"
     for epoch, rewritten in ((59, False), (60, False), (61, True)):
@@ -528,7 +534,7 @@ def test_a_state_of_a_later_controller_is_rewritten() -> None:
         ),
     ],
 )
-def test_what_says_the_same_in_other_words_is_left_alone(path: str, data: str) -> None:
+def test_reconcile_does_not_rewrite_equivalent_data(path: str, data: str) -> None:
     records = [TOPIC, _partition(), _quota({"user": "a"}, "producer_byte_rate", 1.0), _acl()]
     following = ProducerIdsRecord(broker_id=1, broker_epoch=1, next_producer_id=6000)  # type: ignore[arg-type]
     image = _image(*records, following)
@@ -553,7 +559,7 @@ def test_what_says_the_same_in_other_words_is_left_alone(path: str, data: str) -
     ],
 )
 @pytest.mark.parametrize("data", [b"{", b"", b"[]"])
-def test_what_means_nothing_is_rewritten(path: str, data: bytes) -> None:
+def test_reconcile_rewrites_undecodable_znodes(path: str, data: bytes) -> None:
     records = [TOPIC, _partition(), _quota({"user": "a"}, "producer_byte_rate", 1.0), _acl()]
     records += [
         ConfigRecord(resource_type=k, resource_name=n, name="a", value="1") for k, n in ((2, "t"), (4, "1"))
@@ -574,11 +580,11 @@ def test_what_means_nothing_is_rewritten(path: str, data: bytes) -> None:
     assert multi(tree, write.ops)[path].data == wanted
 
 
-def test_partitions_that_the_image_does_not_have_go() -> None:
+def test_reconcile_deletes_partitions_that_the_image_lacks() -> None:
     image = _image(TOPIC, _partition())
-    tree = carried_out(_holding(image), _change(image, _partition(1)))
+    tree = applied_writes(_holding(image), _change(image, _partition(1)))
 
-    after = carried_out(tree, reconcile(tree, image, OPTIONS))
+    after = applied_writes(tree, reconcile(tree, image, OPTIONS))
 
     assert sorted(p for p in after if p.startswith("/brokers/topics/t/partitions/")) == [
         "/brokers/topics/t/partitions/0",
@@ -586,7 +592,7 @@ def test_partitions_that_the_image_does_not_have_go() -> None:
     ]
 
 
-def test_orphan_configs_go_unless_they_are_empty() -> None:
+def test_reconcile_deletes_orphan_configs_unless_they_are_empty() -> None:
     tree = new_cluster()
     more = {
         f"/config/topics/{n}": f'{{"version":1,"config":{c}}}'

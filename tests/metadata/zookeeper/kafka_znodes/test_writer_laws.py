@@ -1,4 +1,4 @@
-"""Reader after writer is the identity, up to what ZooKeeper cannot say."""
+"""Reader after writer is the identity, except for what ZooKeeper cannot store."""
 
 import uuid
 from collections.abc import Iterable
@@ -26,7 +26,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.znodes import Tree
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, is_done, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, without_epochs
 from tests.sizes import size
 
@@ -161,7 +161,7 @@ def _image(records: Iterable[AnyDataRecord]) -> MetadataImage:
 images = st.builds(lambda a, b, c: _image([*a, *b, *c]), topics(), clients(), others())
 
 
-def _said(image: MetadataImage) -> Any:
+def _stored(image: MetadataImage) -> Any:
     """All but what ZooKeeper does not keep: ids of ACLs, epochs of partitions."""
     plain = without_epochs(image)
     acls = frozenset(plain.acls.by_id.values())
@@ -169,49 +169,51 @@ def _said(image: MetadataImage) -> Any:
 
 
 def _holding(image: MetadataImage) -> Tree:
-    return carried_out(new_cluster(), writes(MetadataImage.EMPTY, image, OPTIONS))
+    return applied_writes(new_cluster(), writes(MetadataImage.EMPTY, image, OPTIONS))
 
 
 @settings(max_examples=size(20, full=50))
 @given(images)
-def test_what_was_written_is_read(image: MetadataImage) -> None:
+def test_reading_returns_the_written_image(image: MetadataImage) -> None:
     assert unwritable(image, with_secret=True) == ()
 
-    assert _said(image_of(_holding(image))) == _said(image)
+    assert _stored(image_of(_holding(image))) == _stored(image)
 
 
 @settings(max_examples=size(20, full=50))
 @given(images, images)
-def test_a_change_leads_from_one_image_to_the_other(before: MetadataImage, after: MetadataImage) -> None:
-    tree = carried_out(_holding(before), writes(before, after, OPTIONS))
+def test_writes_turn_the_tree_of_one_image_into_that_of_another(
+    before: MetadataImage, after: MetadataImage
+) -> None:
+    tree = applied_writes(_holding(before), writes(before, after, OPTIONS))
 
-    assert _said(image_of(tree)) == _said(after)
+    assert _stored(image_of(tree)) == _stored(after)
     assert list(reconcile(tree, after, OPTIONS)) == []
 
 
 @settings(max_examples=size(20, full=50))
 @given(images, images)
-def test_reconciling_leads_from_any_tree_to_the_image(before: MetadataImage, after: MetadataImage) -> None:
-    tree = carried_out(_holding(before), reconcile(_holding(before), after, OPTIONS))
+def test_reconcile_makes_any_tree_equal_to_the_image(before: MetadataImage, after: MetadataImage) -> None:
+    tree = applied_writes(_holding(before), reconcile(_holding(before), after, OPTIONS))
 
-    assert _said(image_of(tree)) == _said(after)
+    assert _stored(image_of(tree)) == _stored(after)
     assert list(reconcile(tree, after, OPTIONS)) == []
 
 
 @settings(max_examples=size(20, full=50))
 @given(images, images, st.data())
-def test_a_write_that_was_carried_out_already_can_be_asked_for_again(
+def test_repeating_an_applied_write_is_harmless(
     before: MetadataImage, after: MetadataImage, data: st.DataObject
 ) -> None:
-    """Whatever the caller does not know of a write, it reads and asks anew; so it does after any other interruption."""
+    """After an unknown outcome or another interruption, the caller reads the tree and resolves the write again."""
     tree = _holding(before)
     made = list(writes(before, after, OPTIONS))
     lost = data.draw(st.integers(0, len(made)))
     for write in made[:lost]:
-        tree = carried_out(tree, [write])
+        tree = applied_writes(tree, [write])
         assert is_done(write, tree)
-    again = carried_out(tree, [write.resolved(tree) for write in made[max(lost - 1, 0) : lost]])
+    again = applied_writes(tree, [write.resolved(tree) for write in made[max(lost - 1, 0) : lost]])
     for write in made[lost:]:
-        again = carried_out(again, [write.resolved(again)])
+        again = applied_writes(again, [write.resolved(again)])
 
-    assert _said(image_of(again)) == _said(after)
+    assert _stored(image_of(again)) == _stored(after)

@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS
 from quorate.metadata.zookeeper.znodes import Tree
-from tests.metadata.zookeeper.kafka_znodes.applying import carried_out, new_cluster
+from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, SECRET, real
 from tests.sizes import size
@@ -53,7 +53,7 @@ def without_epochs(image: MetadataImage) -> MetadataImage:
 
 
 @pytest.mark.parametrize("name", TREES)
-def test_nothing_is_written_where_nothing_is_different(name: str) -> None:
+def test_unchanged_image_needs_no_writes(name: str) -> None:
     tree = real(name)
 
     assert list(reconcile(tree, real_image(name), OPTIONS)) == []
@@ -67,11 +67,11 @@ def _cluster_of(name: str) -> Any:
 
 
 @pytest.mark.parametrize("name", TREES)
-def test_what_is_written_into_a_new_cluster_reads_the_same(name: str) -> None:
+def test_real_image_written_to_a_new_cluster_reads_the_same(name: str) -> None:
     image = real_image(name)
 
-    by_delta = carried_out(_cluster_of(name), writes(MetadataImage.EMPTY, image, OPTIONS))
-    by_reconcile = carried_out(_cluster_of(name), reconcile(_cluster_of(name), image, OPTIONS))
+    by_delta = applied_writes(_cluster_of(name), writes(MetadataImage.EMPTY, image, OPTIONS))
+    by_reconcile = applied_writes(_cluster_of(name), reconcile(_cluster_of(name), image, OPTIONS))
 
     for tree in (by_delta, by_reconcile):
         assert without_epochs(image_of(tree)) == without_epochs(image)
@@ -100,8 +100,8 @@ _METADATA = re.compile(
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_what_is_written_is_byte_for_byte_what_kafka_wrote(name: str) -> None:
-    tree = carried_out(_cluster_of(name), writes(MetadataImage.EMPTY, real_image(name), OPTIONS))
+def test_written_znodes_have_the_json_that_kafka_wrote(name: str) -> None:
+    tree = applied_writes(_cluster_of(name), writes(MetadataImage.EMPTY, real_image(name), OPTIONS))
 
     def metadata(one: Tree) -> dict[str, object]:
         return {p: _shown(p, node.data) for p, node in one.items() if _METADATA.fullmatch(p)}
@@ -122,12 +122,12 @@ def test_a_topic_of_very_many_partitions_takes_several_multis() -> None:
 
 
 @pytest.mark.parametrize("name", TREES)
-def test_what_is_taken_away_leaves_what_a_new_cluster_has(name: str) -> None:
+def test_deleting_all_metadata_leaves_the_znodes_of_a_new_cluster(name: str) -> None:
     image = real_image(name)
-    tree = carried_out(_cluster_of(name), writes(MetadataImage.EMPTY, image, OPTIONS))
+    tree = applied_writes(_cluster_of(name), writes(MetadataImage.EMPTY, image, OPTIONS))
 
-    by_delta = carried_out(tree, writes(image, MetadataImage.EMPTY, OPTIONS))
-    by_reconcile = carried_out(tree, reconcile(tree, MetadataImage.EMPTY, OPTIONS))
+    by_delta = applied_writes(tree, writes(image, MetadataImage.EMPTY, OPTIONS))
+    by_reconcile = applied_writes(tree, reconcile(tree, MetadataImage.EMPTY, OPTIONS))
 
     for emptied in (by_delta, by_reconcile):
         assert image_of(emptied).same_metadata(MetadataImage.EMPTY)
@@ -138,5 +138,5 @@ def test_what_is_taken_away_leaves_what_a_new_cluster_has(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", REAL)
-def test_everything_that_came_from_zookeeper_can_go_back(name: str) -> None:
+def test_image_read_from_zookeeper_has_nothing_unwritable(name: str) -> None:
     assert unwritable(real_image(name), with_secret=True) == ()

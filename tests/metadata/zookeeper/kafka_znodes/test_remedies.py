@@ -1,4 +1,4 @@
-"""What is said of a damaged znode: whoever follows it loses nothing."""
+"""Remedies for damaged znodes: following them loses no data."""
 
 import re
 
@@ -19,26 +19,24 @@ from tests.metadata.zookeeper.kafka_znodes.edges import read_with
     ],
 )
 @pytest.mark.parametrize("data", [b"{", b"[]"])
-def test_what_kafka_would_take_for_never_there_is_not_to_be_removed(
-    path: str, stake: str, data: bytes
-) -> None:
-    [trouble] = read_with({path: data}).of(Severity.BLOCKER)
+def test_remedy_warns_against_removing_a_critical_znode(path: str, stake: str, data: bytes) -> None:
+    [issue] = read_with({path: data}).of(Severity.BLOCKER)
 
-    assert trouble.remedy.startswith("Do not remove it")
-    assert stake in trouble.remedy
+    assert issue.remedy.startswith("Do not remove it")
+    assert stake in issue.remedy
 
 
-def test_the_controller_epoch_is_not_reset_where_there_are_topics() -> None:
+def test_remedy_does_not_reset_the_controller_epoch_if_topics_exist() -> None:
     for reading in (read_with({"/controller_epoch": b"x"}), read_with({}, "/controller_epoch")):
-        [trouble] = (one for one in reading.issues if one.path == "/controller_epoch")
-        assert "above every controller_epoch" in trouble.remedy
+        [issue] = (one for one in reading.issues if one.path == "/controller_epoch")
+        assert "above every controller_epoch" in issue.remedy
 
 
-def test_every_kind_of_metadata_has_an_advice_of_its_own() -> None:
+def test_every_category_has_its_own_remedy() -> None:
     assert len({remedy_for(category, "not-json") for category in Category}) == len(Category)
 
 
-def test_what_is_to_be_written_can_be_read() -> None:
+def test_json_in_remedies_can_be_decoded() -> None:
     [block] = re.findall(r"\{.*\}", remedy_for(Category.PRODUCER_IDS, "not-json"))
     [acls] = re.findall(r"\{.*\}", remedy_for(Category.ACLS, "not-json"))
 

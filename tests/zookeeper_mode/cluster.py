@@ -45,7 +45,7 @@ LISTENER = "PLAINTEXT"
 SET, DELETE = 0, 1
 
 
-class Moved(Exception):
+class NotController(Exception):
     """This broker is not the controller."""
 
 
@@ -59,11 +59,11 @@ class Broker:
     registration: Registration
     scope: trio.CancelScope
 
-    def submit(self, request: Any, version: int | None = None) -> "Asked":
+    def submit(self, request: Any, version: int | None = None) -> "SentRequest":
         """Sends a request to this broker's controller, as a broker forwards a client's request."""
         api = APIS[request.api_key]
         version = api.last if version is None else version
-        asked = Asked(request.api_key, version)
+        asked = SentRequest(request.api_key, version)
         frame = encode_request(request, version, 7, "client")[4:]
         here = ForwardingBroker(broker_id=NodeId(self.id), listener_name=LISTENER, configs={})
         outer = encode_request(envelope_of(_call(asked, frame), here), 0, 0, None)[4:]
@@ -82,13 +82,13 @@ class Broker:
             CreatableTopic(name=name, num_partitions=partitions, replication_factor=replicas)
             for name in names
         )
-        answer = await self.ask(CreateTopicsRequest(topics=topics, timeout_ms=30_000))
-        return [topic.error_code for topic in answer.topics]
+        response = await self.ask(CreateTopicsRequest(topics=topics, timeout_ms=30_000))
+        return [topic.error_code for topic in response.topics]
 
     async def delete(self, *names: str) -> list[ErrorCode]:
         topics = tuple(DeleteTopicState(name=name) for name in names)
-        answer = await self.ask(DeleteTopicsRequest(topics=topics, timeout_ms=30_000))
-        return [one.error_code for one in answer.responses]
+        response = await self.ask(DeleteTopicsRequest(topics=topics, timeout_ms=30_000))
+        return [one.error_code for one in response.responses]
 
     async def set_config(self, kind: int, name: str, key: str, value: str) -> ErrorCode:
         return await self._alter(kind, name, key, SET, value)
@@ -102,46 +102,46 @@ class Broker:
             resource_name=name,
             configs=(IncrementalAlterableConfig(name=key, config_operation=operation, value=value),),
         )
-        answer = await self.ask(IncrementalAlterConfigsRequest(resources=(resource,)))
-        found: ErrorCode = answer.responses[0].error_code
+        response = await self.ask(IncrementalAlterConfigsRequest(resources=(resource,)))
+        found: ErrorCode = response.responses[0].error_code
         return found
 
     async def metadata(self, *names: str) -> MetadataResponse:
         topics = tuple(MetadataRequestTopic(name=name) for name in names) or None
-        answer: MetadataResponse = await self.ask(
+        response: MetadataResponse = await self.ask(
             MetadataRequest(topics=topics, allow_auto_topic_creation=False)
         )
-        return answer
+        return response
 
 
-class Asked:
-    """A request on its way; takes the answers of the inner call's Envelope."""
+class SentRequest:
+    """A request on its way; receives the response to its Envelope."""
 
     def __init__(self, api_key: int, version: int) -> None:
         self._api_key = api_key
         self._version = version
-        self._answered = trio.Event()
+        self._responded = trio.Event()
         self._envelope: EnvelopeResponse | None = None
 
     @property
-    def answered(self) -> bool:
-        return self._answered.is_set()
+    def responded(self) -> bool:
+        return self._responded.is_set()
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         assert isinstance(response, EnvelopeResponse)
-        assert not self._answered.is_set()
+        assert not self._responded.is_set()
         self._envelope = response
-        self._answered.set()
+        self._responded.set()
 
     async def outcome(self) -> Any:
         """
         Raises:
-            Moved: the Envelope was answered NOT_CONTROLLER.
+            Moved: the Envelope got NOT_CONTROLLER.
         """
-        await self._answered.wait()
+        await self._responded.wait()
         assert self._envelope is not None
         if self._envelope.error_code is ErrorCode.not_controller:
-            raise Moved
+            raise NotController
         assert self._envelope.error_code is ErrorCode.none, self._envelope
         assert self._envelope.response_data is not None
         return decode_response(self._api_key, self._version, self._envelope.response_data)
@@ -159,7 +159,7 @@ def _call(sink: Any, frame: bytes) -> Call:
     )
 
 
-class World:
+class BrokerCluster:
     """A ZooKeeper and the brokers on it."""
 
     def __init__(self, server: FaultyServer, nursery: trio.Nursery) -> None:
@@ -241,7 +241,7 @@ class World:
         return self.tree[path].data
 
     def state(self, topic: str, partition: int) -> tuple[PartitionState, int]:
-        """(what stands there, its version)"""
+        """(the state, the version of its znode)"""
         node = self.tree[paths.state(topic, partition)]
         return decode_state(node.data), node.stat.version
 
@@ -253,7 +253,7 @@ class World:
         return read(self.tree, ReadOptions())
 
     def loaded(self) -> Loaded:
-        """What a controller that begins now would make of it."""
+        """What a newly elected controller would load."""
         return load(
             self.tree,
             metadata_version=21,
@@ -265,7 +265,7 @@ class World:
 
 
 async def until(condition: Callable[[], object], steps: int = 5_000) -> None:
-    """Lets the others run until it is so."""
+    """Runs the other tasks until the condition holds."""
     for _ in range(steps):
         if condition():
             return
@@ -281,12 +281,12 @@ def config_of(broker_id: int, **settings: str) -> ZooKeeperControllerConfig:
 
 
 @asynccontextmanager
-async def world(
+async def broker_cluster(
     brokers: Sequence[int] = (1, 2, 3), tree: Tree | None = None, **settings: str
-) -> AsyncIterator[World]:
+) -> AsyncIterator[BrokerCluster]:
     """Brokers that were started one after the other, so that the first one leads."""
     async with trio.open_nursery() as nursery:
-        made = World(FaultyServer(tree), nursery)
+        made = BrokerCluster(FaultyServer(tree), nursery)
         for broker_id in brokers:
             await made.start(broker_id, **settings)
         await until(made.all_are_served)
@@ -295,7 +295,7 @@ async def world(
 
 
 def same_but_for_ids(one: MetadataImage, other: MetadataImage) -> list[str]:
-    """The parts in which two images differ; ACLs by what they say, since ZooKeeper has no ids for them."""
+    """The parts in which two images differ; ACLs are compared by content, since ZooKeeper has no ids for them."""
     parts = ("topics", "configs", "quotas", "producer_ids", "credentials", "tokens")
     found = [part for part in parts if getattr(one, part) != getattr(other, part)]
     if sorted(map(repr, one.acls.by_id.values())) != sorted(map(repr, other.acls.by_id.values())):
