@@ -38,7 +38,7 @@ def activate(
     if is_new(context.image):
         first = bootstrap or features.format_records()
         records += first
-        if eligible_leaders.begins(first):
+        if eligible_leaders.is_enabled_by(first):
             records += eligible_leaders.first_records(context.image, context.config)
         level = _metadata_version(first)
         if level >= features.MIGRATION_SINCE:

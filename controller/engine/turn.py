@@ -236,5 +236,5 @@ class Operations(abc.ABC, Generic[U]):
 
     def _check_partitions(self, image: MetadataImage) -> None:
         """Schedules the partitions that do not match the state of their brokers."""
-        for broker_id in isr.brokers_to_settle(image):
+        for broker_id in isr.brokers_with_pending_changes(image):
             self.tasks.add_remaining_partitions(broker_id, image)

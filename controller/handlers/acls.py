@@ -51,15 +51,15 @@ def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResul
             exists = acl in made or acl in context.image.acls.ids
             if not exists:
                 check_new_host(acl, networks=context.metadata_version >= _NETWORKS_SINCE)
-        except RequestRejected as refusal:
-            results.append(AclCreationResult(error_code=refusal.code, error_message=refusal.message))
+        except RequestRejected as rejection:
+            results.append(AclCreationResult(error_code=rejection.code, error_message=rejection.message))
             continue
         if not exists:
             made[acl] = _fresh_id(context, taken)
             taken.add(made[acl])
         results.append(AclCreationResult())
     records = [acl_record(acl_id, acl) for acl, acl_id in made.items()]
-    context.require_room(records, 0, "this creation of ACLs")
+    context.check_record_limit(records, 0, "this creation of ACLs")
     warning = next(unmatched_host_warnings(made), None)
     return ControllerResult(records, CreateAclsResponse(results=tuple(results)), warning=warning)
 
@@ -77,8 +77,8 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
         wanted = convert_acl(one, AclFilter)
         try:
             check_filter(wanted)
-        except RequestRejected as refusal:
-            results.append(DeleteAclsFilterResult(error_code=refusal.code, error_message=refusal.message))
+        except RequestRejected as rejection:
+            results.append(DeleteAclsFilterResult(error_code=rejection.code, error_message=rejection.message))
             continue
         candidates = _candidates(context.image.acls, wanted)
         found = [(acl_id, acl) for acl_id, acl in candidates.items() if wanted.matches(acl)]
@@ -91,9 +91,9 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
             )
         gone.update((acl_id, None) for acl_id, _ in found)
         try:
-            context.require_room((), len(gone), "this deletion of ACLs")
-        except TooLarge as refusal:
-            raise RequestRejected(ErrorCode.invalid_request, refusal.message) from None  # Kafka's code here
+            context.check_record_limit((), len(gone), "this deletion of ACLs")
+        except TooLarge as rejection:
+            raise RequestRejected(ErrorCode.invalid_request, rejection.message) from None  # Kafka's code here
         results.append(
             DeleteAclsFilterResult(
                 matching_acls=tuple(convert_acl(acl, DeleteAclsMatchingAcl) for _, acl in found)

@@ -54,27 +54,27 @@ def alter_partition(
 def _alter_topic(
     context: Context,
     sender: int,
-    asked: AlterPartitionRequestTopicData,
+    requested: AlterPartitionRequestTopicData,
     records: list[AnyDataRecord],
     seen: set[tuple[UUID, int]],
 ) -> AlterPartitionResponseTopicData:
-    topic = context.image.topics.by_id(asked.topic_id)
+    topic = context.image.topics.by_id(requested.topic_id)
     results = []
-    for wanted in asked.partitions:
-        key = (asked.topic_id, wanted.partition_index)
+    for wanted in requested.partitions:
+        key = (requested.topic_id, wanted.partition_index)
         try:
             if key in seen:
                 # The second one would not see the record of the first.
                 reject(ErrorCode.invalid_request, "The request names this partition twice.")
             seen.add(key)
             results.append(_alter(context, sender, topic, wanted, records))
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             results.append(
                 AlterPartitionResponsePartitionData(
-                    partition_index=wanted.partition_index, error_code=refusal.code
+                    partition_index=wanted.partition_index, error_code=rejection.code
                 )
             )
-    return AlterPartitionResponseTopicData(topic_id=asked.topic_id, partitions=tuple(results))
+    return AlterPartitionResponseTopicData(topic_id=requested.topic_id, partitions=tuple(results))
 
 
 def _alter(
@@ -135,16 +135,16 @@ def _check_epochs(
 def _check_isr(partition: PartitionRegistration, wanted: AlterPartitionRequestPartitionData) -> None:
     members = [member.broker_id for member in wanted.new_isr_with_epochs]
     if len(set(members)) != len(members) or not set(members) <= set(partition.replicas):
-        reject(ErrorCode.invalid_request, "The ISR is not a set of replicas.")
+        reject(ErrorCode.invalid_request, "The ISR has a duplicate, or a broker that is not a replica.")
     if partition.leader not in members:
         reject(ErrorCode.invalid_request, "The leader must be in the ISR.")
     state = wanted.leader_recovery_state
     if state not in (RECOVERED, RECOVERING):
         reject(ErrorCode.invalid_request, f"Unknown leader recovery state {state}.")
     if state == RECOVERING and len(members) > 1:
-        reject(ErrorCode.invalid_request, "While the leader recovers it is alone in the ISR.")
+        reject(ErrorCode.invalid_request, "A recovering leader must be the only member of the ISR.")
     if state == RECOVERING and partition.leader_recovery_state == RECOVERED:
-        reject(ErrorCode.invalid_request, "A leader that has recovered does not recover again.")
+        reject(ErrorCode.invalid_request, "A recovered leader cannot return to the state RECOVERING.")
 
 
 def _check_members(context: Context, wanted: AlterPartitionRequestPartitionData) -> None:

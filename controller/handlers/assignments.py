@@ -22,21 +22,21 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
     """
     if not replicas:
-        _refuse("The manual partition assignment includes an empty replica list.")
+        _reject("The manual partition assignment includes an empty replica list.")
     seen: set[int] = set()
     for broker_id in replicas:
         if context.broker(broker_id) is None:
             known = ", ".join(map(str, sorted(context.image.cluster.brokers))) or "none"
-            _refuse(
+            _reject(
                 f"The manual partition assignment includes broker {broker_id}, but no such broker is registered "
                 f"(registered: {known})."
             )
         if broker_id in seen:
-            _refuse(f"The manual partition assignment includes the broker {broker_id} more than once.")
+            _reject(f"The manual partition assignment includes the broker {broker_id} more than once.")
         seen.add(broker_id)
     _require_data(context, replicas)
     if expected_replicas is not None and len(replicas) != expected_replicas:
-        _refuse(
+        _reject(
             f"The manual partition assignment includes a partition with {len(replicas)} replica(s), but this is "
             f"not consistent with previous partitions, which have {expected_replicas} replica(s)."
         )
@@ -49,7 +49,7 @@ def require_active(context: Context, replicas: Sequence[int], partition_id: int)
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
     """
     if not any(context.is_active(broker_id) for broker_id in replicas):
-        _refuse(
+        _reject(
             f"All brokers specified in the manual partition assignment for partition {partition_id} are fenced or "
             "in controlled shutdown."
         )
@@ -100,11 +100,11 @@ def _require_data(context: Context, replicas: Sequence[int]) -> None:
     for broker_id in replicas:
         broker = context.broker(broker_id)
         if broker is not None and broker.is_lightweight and context.image.cluster.has_data:
-            _refuse(
+            _reject(
                 f"The manual partition assignment includes broker {broker_id}, which stores no topic data, while "
-                "brokers that do are registered. Assign the partition to those."
+                "brokers that do are registered. Assign the partition to brokers that store data."
             )
 
 
-def _refuse(message: str) -> None:
+def _reject(message: str) -> None:
     reject(ErrorCode.invalid_replica_assignment, message)

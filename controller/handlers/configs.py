@@ -68,8 +68,8 @@ def incremental_alter_configs(
             current = context.image.configs.of(resource.resource_type, resource.resource_name)
             changes = _incremental_changes(context, resource, current)
             alteration.apply(resource, current, changes, changes)
-        except RequestRejected as refusal:
-            results.append(_refused(resource, refusal))
+        except RequestRejected as rejection:
+            results.append(_rejected(resource, rejection))
         else:
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
@@ -89,8 +89,8 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
             # Policies do not get the keys that are deleted because the request lacks them (KAFKA-14195).
             named = {key: value for key, value in changes.items() if value is not None}
             alteration.apply(resource, current, changes, named)
-        except RequestRejected as refusal:
-            results.append(_refused(resource, refusal))
+        except RequestRejected as rejection:
+            results.append(_rejected(resource, rejection))
         else:
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
@@ -170,12 +170,12 @@ def _done(resource: _Resource) -> AlterConfigsResourceResponse:
     )
 
 
-def _refused(resource: _Resource, refusal: RequestRejected) -> AlterConfigsResourceResponse:
-    if isinstance(refusal, TooLarge):
-        raise refusal
+def _rejected(resource: _Resource, rejection: RequestRejected) -> AlterConfigsResourceResponse:
+    if isinstance(rejection, TooLarge):
+        raise rejection
     return AlterConfigsResourceResponse(
-        error_code=refusal.code,
-        error_message=refusal.message,
+        error_code=rejection.code,
+        error_message=rejection.message,
         resource_type=resource.resource_type,
         resource_name=resource.resource_name,
     )
@@ -225,11 +225,11 @@ class _Alteration:
             self.context.policies.check_configs(
                 ConfigsToAlter(resource_type=type_, resource_name=name, configs=shown)
             )
-        self.context.require_room(self.records, len(changes), "this change of configs")
+        self.context.check_record_limit(self.records, len(changes), "this change of configs")
         for key, value in changes.items():
             if always or current.get(key) != value:
                 record = config_record(type_, name, key, value)
-                self.records += [record, *eligible_leaders.forgetting(self.context, record)]
+                self.records += [record, *eligible_leaders.clear_records(self.context, record)]
 
 
 _TYPES: Final = frozenset(ResourceType)
@@ -249,8 +249,8 @@ def _check_permitted(context: Context, type_: int, name: str) -> None:
         reject(
             ErrorCode.invalid_request,
             f"Unexpected resource type {type_}: the controller changes configs of topics (2), brokers (4), client "
-            "metrics (16) and groups (32). The log levels of a controller (8) are changed at that controller, in a "
-            "request of their own.",
+            "metrics (16) and groups (32). The log levels of a controller (8) need a separate request to "
+            "that controller.",
         )
     resource, code = needed
     if not context.permits(
@@ -314,7 +314,7 @@ def _check_cordoned(context: Context, value: str, current: str | None) -> None:
         reject(
             ErrorCode.invalid_config,
             f"When updating {_CORDONED} via controllers, the new value must be a subset of the current "
-            "configuration value: only the broker knows its directories. Ask that broker.",
+            "configuration value: only the broker knows its directories. Send the request to that broker.",
         )
 
 

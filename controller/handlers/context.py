@@ -108,7 +108,7 @@ class Context:
         """This controller's configs, by level; topics inherit them."""
         return node_configs(self.image, self.config)
 
-    def require_room(self, records: Sequence[AnyDataRecord], more: int, what: str) -> None:
+    def check_record_limit(self, records: Sequence[AnyDataRecord], more: int, what: str) -> None:
         """Rejects an operation before it exceeds the limit of records per request.
 
         Such requests once made one Kafka controller after the other fail, since clients retry (KAFKA-14204).
@@ -121,7 +121,7 @@ class Context:
             raise TooLarge(
                 ErrorCode.policy_violation,
                 f"Unable to perform excessively large batch operation: {what} needs at least {needed} metadata "
-                f"records, one request may cause {limit}. Nothing was changed. Split the request.",
+                f"records, and the limit per request is {limit}. Nothing was changed. Split the request.",
             )
 
     @property
@@ -138,14 +138,14 @@ class Context:
         first = topic.partition(0)
         check(first is not None, f"topic {topic.name} has no partition 0")
         replicas = 0 if first is None else len(first.replicas)
-        return min(_whole(effective_topic_value(MIN_ISR, overrides, self.node_configs())), replicas)
+        return min(_as_integer(effective_topic_value(MIN_ISR, overrides, self.node_configs())), replicas)
 
     def unclean_election_allowed(self, topic: str) -> bool:
         """The effective unclean.leader.election.enable of a topic."""
         return unclean_election_allowed(self.image, self.config, topic)
 
 
-def _whole(text: str | None) -> int:
+def _as_integer(text: str | None) -> int:
     """Kafka's default if this node's configuration file has no valid number."""
     return int(text) if text is not None and text.strip().isdecimal() else 1
 

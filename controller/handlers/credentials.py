@@ -20,8 +20,8 @@ from quorate.metadata.records import AnyDataRecord, RemoveUserScramCredentialRec
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS, SCRAM_SHA_256, SCRAM_SHA_512
 
 _HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha512"}
-FEWEST_ITERATIONS: Final = 4096
-MOST_ITERATIONS: Final = 16384
+MIN_ITERATIONS: Final = 4096
+MAX_ITERATIONS: Final = 16384
 
 _Change: TypeAlias = ScramCredentialDeletion | ScramCredentialUpsertion
 
@@ -34,10 +34,10 @@ def alter_user_scram_credentials(
     As in Kafka, a request can change a user only once, whatever the mechanism.
     """
     changes: tuple[_Change, ...] = (*request.deletions, *request.upsertions)
-    refused: dict[str, RequestRejected] = {}
+    rejected: dict[str, RequestRejected] = {}
     records: dict[str, AnyDataRecord] = {}
     for change in changes:
-        if change.name in refused:
+        if change.name in rejected:
             continue
         try:
             if records.pop(change.name, None) is not None:
@@ -47,15 +47,15 @@ def alter_user_scram_credentials(
                 )
             _check(change)
             records[change.name] = _record(context, change)
-        except RequestRejected as refusal:
-            refused[change.name] = refusal
+        except RequestRejected as rejection:
+            rejected[change.name] = rejection
     written = list(records.values())
-    context.require_room(written, 0, "this change of credentials")
+    context.check_record_limit(written, 0, "this change of credentials")
     results = tuple(
         AlterUserScramCredentialsResult(
-            user=user, error_code=refused[user].code, error_message=refused[user].message
+            user=user, error_code=rejected[user].code, error_message=rejected[user].message
         )
-        if user in refused
+        if user in rejected
         else AlterUserScramCredentialsResult(user=user)
         for user in dict.fromkeys(change.name for change in changes)
     )
@@ -69,15 +69,15 @@ def _check(change: _Change) -> None:
         known = ", ".join(f"{number} {name}" for number, name in SCRAM_MECHANISMS.items())
         reject(
             ErrorCode.unsupported_sasl_mechanism,
-            f"Unknown SCRAM mechanism {change.mechanism}: there are {known}.",
+            f"Unknown SCRAM mechanism {change.mechanism}. The supported mechanisms are {known}.",
         )
     if isinstance(change, ScramCredentialDeletion):
         return
-    if not FEWEST_ITERATIONS <= change.iterations <= MOST_ITERATIONS:
-        few = "few" if change.iterations < FEWEST_ITERATIONS else "many"
+    if not MIN_ITERATIONS <= change.iterations <= MAX_ITERATIONS:
+        few = "few" if change.iterations < MIN_ITERATIONS else "many"
         reject(
             ErrorCode.unacceptable_credential,
-            f"Too {few} iterations, {change.iterations}: {FEWEST_ITERATIONS} to {MOST_ITERATIONS} are accepted.",
+            f"Too {few} iterations, {change.iterations}: {MIN_ITERATIONS} to {MAX_ITERATIONS} are accepted.",
         )
     size = hashlib.new(_HASHES[change.mechanism]).digest_size
     if not change.salt or len(change.salted_password) != size:

@@ -46,9 +46,9 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
         )
     election = Election.PREFERRED if request.election_type == PREFERRED else Election.UNCLEAN
     records: list[AnyDataRecord] = []
-    asked = _every_partition(context) if request.topic_partitions is None else _named(request)
+    requested = _every_partition(context) if request.topic_partitions is None else _named(request)
     results = []
-    for topic, partitions in asked:
+    for topic, partitions in requested:
         outcomes = [_elect_one(context, topic, partition, election, records) for partition in partitions]
         if request.topic_partitions is None:
             outcomes = [o for o in outcomes if o.error_code is not ErrorCode.election_not_needed]
@@ -63,8 +63,8 @@ def _every_partition(context: Context) -> Iterator[tuple[str, Iterable[int]]]:
     if topics.partition_count > MAX_PARTITIONS_ELECTED_AT_ONCE:
         reject(
             ErrorCode.policy_violation,
-            f"There are {topics.partition_count} partitions; an election for all of them is done for up to "
-            f"{MAX_PARTITIONS_ELECTED_AT_ONCE}. Name the partitions, some thousands at a time.",
+            f"The cluster has {topics.partition_count} partitions, and an election for all partitions is limited to "
+            f"{MAX_PARTITIONS_ELECTED_AT_ONCE}. List the partitions in the request, a few thousand at a time.",
         )
     for topic in topics:
         yield topic.name, topic.indexes()
@@ -83,12 +83,12 @@ def _elect_one(
 ) -> PartitionResult:
     try:
         record = _decide(context, name, partition_id, election)
-        context.require_room(records, 1, "this election")
+        context.check_record_limit(records, 1, "this election")
     except TooLarge:
         raise
-    except RequestRejected as refusal:
+    except RequestRejected as rejection:
         return PartitionResult(
-            partition_id=partition_id, error_code=refusal.code, error_message=refusal.message
+            partition_id=partition_id, error_code=rejection.code, error_message=rejection.message
         )
     records.append(record)
     return PartitionResult(partition_id=partition_id)

@@ -35,7 +35,7 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
             yield _min_isr(name, None)
 
 
-def begins(records: Iterable[AnyDataRecord]) -> bool:
+def is_enabled_by(records: Iterable[AnyDataRecord]) -> bool:
     """Whether the records enable the feature."""
     return any(
         isinstance(record, FeatureLevelRecord) and record.name == ELR_VERSION and record.feature_level > 0
@@ -63,7 +63,7 @@ def check_config(context: Context, type_: int, name: str, changes: Mapping[str, 
         )
 
 
-def forgetting(context: Context, record: ConfigRecord) -> Iterator[ClearElrRecord]:
+def clear_records(context: Context, record: ConfigRecord) -> Iterator[ClearElrRecord]:
     """Clears the eligible replicas if the record changes min.insync.replicas."""
     if record.name == MIN_ISR and context.keeps_eligible_leaders:
         of_topic = record.resource_type == ResourceType.TOPIC

@@ -64,32 +64,34 @@ def update_features(
             if counts[update.feature] > 1:
                 reject(ErrorCode.invalid_request, f"Feature {update.feature} is named more than once.")
             _check(context, update, proposed)
-        except RequestRejected as refusal:
-            return ControllerResult((), _refused(context, request, update.feature, refusal))
+        except RequestRejected as rejection:
+            return ControllerResult((), _rejected(context, request, update.feature, rejection))
         if update.feature != KRAFT_VERSION and update.max_version_level != current_level(
             context, update.feature
         ):
             records.append(FeatureLevelRecord(name=update.feature, feature_level=update.max_version_level))
-    if eligible_leaders.begins(records):
+    if eligible_leaders.is_enabled_by(records):
         records[:0] = eligible_leaders.first_records(context.image, context.config)
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)
     return ControllerResult(() if request.validate_only else records, UpdateFeaturesResponse(results=results))
 
 
-def _refused(
-    context: Context, request: UpdateFeaturesRequest, failed: str, refusal: RequestRejected
+def _rejected(
+    context: Context, request: UpdateFeaturesRequest, failed: str, rejection: RequestRejected
 ) -> UpdateFeaturesResponse:
-    whole = f"The update failed for all features since the following feature had an error: {refusal.message}"
+    whole = (
+        f"The update failed for all features since the following feature had an error: {rejection.message}"
+    )
     if context.api_version > LAST_VERSION_WITH_RESULTS:
-        return UpdateFeaturesResponse(error_code=refusal.code, error_message=whole)
+        return UpdateFeaturesResponse(error_code=rejection.code, error_message=whole)
     names = dict.fromkeys(update.feature for update in request.feature_updates)
     return UpdateFeaturesResponse(
         results=tuple(
             UpdatableFeatureResult(
                 feature=name,
-                error_code=refusal.code,
-                error_message=refusal.message if name == failed else whole,
+                error_code=rejection.code,
+                error_message=rejection.message if name == failed else whole,
             )
             for name in names
         )
@@ -113,32 +115,32 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
         current_level(context, update.feature),
     )
     if update.upgrade_type not in (UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE):
-        _refuse(update, "The controller does not support the given upgrade type.")
+        _reject(update, "The controller does not support the given upgrade type.")
     if level < 0:
-        _refuse(update, "A feature version cannot be less than 0.")
+        _reject(update, "A feature version cannot be less than 0.")
     why = next(_reasons_against(context, name, level), None)
     if why is not None:
-        _refuse(update, why)
+        _reject(update, why)
     if level < now and update.upgrade_type == UPGRADE:
-        _refuse(
+        _reject(
             update,
             f"Can't downgrade the version of this feature, which is {now}, without setting the upgrade type to "
             "either safe or unsafe downgrade.",
         )
     if level > now and update.upgrade_type != UPGRADE:
-        _refuse(update, f"Can't downgrade to a newer version: it is at {now}.")
+        _reject(update, f"Can't downgrade to a newer version: it is at {now}.")
     if name == METADATA_VERSION and level != now and is_migrating(context.image):
-        _refuse(
+        _reject(
             update,
-            "It cannot be changed while the cluster is moved from ZooKeeper: finalize the migration first.",
+            "The level cannot be changed during a migration from ZooKeeper: finalize the migration first.",
         )
     if name == METADATA_VERSION and level < now:
         _check_downgrade(update, now)
     if name == KRAFT_VERSION and level != now:
-        _refuse(
+        _reject(
             update,
-            f"The quorum is at {now}, which is decided when a cluster is formatted: voters that are kept in the log "
-            "(1) or in configuration files (0).",
+            f"The quorum is at {now}. Formatting sets this level permanently: 1 keeps the voters in the log, 0 in "
+            "the configuration files.",
         )
     _check_dependencies(context, update, proposed)
 
@@ -152,14 +154,14 @@ def _check_downgrade(update: FeatureUpdateKey, now: int) -> None:
         if known.changes_metadata and update.max_version_level < known.level <= now
     )
     if update.upgrade_type == UNSAFE_DOWNGRADE:
-        _refuse(
+        _reject(
             update,
-            f"Unsafe metadata downgrade is not supported in this version; what would be lost: {losing}.",
+            f"Unsafe metadata downgrade is not supported in this version; it would lose {losing}.",
         )
-    _refuse(
+    _reject(
         update,
         "Refusing to perform the requested downgrade because it might delete metadata information: "
-        f"{losing}. Nodes cannot go back behind that.",
+        f"{losing}. The cluster cannot be downgraded below these versions.",
     )
 
 
@@ -168,7 +170,7 @@ def _check_dependencies(context: Context, update: FeatureUpdateKey, proposed: Ma
     metadata_version = proposed.get(METADATA_VERSION, context.metadata_version)
     for since, needed in NEEDED_METADATA_VERSION.get(update.feature, ()):
         if update.max_version_level >= since and metadata_version < needed:
-            _refuse(
+            _reject(
                 update,
                 f"{update.feature} {update.max_version_level} depends on metadata.version "
                 f"{describe_level(needed)} or newer.",
@@ -192,8 +194,11 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
             yield from _reason(
                 level, f"Controller {controller_id}", controller.features.get(name, _UNSUPPORTED)
             )
-    silent = {NodeId(voter) for voter in context.voters.last.ids} - {*controllers, context.config.node_id}
-    for controller_id in sorted(silent):
+    unregistered = {NodeId(voter) for voter in context.voters.last.ids} - {
+        *controllers,
+        context.config.node_id,
+    }
+    for controller_id in sorted(unregistered):
         yield f"Controller {controller_id} has not registered, and may not support this feature."
 
 
@@ -207,7 +212,7 @@ def _reason(level: int, who: str, supported: VersionRange) -> Iterator[str]:
         yield f"{who} only supports versions {lowest}-{highest}"
 
 
-def _refuse(update: FeatureUpdateKey, why: str) -> NoReturn:
+def _reject(update: FeatureUpdateKey, why: str) -> NoReturn:
     reject(
         ErrorCode.invalid_update_version,
         f"Invalid update version {update.max_version_level} for feature {update.feature}. {why}",

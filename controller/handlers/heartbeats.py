@@ -1,7 +1,7 @@
 """BrokerHeartbeat: the broker states of KIP-631, controlled shutdown included.
 
-A heartbeat without a transition writes no record and is answered at once: a starting broker sends a hundred a second,
-and a long queue of writes must not fence a living broker. Its session is extended on arrival (`sessions`).
+A heartbeat without a transition writes no record and bypasses the queue: a starting broker sends a hundred a second,
+and a long queue of writes must not fence a live broker. Its session is extended on arrival (`sessions`).
 """
 
 import enum
@@ -30,7 +30,7 @@ class ControlState(enum.Enum):
 
 
 @attrs.frozen(kw_only=True)
-class Beat:
+class Heartbeat:
     """The input for the next state. The last two are called only where they matter: they are slow."""
 
     want_fence: bool
@@ -49,24 +49,30 @@ def control_state(broker: BrokerRegistration) -> ControlState:
     return ControlState.CONTROLLED_SHUTDOWN if broker.in_controlled_shutdown else ControlState.UNFENCED
 
 
-def next_state(now: ControlState, beat: Beat) -> ControlState:
+def next_state(now: ControlState, heartbeat: Heartbeat) -> ControlState:
     """The state machine. A controlled shutdown cannot be cancelled: a delayed heartbeat would unfence a process that is
     ending and make it a leader (as it does in Kafka)."""
     match now:
         case ControlState.SHUTDOWN_NOW:
             return ControlState.SHUTDOWN_NOW
         case ControlState.FENCED:
-            if beat.want_shut_down:
+            if heartbeat.want_shut_down:
                 return ControlState.SHUTDOWN_NOW
-            return ControlState.UNFENCED if beat.caught_up and not beat.want_fence else ControlState.FENCED
+            return (
+                ControlState.UNFENCED
+                if heartbeat.caught_up and not heartbeat.want_fence
+                else ControlState.FENCED
+            )
         case ControlState.UNFENCED:
-            if beat.want_fence:
-                return ControlState.SHUTDOWN_NOW if beat.want_shut_down else ControlState.FENCED
-            if not beat.want_shut_down:
+            if heartbeat.want_fence:
+                return ControlState.SHUTDOWN_NOW if heartbeat.want_shut_down else ControlState.FENCED
+            if not heartbeat.want_shut_down:
                 return ControlState.UNFENCED
-            return ControlState.CONTROLLED_SHUTDOWN if beat.leads_something() else ControlState.SHUTDOWN_NOW
+            return (
+                ControlState.CONTROLLED_SHUTDOWN if heartbeat.leads_something() else ControlState.SHUTDOWN_NOW
+            )
         case ControlState.CONTROLLED_SHUTDOWN:
-            return ControlState.SHUTDOWN_NOW if beat.may_leave() else ControlState.CONTROLLED_SHUTDOWN
+            return ControlState.SHUTDOWN_NOW if heartbeat.may_leave() else ControlState.CONTROLLED_SHUTDOWN
         case _:
             assert_never(now)
 
@@ -101,7 +107,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     partitions_done = context.sessions.are_partitions_done(broker.id)
     following = next_state(
         now,
-        Beat(
+        Heartbeat(
             # Without an online directory it cannot serve clients.
             want_fence=request.want_fence or _lost_every_directory(broker, request),
             want_shut_down=request.want_shut_down,
@@ -143,10 +149,10 @@ def _newly_cordoned(
 ) -> tuple[UUID, ...] | None:
     """The broker's cordoned directories (KIP-1066) if they changed. The request has None before the broker knows
     them."""
-    said, known = request.cordoned_log_dirs, broker.cordoned_log_dirs
-    if said is None or context.metadata_version < CORDONED_DIRECTORIES_SINCE:
+    reported, known = request.cordoned_log_dirs, broker.cordoned_log_dirs
+    if reported is None or context.metadata_version < CORDONED_DIRECTORIES_SINCE:
         return None
-    return said if known is None or set(said) != set(known) else None
+    return reported if known is None or set(reported) != set(known) else None
 
 
 def broker_heartbeat(

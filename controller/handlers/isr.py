@@ -23,7 +23,13 @@ from uuid import UUID
 import attrs
 
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.partition_change import AS_IT_IS, Election, Target, change_partition, without
+from quorate.controller.handlers.partition_change import (
+    UNCHANGED_TARGET,
+    Election,
+    Target,
+    change_partition,
+    without,
+)
 from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -88,27 +94,27 @@ def elect(
     context: Context,
     partitions: Iterable[Located],
     electorate: Electorate,
-    target: Callable[[PartitionRegistration], Target] = lambda _: AS_IT_IS,
+    target: Callable[[PartitionRegistration], Target] = lambda _: UNCHANGED_TARGET,
     election: Callable[[str], Election] | None = None,
     stopped_uncleanly: Collection[int] = (),
 ) -> Iterator[PartitionChangeRecord]:
     """A change for each partition that needs one. `election`: by topic; the default follows the topic's config."""
     version = context.version_of(PartitionChangeRecord)
-    ways: dict[str, tuple[Election, int | None]] = {}
+    modes: dict[str, tuple[Election, int | None]] = {}
     for topic, index, partition in partitions:
-        way = ways.get(topic.name)
-        if way is None:
+        known = modes.get(topic.name)
+        if known is None:
             mode = (election or _allowed(context))(topic.name)
-            way = ways[topic.name] = mode, context.effective_min_isr(topic)
+            known = modes[topic.name] = mode, context.effective_min_isr(topic)
         record = change_partition(
             partition,
             topic_id=topic.id,
             partition_id=index,
             version=version,
             may_lead=functools.partial(electorate.admits, partition=partition),
-            election=way[0],
+            election=known[0],
             target=target(partition),
-            min_isr=way[1],
+            min_isr=known[1],
             stopped_uncleanly=stopped_uncleanly,
         )
         if record is not None:
@@ -170,7 +176,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
     The registration erases the evidence of the unclean shutdown, so it has to wait while `more_partitions_of` is set.
     """
-    affected = _complete_at(context, broker_id)
+    affected = _in_sync_or_eligible(context, broker_id)
     first = [*itertools.islice(affected, PARTITIONS_AT_ONCE)]
     records = _data_lost(context, broker_id, first)
     return BrokerChange([*records], broker_id if next(affected, None) is not None else None)
@@ -189,7 +195,7 @@ def continue_change(context: Context, broker_id: int, candidates: Slice) -> Cont
 
 def find_partitions(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
     """The partitions that may have to change for the broker's state, a slice at a time."""
-    partitions = image.topics.partitions_with_replica(broker_id, *_unsettled_keys(image, broker_id))
+    partitions = image.topics.partitions_with_replica(broker_id, *_pending_keys(image, broker_id))
     return in_slices((topic.id, index) for topic, index, _ in partitions)
 
 
@@ -198,7 +204,7 @@ def in_slices(partitions: Iterator[tuple[UUID, int]]) -> Iterator[Slice]:
         yield part
 
 
-def brokers_to_settle(image: MetadataImage) -> list[int]:
+def brokers_with_pending_changes(image: MetadataImage) -> list[int]:
     """The brokers whose partitions the previous active controller has changed only in part.
 
     Leaderless partitions have their own task. A broker in controlled shutdown may stop only after this check.
@@ -206,15 +212,15 @@ def brokers_to_settle(image: MetadataImage) -> list[int]:
     stopping = [
         one.id for one in image.cluster.brokers.values() if one.in_controlled_shutdown and not one.fenced
     ]
-    unsettled = [
+    pending = [
         broker_id
         for broker_id in image.topics.brokers_with_replicas()
-        if any(key != LEADERLESS and image.topics.has_key(key) for key in _unsettled_keys(image, broker_id))
+        if any(key != LEADERLESS and image.topics.has_key(key) for key in _pending_keys(image, broker_id))
     ]
-    return sorted({*stopping, *unsettled})
+    return sorted({*stopping, *pending})
 
 
-def _unsettled_keys(image: MetadataImage, broker_id: int) -> tuple[int, ...]:
+def _pending_keys(image: MetadataImage, broker_id: int) -> tuple[int, ...]:
     """A broker that is not active belongs in no ISR, and an active lightweight one in all of its own."""
     broker = image.cluster.broker(broker_id)
     if broker is None or broker.fenced or broker.in_controlled_shutdown:
@@ -248,7 +254,7 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    first = itertools.islice(_complete_at(context, broker.id), PARTITIONS_AT_ONCE)
+    first = itertools.islice(_in_sync_or_eligible(context, broker.id), PARTITIONS_AT_ONCE)
     records = _data_lost(context, broker.id, (one for one in first if one[2].directory(broker.id) in lost))
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
     return BrokerChange([*records, _registration_change(context, broker, log_dirs=remaining)])
@@ -298,7 +304,7 @@ def leads_something(context: Context, broker_id: int) -> bool:
     return any(partition.leader == broker_id for _, _, partition in first) or any(True for _ in partitions)
 
 
-def _complete_at(context: Context, broker_id: int) -> Iterator[Located]:
+def _in_sync_or_eligible(context: Context, broker_id: int) -> Iterator[Located]:
     """The partitions that have the broker in their ISR or as an eligible leader."""
     return context.image.topics.partitions_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
 
@@ -331,7 +337,7 @@ def _given_to(
 
     def target(partition: PartitionRegistration) -> Target:
         if not rejoins or broker.id in partition.isr:
-            return AS_IT_IS
+            return UNCHANGED_TARGET
         return Target(isr=tuple([r for r in partition.replicas if r == broker.id or r in partition.isr]))
 
     affected = (

@@ -59,26 +59,26 @@ def rejection_reason(image: MetadataImage, request: object) -> str | None:
     if is_handed_back(image):
         if isinstance(request, ControllerRegistrationRequest):
             return None
-        return "The cluster was given back to ZooKeeper, which has a controller of its own. Nothing was done."
+        return (
+            "The cluster was rolled back to ZooKeeper, and a broker is its controller. Nothing was changed."
+        )
     if image.migration is MigrationState.PRE_MIGRATION and not isinstance(request, _NODES):
         return (
             "The metadata is still in ZooKeeper: a broker in ZooKeeper mode is the controller until the migration has "
-            "copied it here. Nothing was done."
+            "copied it to the quorum. Nothing was changed."
         )
     return None
 
 
 FLAG_WITHOUT_EFFECT: Final = (
-    "zookeeper.metadata.migration.enable is set, and this cluster's log was begun without it: it has metadata of its "
-    "own, "
-    "into which nothing can be copied from ZooKeeper. The flag has no effect. If a migration was meant, stop the "
-    "controllers, format new directories for all of them and start them with the flag."
+    "zookeeper.metadata.migration.enable has no effect: this cluster was first started without it, and already has "
+    "its own metadata. To migrate from ZooKeeper, stop the controllers, format new directories for all of them and "
+    "start them with the flag."
 )
 
 FLAG_IS_MISSING: Final = (
-    "the cluster is being moved from ZooKeeper, and this controller was started without "
-    "zookeeper.metadata.migration.enable: "
-    "its changes would not reach ZooKeeper, and a rollback would lose them. Start it with the flag, or end the "
-    "migration "
-    "(`quorate migrate finalize` or `rollback`) while another one leads"
+    "the cluster is migrating from ZooKeeper, and this controller was started without "
+    "zookeeper.metadata.migration.enable: its changes would not reach ZooKeeper, and a rollback would lose them. "
+    "Start it with the flag, or end the migration (`quorate migrate finalize` or `rollback`) while another controller "
+    "is active"
 )

@@ -61,7 +61,7 @@ class Target:
     directories: tuple[UUID, ...] | None = None
 
 
-AS_IT_IS = Target()
+UNCHANGED_TARGET = Target()
 
 
 @value_class
@@ -87,7 +87,7 @@ def change_partition(
     version: int,
     may_lead: Callable[[int], bool],
     election: Election = Election.ONLINE,
-    target: Target = AS_IT_IS,
+    target: Target = UNCHANGED_TARGET,
     directory_of: Callable[[int], UUID] = lambda _: UNASSIGNED_DIRECTORY,
     min_isr: int | None = None,
     stopped_uncleanly: Collection[int] = (),

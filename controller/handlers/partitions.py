@@ -41,10 +41,10 @@ def create_partitions(
             records += _grow(context, topic, records)
         except TooLarge:
             raise
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             results.append(
                 CreatePartitionsTopicResult(
-                    name=topic.name, error_code=refusal.code, error_message=refusal.message
+                    name=topic.name, error_code=rejection.code, error_message=rejection.message
                 )
             )
         else:
@@ -75,7 +75,7 @@ def _grow(
             f"Attempted to add {additional} additional partition(s), but {len(wanted.assignments)} assignment(s) "
             "were specified. Name the new partitions only, or leave the assignment to the controller.",
         )
-    context.require_room(before, additional, f"growing topic '{wanted.name}' and those before it")
+    context.check_record_limit(before, additional, f"growing topic '{wanted.name}' and those before it")
     factor = _replication_factor(topic)
     if wanted.assignments is None:
         assigned = place_partitions(context, additional, factor)

@@ -67,7 +67,7 @@ def init_producer_id(
     ):
         reject(
             ErrorCode.cluster_authorization_failed,
-            f"{context.principal} may neither write to any topic nor IDEMPOTENT_WRITE on the cluster.",
+            f"{context.principal} needs WRITE on a topic or IDEMPOTENT_WRITE on the cluster.",
         )
     record, first = _next_ids(context, 1, _NO_BROKER, _NO_EPOCH)
     return ControllerResult([record], InitProducerIdResponse(producer_id=first, producer_epoch=0))

@@ -59,14 +59,14 @@ def alter_client_quotas(
                     f"The entity {_named(entry.entity)} is named twice in this request.",
                 )
             added = _changes(context, entry)
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             results.append(
                 AlteredEntryResult(
-                    error_code=refusal.code, error_message=refusal.message, entity=entry.entity
+                    error_code=rejection.code, error_message=rejection.message, entity=entry.entity
                 )
             )
             continue
-        context.require_room(records, len(added), "this change of quotas")
+        context.check_record_limit(records, len(added), "this change of quotas")
         records += added
         results.append(AlteredEntryResult(entity=entry.entity))
     return ControllerResult(
@@ -120,7 +120,7 @@ def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
         if part.entity_name == "":
             reject(
                 ErrorCode.invalid_request,
-                f"Empty {part.entity_type}: leave the name out to mean the default.",
+                f"Empty {part.entity_type}: omit the name to set the default quota.",
             )
         if part.entity_type == IP and part.entity_name is not None:
             _check_address(part.entity_name)
@@ -132,7 +132,7 @@ def _check_address(text: str) -> None:
     try:
         ipaddress.ip_address(text)
     except ValueError:
-        reject(ErrorCode.invalid_request, f"{text!r} is no IP address. Host names are not looked up here.")
+        reject(ErrorCode.invalid_request, f"{text!r} is not a valid IP address. Host names are not resolved.")
 
 
 def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityData, ...]) -> None:
@@ -140,7 +140,7 @@ def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityDa
     if whole is None:
         reject(
             ErrorCode.invalid_request,
-            f"Invalid configuration key {op.key} for {_named(entity)}: it can have {', '.join(allowed)}.",
+            f"Invalid configuration key {op.key} for {_named(entity)}: the valid keys are {', '.join(allowed)}.",
         )
     if op.remove:
         return
@@ -150,7 +150,8 @@ def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityDa
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be a whole number, and is {op.value}.")
     if op.value > _LARGEST.get(op.key, math.inf):
         reject(
-            ErrorCode.invalid_request, f"Quota {op.key} may be {_LARGEST[op.key]} at most, and is {op.value}."
+            ErrorCode.invalid_request,
+            f"Quota {op.key} must be at most {_LARGEST[op.key]}, and is {op.value}.",
         )
 
 

@@ -63,16 +63,16 @@ def alter_partition_reassignments(
                     context, topic.name, wanted, may_resize=request.allow_replication_factor_change
                 )
                 if record is not None:
-                    context.require_room(records, 1, "this reassignment")
+                    context.check_record_limit(records, 1, "this reassignment")
                     records.append(record)
             except TooLarge:
                 raise
-            except RequestRejected as refusal:
+            except RequestRejected as rejection:
                 results.append(
                     ReassignablePartitionResponse(
                         partition_index=wanted.partition_index,
-                        error_code=refusal.code,
-                        error_message=refusal.message,
+                        error_code=rejection.code,
+                        error_message=rejection.message,
                     )
                 )
             else:

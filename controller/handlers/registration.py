@@ -5,7 +5,7 @@ flags. Another process with the same id is rejected while the first one is alive
 and restarted broker need not wait for the end of its session: it has the same directories, and the connection of its
 previous process is closed. The directories alone prove nothing, since they may be copies.
 
-Controllers and brokers share one space of ids (`shared_ids`). A new broker with a controller's id is rejected. A
+Controllers and brokers share one id space (`shared_ids`). A new broker with a controller's id is rejected. A
 registered broker with data is accepted with a warning: its id is in its directories and in every partition, so the
 controller has to change its own. A voter is never rejected.
 
@@ -87,12 +87,12 @@ def register_broker(
     _check_features(context, request)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
     former = isr.NO_CHANGE
-    if context.keeps_eligible_leaders and not same_process and not _left_its_replicas_whole(request, known):
+    if context.keeps_eligible_leaders and not same_process and not _kept_its_data(request, known):
         former = isr.remove_unclean_incarnation(context, request.broker_id)
         if former.more_partitions_of is not None:
             # The broker retries, and each retry changes further partitions.
-            answer = BrokerRegistrationResponse(error_code=ErrorCode.request_timed_out)
-            return ControllerResult(former.records, answer, atomic=False)
+            response = BrokerRegistrationResponse(error_code=ErrorCode.request_timed_out)
+            return ControllerResult(former.records, response, atomic=False)
     elif (
         not same_process
         and known is not None
@@ -166,19 +166,19 @@ def _check_incarnation(
         return  # Kafka waits for the end of the session (KAFKA-19047)
     if not context.sessions.has_rival(known.id, same_address=same_address):
         more = (
-            f"If that one was killed, this passes when its session of {context.config.broker_session_timeout_ms} ms is "
-            "over."
+            f"If that process was killed, the registration succeeds when its session of "
+            f"{context.config.broker_session_timeout_ms} ms expires."
         )
     elif same_directories:
         more = (
-            "Both processes run, on copies of the same directories. Stop this one; to keep it, give it another node.id "
+            "Both processes are running, on copies of the same directories. Stop this one, or give it another node.id "
             "and new directories."
         )
     else:
-        more = "Both processes run. Stop one of them, or give this one another node.id and new directories."
+        more = "Both processes are running. Stop one of them, or give this one another node.id and new directories."
     reject(
         ErrorCode.duplicate_broker_registration,
-        f"Broker {known.id} at {first_address(request.listeners)} is refused: broker {known.id} at "
+        f"Broker {known.id} at {first_address(request.listeners)} is rejected: broker {known.id} at "
         f"{first_address(known.listeners)} is alive. {more}",
     )
 
@@ -207,9 +207,9 @@ def _check_controllers(
     if known is None or (known.is_lightweight and known.incarnation_id != request.incarnation_id):
         reject(
             ErrorCode.duplicate_broker_registration,
-            f"Broker {request.broker_id} at {first_address(request.listeners)} is refused: it has the node.id of "
-            f"{controller}. Controllers and brokers share one space of ids: give the broker another node.id and a new "
-            "directory.",
+            f"Broker {request.broker_id} at {first_address(request.listeners)} is rejected: it has the node.id of "
+            f"{controller}. Node ids must be unique across controllers and brokers: give the broker another node.id "
+            "and a new directory.",
         )
     return describe_shared_id(known, controller)
 
@@ -227,7 +227,7 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
         reject(
             ErrorCode.broker_id_not_registered,
             f"Broker {request.broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead: it "
-            "would hear of no change to its partitions. `quorate migrate status` says what to do.",
+            "would receive no changes to its partitions. See `quorate migrate status`.",
         )
     if not request.is_migrating_zk_broker and context.image.migration is MigrationState.PRE_MIGRATION:
         reject(
@@ -259,9 +259,9 @@ def _check_directories(context: Context, request: BrokerRegistrationRequest) -> 
         )
 
 
-def _owner(context: Context, directories: Iterable[UUID], asking: int) -> tuple[int, UUID] | None:
+def _owner(context: Context, directories: Iterable[UUID], requester: int) -> tuple[int, UUID] | None:
     for broker in context.image.cluster.brokers.values():
-        if broker.id != asking:
+        if broker.id != requester:
             for directory in directories:
                 if directory in broker.log_dirs:
                     return broker.id, directory
@@ -273,7 +273,7 @@ def _check_features(context: Context, request: BrokerRegistrationRequest) -> Non
     if METADATA_VERSION not in offered:
         reject(
             ErrorCode.invalid_registration,
-            f"Broker {request.broker_id} does not say which levels of {METADATA_VERSION} it supports.",
+            f"Broker {request.broker_id} did not report which levels of {METADATA_VERSION} it supports.",
         )
     for name, level in sorted(context.image.features.levels.items()):
         lowest, highest = offered.get(name, _UNLISTED)
@@ -289,7 +289,7 @@ def _is_lightweight(request: BrokerRegistrationRequest) -> bool:
     return any(feature.name == LIGHTWEIGHT for feature in request.features)
 
 
-def _left_its_replicas_whole(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> bool:
+def _kept_its_data(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> bool:
     """Whether the previous process shut down cleanly and all its directories are still there; True without data."""
     if _is_lightweight(request):
         return True
@@ -337,7 +337,7 @@ def register_controller(
     """Registers a controller with its listeners and supported features. Always writes a record, as in Kafka.
 
     Raises:
-        RequestRejected: DUPLICATE_BROKER_REGISTRATION; it is no voter, and a living broker has its id.
+        RequestRejected: DUPLICATE_BROKER_REGISTRATION; it is not a voter, and a live broker has its id.
     """
     broker = context.broker(request.controller_id)
     if (

@@ -9,15 +9,15 @@ from typing import Final
 
 import attrs
 
-TELL_EVERY_MS: Final = 60_000
+LOG_EVERY_MS: Final = 60_000
 FORGET_AFTER_MS: Final = 30_000
 """A rejected broker retries within its session timeout."""
-MOST: Final = 100
+MAX_REJECTIONS: Final = 100
 """A limit, because a client that may register can use any number of ids."""
 
 
 @attrs.define
-class _Refusal:
+class _Rejection:
     why: str
     logged_ms: int
     last_ms: int
@@ -27,29 +27,29 @@ class RejectedBrokers:
     """The reasons by id and address: several processes may try to register the same id."""
 
     def __init__(self) -> None:
-        self._refusals: dict[tuple[int, str], _Refusal] = {}
+        self._rejections: dict[tuple[int, str], _Rejection] = {}
 
     def add(self, broker_id: int, address: str, why: str, now_ms: int) -> bool:
         """Adds a rejected broker; returns whether to log it now."""
-        known = self._refusals.get((broker_id, address))
-        if known is not None and known.why == why and now_ms < known.logged_ms + TELL_EVERY_MS:
+        known = self._rejections.get((broker_id, address))
+        if known is not None and known.why == why and now_ms < known.logged_ms + LOG_EVERY_MS:
             known.last_ms = now_ms
             return False
-        if known is None and len(self._refusals) >= MOST:
-            del self._refusals[min(self._refusals, key=lambda one: self._refusals[one].last_ms)]
-        self._refusals[broker_id, address] = _Refusal(why, now_ms, now_ms)
+        if known is None and len(self._rejections) >= MAX_REJECTIONS:
+            del self._rejections[min(self._rejections, key=lambda one: self._rejections[one].last_ms)]
+        self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms)
         return True
 
     def accepted(self, broker_id: int) -> None:
         """Removes the reasons for a broker id that was registered."""
-        self._refusals = {key: one for key, one in self._refusals.items() if key[0] != broker_id}
+        self._rejections = {key: one for key, one in self._rejections.items() if key[0] != broker_id}
 
     def recent(self, now_ms: int) -> dict[int, str]:
         """The reasons by id, for brokers that still retry."""
         found: dict[int, str] = {}
-        for (broker_id, _), refusal in self._refusals.items():
-            if now_ms < refusal.last_ms + FORGET_AFTER_MS:
+        for (broker_id, _), rejection in self._rejections.items():
+            if now_ms < rejection.last_ms + FORGET_AFTER_MS:
                 found[broker_id] = " ".join(
-                    [*([found[broker_id]] if broker_id in found else []), refusal.why]
+                    [*([found[broker_id]] if broker_id in found else []), rejection.why]
                 )
         return found

@@ -40,7 +40,7 @@ def assign_replicas_to_dirs(
     if context.metadata_version < DIRECTORIES_SINCE:
         reject(
             ErrorCode.unsupported_version,
-            f"Directories of replicas are kept since metadata.version {describe_level(DIRECTORIES_SINCE)}; the "
+            f"Directory assignment requires metadata.version {describe_level(DIRECTORIES_SINCE)}; the "
             f"cluster is at {describe_level(context.metadata_version)}.",
         )
     broker = context.broker(request.broker_id)
@@ -66,15 +66,15 @@ class _Assignment:
         self._seen: set[tuple[UUID, int]] = set()
 
     def to_directory(
-        self, asked: AssignReplicasToDirsRequestDirectoryData
+        self, requested: AssignReplicasToDirsRequestDirectoryData
     ) -> AssignReplicasToDirsResponseDirectoryData:
-        topics = tuple([self._topic(asked.id, topic) for topic in asked.topics])
-        return AssignReplicasToDirsResponseDirectoryData(id=asked.id, topics=topics)
+        topics = tuple([self._topic(requested.id, topic) for topic in requested.topics])
+        return AssignReplicasToDirsResponseDirectoryData(id=requested.id, topics=topics)
 
     def _topic(
-        self, directory: UUID, asked: AssignReplicasToDirsRequestTopicData
+        self, directory: UUID, requested: AssignReplicasToDirsRequestTopicData
     ) -> AssignReplicasToDirsResponseTopicData:
-        topic = self._context.image.topics.by_id(asked.topic_id)
+        topic = self._context.image.topics.by_id(requested.topic_id)
         partitions = tuple([
             AssignReplicasToDirsResponsePartitionData(
                 partition_index=one.partition_index,
@@ -84,9 +84,9 @@ class _Assignment:
                     else self._assign(directory, topic, one.partition_index)
                 ),
             )
-            for one in asked.partitions
+            for one in requested.partitions
         ])  # fmt: skip
-        return AssignReplicasToDirsResponseTopicData(topic_id=asked.topic_id, partitions=partitions)
+        return AssignReplicasToDirsResponseTopicData(topic_id=requested.topic_id, partitions=partitions)
 
     def _assign(self, directory: UUID, topic: TopicImage, index: int) -> ErrorCode:
         partition = topic.partition(index)

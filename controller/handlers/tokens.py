@@ -50,13 +50,13 @@ def create_delegation_token(
     if owner != context.principal and not context.permits(Operation.CREATE_TOKENS, Resource.USER, owner):
         reject(
             ErrorCode.delegation_token_authorization_failed,
-            f"{context.principal} may not make delegation tokens for {owner}: that needs CREATE_TOKENS on it.",
+            f"{context.principal} may not create delegation tokens for {owner}: it needs CREATE_TOKENS on that user.",
         )
     secret = _secret(context)
     token_id = uuid_to_text(random_uuid(context.rng))
     token = DelegationToken(
         owner=owner,
-        requester=_fitting(context.principal),
+        requester=_checked_length(context.principal),
         renewers=_renewers(request),
         issue_timestamp=context.wall_ms,
         max_timestamp=min(
@@ -66,7 +66,7 @@ def create_delegation_token(
         ),
         expiration_timestamp=0,
     )
-    token = _lasting(token, context.wall_ms + context.config.delegation_token_expiry_time_ms)
+    token = _with_expiry(token, context.wall_ms + context.config.delegation_token_expiry_time_ms)
     owner_type, owner_name = split_principal(owner)
     requester_type, requester_name = split_principal(token.requester)
     return ControllerResult(
@@ -95,10 +95,10 @@ def renew_delegation_token(
             DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, DELEGATION_TOKEN_OWNER_MISMATCH.
     """
     token_id, token = _found(context, request.hmac)
-    _check_lives(context, token)
+    _check_not_expired(context, token)
     _check_may_change(context, token)
     period_ms = _shorter(context.config.delegation_token_expiry_time_ms, request.renew_period_ms)
-    renewed = _lasting(token, context.wall_ms + period_ms)
+    renewed = _with_expiry(token, context.wall_ms + period_ms)
     return ControllerResult(
         [_record(token_id, renewed)],
         RenewDelegationTokenResponse(expiry_timestamp_ms=renewed.expiration_timestamp),
@@ -120,8 +120,8 @@ def expire_delegation_token(
             [RemoveDelegationTokenRecord(token_id=token_id)],
             ExpireDelegationTokenResponse(expiry_timestamp_ms=context.wall_ms),
         )
-    _check_lives(context, token)
-    expiring = _lasting(token, context.wall_ms + request.expiry_time_period_ms)
+    _check_not_expired(context, token)
+    expiring = _with_expiry(token, context.wall_ms + request.expiry_time_period_ms)
     return ControllerResult(
         [_record(token_id, expiring)],
         ExpireDelegationTokenResponse(expiry_timestamp_ms=expiring.expiration_timestamp),
@@ -155,7 +155,7 @@ def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:
     if not request.owner_principal_name:
         return context.principal
     if not request.owner_principal_type:
-        reject(ErrorCode.invalid_principal_type, "The owner has a name and no type; write User.")
+        reject(ErrorCode.invalid_principal_type, "The owner's principal type is missing. Use the type User.")
     return _joined(request.owner_principal_type, request.owner_principal_name)
 
 
@@ -164,27 +164,27 @@ def _renewers(request: CreateDelegationTokenRequest) -> tuple[str, ...]:
         if renewer.principal_type != _USER:
             reject(
                 ErrorCode.invalid_principal_type,
-                f"A renewer is of type {_USER}, not {renewer.principal_type!r}.",
+                f"A renewer must have the principal type {_USER}, not {renewer.principal_type!r}.",
             )
     if len(request.renewers) > MAX_RENEWERS:
         reject(
             ErrorCode.invalid_request,
-            f"A token has {MAX_RENEWERS} renewers at most, not {len(request.renewers)}.",
+            f"A token can have at most {MAX_RENEWERS} renewers, not {len(request.renewers)}.",
         )
     return tuple(_joined(renewer.principal_type, renewer.principal_name) for renewer in request.renewers)
 
 
 def _joined(kind: str, name: str) -> str:
-    return _fitting(f"{kind}:{name}")
+    return _checked_length(f"{kind}:{name}")
 
 
-def _fitting(principal: str) -> str:
+def _checked_length(principal: str) -> str:
     if len(principal.encode()) > MAX_PRINCIPAL_BYTES:
-        reject(ErrorCode.invalid_request, f"A principal has {MAX_PRINCIPAL_BYTES} bytes at most.")
+        reject(ErrorCode.invalid_request, f"A principal must not exceed {MAX_PRINCIPAL_BYTES} bytes.")
     return principal
 
 
-def _found(context: Context, secret_half: bytes) -> tuple[str, DelegationToken]:
+def _found(context: Context, given_hmac: bytes) -> tuple[str, DelegationToken]:
     """The token with this HMAC."""
     check_token_request_allowed(context.principal, by_token=context.by_token)
     secret = _secret(context)
@@ -192,7 +192,7 @@ def _found(context: Context, secret_half: bytes) -> tuple[str, DelegationToken]:
         (
             token_id
             for token_id in context.image.tokens.by_id
-            if hmac.compare_digest(token_hmac(token_id, secret), secret_half)
+            if hmac.compare_digest(token_hmac(token_id, secret), given_hmac)
         ),
         None,
     )
@@ -201,7 +201,7 @@ def _found(context: Context, secret_half: bytes) -> tuple[str, DelegationToken]:
     return token_id, context.image.tokens.by_id[token_id]
 
 
-def _check_lives(context: Context, token: DelegationToken) -> None:
+def _check_not_expired(context: Context, token: DelegationToken) -> None:
     if has_expired(token, context.wall_ms):
         reject(ErrorCode.delegation_token_expired, "The delegation token has expired.")
 
@@ -210,15 +210,15 @@ def _check_may_change(context: Context, token: DelegationToken) -> None:
     if context.principal != token.owner and context.principal not in token.renewers:
         reject(
             ErrorCode.delegation_token_owner_mismatch,
-            "The delegation token is for its owner and its renewers to change.",
+            "Only the owner or a renewer may change the delegation token.",
         )
 
 
-def _shorter(allowed_ms: int, asked_ms: int) -> int:
-    return min(allowed_ms, asked_ms) if asked_ms > 0 else allowed_ms
+def _shorter(allowed_ms: int, requested_ms: int) -> int:
+    return min(allowed_ms, requested_ms) if requested_ms > 0 else allowed_ms
 
 
-def _lasting(token: DelegationToken, until_ms: int) -> DelegationToken:
+def _with_expiry(token: DelegationToken, until_ms: int) -> DelegationToken:
     return attrs.evolve(token, expiration_timestamp=min(token.max_timestamp, until_ms))
 
 

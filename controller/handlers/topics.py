@@ -83,9 +83,11 @@ def create_topics(context: Context, request: CreateTopicsRequest) -> ControllerR
             results.append(_create_topic(creation, topic))
         except TooLarge:
             raise
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             results.append(
-                CreatableTopicResult(name=topic.name, error_code=refusal.code, error_message=refusal.message)
+                CreatableTopicResult(
+                    name=topic.name, error_code=rejection.code, error_message=rejection.message
+                )
             )
     records = () if request.validate_only else creation.records
     response = CreateTopicsResponse(throttle_time_ms=context.budget.throttle_ms, topics=tuple(results))
@@ -222,7 +224,7 @@ def _check_collision(creation: _Creation, name: str) -> None:
         reject(
             ErrorCode.invalid_topic_exception,
             f"Topic '{name}' collides with existing topic: {existing}. "
-            "Names that differ only in '.' and '_' cannot exist side by side.",
+            "Names that differ only in '.' and '_' cannot both exist.",
         )
 
 
@@ -265,7 +267,7 @@ def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) 
         if topic.replication_factor == _USE_DEFAULT
         else topic.replication_factor
     )
-    creation.context.require_room(
+    creation.context.check_record_limit(
         creation.records, 1 + config_count + count, f"creating topic '{topic.name}' and those before it"
     )
     return place_partitions(creation.context, count, factor)
@@ -283,7 +285,7 @@ def _manual_assignments(
                 ErrorCode.invalid_request,
                 f"A manual partition assignment was specified, but {field} was not set to -1.",
             )
-    creation.context.require_room(
+    creation.context.check_record_limit(
         creation.records,
         1 + config_count + len(topic.assignments),
         f"creating topic '{topic.name}' and those before it",
@@ -337,19 +339,19 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
                     "The provided topic name maps to an ID that was already supplied.",
                 )
             context.budget.take(topic.partition_count)
-        except RequestRejected as refusal:
+        except RequestRejected as rejection:
             results.append(
                 DeletableTopicResult(
                     name=state.name,
                     topic_id=state.topic_id,
-                    error_code=refusal.code,
-                    error_message=refusal.message,
+                    error_code=rejection.code,
+                    error_message=rejection.message,
                 )
             )
         else:
             deleted.add(topic.id)
             results.append(DeletableTopicResult(name=topic.name, topic_id=topic.id))
-    context.require_room((), len(deleted), "deleting these topics")
+    context.check_record_limit((), len(deleted), "deleting these topics")
     records = [
         RemoveTopicRecord(topic_id=result.topic_id)
         for result in results

@@ -144,7 +144,7 @@ class _Checks:
             and not d.expected
             and (d.field in fields if d.kind is Kind.DIFFERENT else "" in fields)
         ]
-        return _verdict(number, about, wrong, f"{len(self.left.rows[category]):,} compared")
+        return _checked(number, about, wrong, f"{len(self.left.rows[category]):,} compared")
 
     def _where(self, number: int, about: str, category: Category, of: str, without: str = "") -> Check:
         """Checks only rows whose key begins with `of`."""
@@ -154,18 +154,18 @@ class _Checks:
 
         wrong = [d for d in self.differences if d.category is category and not d.expected and mine(d.key)]
         count = sum(mine(key) for key in self.left.rows[category])
-        return _verdict(number, about, wrong, f"{count:,} compared")
+        return _checked(number, about, wrong, f"{count:,} compared")
 
     def _epochs_and_defaults(self) -> Iterator[Check]:
         about = "partition epochs are the versions of the states' znodes"
         if self.just_copied:
             yield self._by_differences(11, about, Category.PARTITIONS, ("partition epoch",))
         else:
-            yield _not_checked(11, about, "that holds right after the copy only")
+            yield _not_checked(11, about, "this holds only right after the copy")
         count = len(self.left.defaulted)
         words = f"{count:,}: {', '.join(self.left.defaulted[:10])}" if count else "none"
         yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, words=words)
-        orphans = sorted({key.split(" ")[0] for key in self.left.aside[Category.TOPIC_CONFIGS]})
+        orphans = sorted({key.split(" ")[0] for key in self.left.not_copied[Category.TOPIC_CONFIGS]})
         words = f"{len(orphans):,}: {', '.join(orphans[:10])}" if orphans else "none"
         yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, words=words)
 
@@ -185,7 +185,7 @@ class _Checks:
             for d in self.differences
             if d.category is category and not d.expected and (d.key in hidden or d.kind is Kind.UNREADABLE)
         ]
-        yield _verdict(17, "passwords of brokers, in clear text", wrong, f"{len(hidden):,} compared")
+        yield _checked(17, "passwords of brokers, in clear text", wrong, f"{len(hidden):,} compared")
 
     def _quotas(self) -> Iterator[Check]:
         category = Category.QUOTAS
@@ -195,7 +195,7 @@ class _Checks:
             d for d in self.differences if d.category is category and not d.expected and " user " in d.key
         ]
         count = sum(" user " in key for key in self.left.rows[category])
-        yield _verdict(20, "quotas of users' clients", pairs, f"{count:,} compared")
+        yield _checked(20, "quotas of users' clients", pairs, f"{count:,} compared")
         yield self._where(21, "quotas of IPs", category, "ip ")
         ours, theirs = _shapes(self.left), _shapes(self.right)
         words = ", ".join(f"{theirs[shape]:,} with {shape}" for shape in sorted(theirs)) or "none"
@@ -211,10 +211,10 @@ class _Checks:
             m.rows[Category.PRODUCER_IDS].get("producer ids") for m in (self.left, self.right)
         )
         if given is None:
-            return Check(number=24, about=about, outcome=Outcome.PASSED, words="none was given")
+            return Check(number=24, about=about, outcome=Outcome.PASSED, words="none was allocated")
         ours, theirs = given.fields["next id"], None if following is None else following.fields["next id"]
         enough = isinstance(ours, int) and isinstance(theirs, int) and theirs >= ours
-        words = f"ZooKeeper goes on at {ours}, the log at {theirs}"
+        words = f"the next id is {ours} in ZooKeeper and {'missing' if theirs is None else theirs} in the log"
         return Check(number=24, about=about, outcome=_outcome(enough), words=words)
 
     def _cluster(self) -> Iterator[Check]:
@@ -236,7 +236,7 @@ class _Checks:
         offset, epoch = self.facts.copied_to
         there = None if migration is None else (migration.offset, migration.epoch)
         right = there == (offset, epoch) and self.image.migration is MigrationState.MIGRATION
-        words = f"/migration says {there}, the log is {self.image.migration.name} at {(offset, epoch)}"
+        words = f"/migration has {there}, the log is {self.image.migration.name} at {(offset, epoch)}"
         return Check(number=27, about=about, outcome=_outcome(right), words=words)
 
     def _controller(self) -> Check:
@@ -282,10 +282,10 @@ class _Checks:
             broker.id
             for broker in self.image.cluster.brokers.values()
             if broker.is_migrating_zk_broker
-            and (said := broker.features.get(METADATA_VERSION)) is not None
-            and not said.min_supported_version <= level <= said.max_supported_version
+            and (value := broker.features.get(METADATA_VERSION)) is not None
+            and not value.min_supported_version <= level <= value.max_supported_version
         )
-        words = f"brokers {others[:10]} have another than {level}" if others else f"{level} everywhere"
+        words = f"brokers {others[:10]} do not support level {level}" if others else f"{level} everywhere"
         return Check(number=30, about=about, outcome=_outcome(not others), words=words)
 
     def _log(self) -> Iterator[Check]:
@@ -343,7 +343,7 @@ def _shapes(model: Model) -> Counter[str]:
     return Counter(" and ".join(sorted(shape)) for shape in found.values())
 
 
-def _verdict(number: int, about: str, wrong: Sequence[Difference], words: str) -> Check:
+def _checked(number: int, about: str, wrong: Sequence[Difference], words: str) -> Check:
     return Check(
         number=number, about=about, outcome=_outcome(not wrong), words=_first(wrong) if wrong else words
     )

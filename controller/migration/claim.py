@@ -49,19 +49,19 @@ FENCE_OPS: Final = 2
 
 
 class ZnodeTooLarge(ZooKeeperError):
-    """The likely cause of a lost connection: a server closes it without an answer if a request is too large."""
+    """The likely cause of a lost connection: a server closes it without a response if a request is too large."""
 
     def __init__(self, code: ErrorCode, op: Op) -> None:
         super().__init__(code, shortened(op.path))
         self.args = (
             (
-                f"{code.name} while writing {self.path}, which has {op_bytes(op)} bytes: more than ZooKeeper takes by "
-                "default. Make it smaller or delete it, or raise jute.maxbuffer on ZooKeeper's servers and clients"
+                f"{code.name} while writing {self.path}, which has {op_bytes(op)} bytes: above ZooKeeper's default "
+                "limit. Make it smaller or delete it, or raise jute.maxbuffer on ZooKeeper's servers and clients"
             ),
         )
 
 
-class ClaimRefused(Exception):
+class ClaimFailed(Exception):
     """This controller cannot claim the cluster now; the text says why."""
 
 
@@ -174,7 +174,7 @@ class Claim:
             raise MultiFailed(failed.code, failed.path, failed.index - FENCE_OPS) from None
 
 
-async def look(zk: ZooKeeper) -> ClaimZnodes:
+async def read_claim(zk: ZooKeeper) -> ClaimZnodes:
     """Reads the znodes of a claim.
 
     Raises:
@@ -197,30 +197,28 @@ async def claim(
 ) -> Claim:
     """Claims /controller and signs /migration, in one transaction, if the znodes are still as in `found`.
 
-    `verdict.judge` decides whether this is allowed. `is_signed`: the existing claim is this quorum's, so its Raft epoch
+    `ownership` decides whether this is allowed. `is_signed`: the existing claim is this quorum's, so its Raft epoch
     is compared. `above`: the highest controller epoch in partition states, if known; /controller_epoch is lower only if
     it was set back by hand. `finished`: the text for /migration if the migration is finalized. After an unknown outcome
     it is safe to claim again, which uses a higher epoch.
 
     Raises:
-        ClaimRefused: a newer leader has claimed it, or the znodes are invalid or have changed. Nothing was written.
+        ClaimFailed: a newer leader has claimed it, or the znodes are invalid or have changed. Nothing was written.
         ZooKeeperError
     """
     if found.epoch is None:
-        raise ClaimRefused(
+        raise ClaimFailed(
             f"{paths.CONTROLLER_EPOCH} does not exist: no controller ever ran on this ZooKeeper. Is the chroot right?"
         )
     try:
         zk_epoch = decode_controller_epoch(found.epoch.data)
     except ZnodeFormatError as error:
-        raise ClaimRefused(
-            f"{paths.CONTROLLER_EPOCH} cannot be read: {error}. Nothing was written."
-        ) from None
-    if is_signed and found.seat is not None:
-        _require_older(found.seat, owner)
+        raise ClaimFailed(f"{paths.CONTROLLER_EPOCH} cannot be read: {error}. Nothing was written.") from None
+    if is_signed and found.controller_content is not None:
+        _require_older(found.controller_content, owner)
     epoch = max(zk_epoch, owner.epoch, above) + 1
     taken = ControllerZnode(broker_id=owner.node_id, timestamp_ms=wall_ms, kraft_epoch=owner.epoch)
-    before = found.note or MigrationZnode()
+    before = found.migration_content or MigrationZnode()
     migration = _signed(owner, *((before.offset, before.epoch) if is_signed else (-1, -1)))
     if finished is not None:
         migration = _finished(migration, finished)
@@ -237,7 +235,7 @@ async def claim(
     try:
         fence = await Fence(zk_epoch, found.epoch.stat.version).take_over(zk, epoch, ops)
     except MultiFailed as failed:
-        raise ClaimRefused(f"{failed.path} changed in the moment of the claim ({failed.code.name})") from None
+        raise ClaimFailed(f"{failed.path} changed during the claim ({failed.code.name})") from None
     return Claim(zk, owner, fence, migration, version)
 
 
@@ -256,7 +254,7 @@ def _require_older(holder: ControllerZnode, owner: Owner) -> None:
     if holder.kraft_epoch > owner.epoch or (
         holder.kraft_epoch == owner.epoch and holder.broker_id != owner.node_id
     ):
-        raise ClaimRefused(
+        raise ClaimFailed(
             f"{paths.CONTROLLER} is held by controller {holder.broker_id} in epoch {holder.kraft_epoch}, a newer "
             f"leader of this quorum than controller {owner.node_id} in epoch {owner.epoch}"
         )

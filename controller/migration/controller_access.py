@@ -69,10 +69,10 @@ class _Waiter:
     """The token of an `OwnOperation`."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
-    refusal: RequestRejected | None = None
+    rejection: RequestRejected | None = None
 
     def respond(self, response: Any) -> None:
-        self.refusal = response
+        self.rejection = response
         self.done.set()
 
 
@@ -115,8 +115,8 @@ class MachineAccess:
             )
         )
         await waiter.done.wait()
-        if waiter.refusal is not None:
-            raise waiter.refusal
+        if waiter.rejection is not None:
+            raise waiter.rejection
 
     async def changed(self) -> None:
         await self._news.wait()

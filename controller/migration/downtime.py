@@ -13,8 +13,8 @@ import attrs
 _READINGS_OF_A_COPY: Final = 1
 _DECODINGS_OF_A_COPY: Final = 3
 """Writing the records to the log, on leader and followers, takes as long as so many decodings."""
-_READINGS_OF_A_WAY_BACK: Final = 4
-_DECODINGS_OF_A_WAY_BACK: Final = 7
+_READINGS_OF_A_ROLLBACK: Final = 4
+_DECODINGS_OF_A_ROLLBACK: Final = 7
 """Three decodings and two comparisons. Measured with 29,000 znodes and three controllers."""
 _COMMIT_S: Final = 0.01
 """Assumed: the time to commit a batch."""
@@ -43,12 +43,12 @@ class Downtime:
     rollback_s: float
 
 
-def estimate_downtime(look: Measurement) -> Downtime:
+def estimate_downtime(measured: Measurement) -> Downtime:
     """For `run` and `rollback`."""
-    reading_s = look.znodes * _READ_S if look.reading_s is None else look.reading_s
+    reading_s = measured.znodes * _READ_S if measured.reading_s is None else measured.reading_s
     return Downtime(
         copy_s=_READINGS_OF_A_COPY * reading_s
-        + _DECODINGS_OF_A_COPY * look.decoding_s
-        + _COMMIT_S * look.batches,
-        rollback_s=_READINGS_OF_A_WAY_BACK * reading_s + _DECODINGS_OF_A_WAY_BACK * look.decoding_s,
+        + _DECODINGS_OF_A_COPY * measured.decoding_s
+        + _COMMIT_S * measured.batches,
+        rollback_s=_READINGS_OF_A_ROLLBACK * reading_s + _DECODINGS_OF_A_ROLLBACK * measured.decoding_s,
     )

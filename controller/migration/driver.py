@@ -21,7 +21,7 @@ import trio
 
 from quorate.controller.handlers.migration_guard import FLAG_WITHOUT_EFFECT
 from quorate.controller.migration import operations, readiness
-from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
+from quorate.controller.migration.claim import Claim, ClaimFailed, FenceLost, Owner, claim, read_claim
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
 from quorate.controller.migration.dry_run import DryRun
 from quorate.controller.migration.finalize_request import FinalizeRequest
@@ -47,19 +47,19 @@ from quorate.metadata.zookeeper.znodes import Op, Tree, ZooKeeperError
 
 _S = DriverState
 
-_LOOK_AGAIN_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 """The interval for polling ZooKeeper where no watch is set."""
-_EXPECTED: Final = (ZooKeeperError, ClaimRefused, FenceLost, StepBlocked, RequestRejected)
+_EXPECTED: Final = (ZooKeeperError, ClaimFailed, FenceLost, StepBlocked, RequestRejected)
 _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
 _LONG_PAUSE_S: Final = 60.0
-"""The backoff after the migration is finalized, when ZooKeeper may be stopped for good."""
+"""The backoff after the migration is finalized, when ZooKeeper may be stopped permanently."""
 _CLAIMS: Final = 5
 """How often a claim is retried that fails because a znode changed."""
-_ASKED_AGAIN_MS: Final = 30_000
+_FINALIZE_EXPIRY_MS: Final = 30_000
 """A request to finalize expires if it is not repeated for so long."""
-_LEVEL: Final = "the log and ZooKeeper are in sync"
-_FINISHED: Final = "the quorum has the cluster"
+_IN_SYNC: Final = "the log and ZooKeeper are in sync"
+_FINISHED: Final = "the migration is finalized"
 
 _log = structlog.get_logger("migration")
 
@@ -69,7 +69,7 @@ ConnectZooKeeper = Callable[[], AbstractAsyncContextManager[ZooKeeper]]
 
 
 class MigrationDriver:
-    """See the module's docstring."""
+    """Runs the steps of a migration while its controller is active."""
 
     def __init__(
         self,
@@ -138,7 +138,7 @@ class MigrationDriver:
                 await self._while_active(epoch)
                 nursery.cancel_scope.cancel()
             if self._finalizing is not None:
-                self._finalizing.refuse("another controller is active")
+                self._finalizing.reject("another controller is active")
                 self._finalizing = None
 
     async def _until_replaced(self, epoch: Epoch, scope: trio.CancelScope) -> None:
@@ -160,9 +160,9 @@ class MigrationDriver:
                     self.status.is_disconnected = False
                     await self._keep_driving(epoch, zk)
             except Exception as error:  # noqa: BLE001  `_failed` decides
-                self.status.is_disconnected = not self._is_over()
+                self.status.is_disconnected = not self._is_finalized()
                 self._failed(error)
-                await trio.sleep(_LONG_PAUSE_S if self._is_over() else _LOOK_AGAIN_S)
+                await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else _POLL_INTERVAL_S)
 
     async def _keep_driving(self, epoch: Epoch, zk: ZooKeeper) -> NoReturn:
         pause = _FIRST_PAUSE_S
@@ -171,10 +171,10 @@ class MigrationDriver:
                 await self._drive(epoch, zk)
             except _EXPECTED as error:
                 self._failed(error)
-            await trio.sleep(_LONG_PAUSE_S if self._is_over() else pause)
+            await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else pause)
             pause = min(_LONGEST_PAUSE_S, pause * 2)
 
-    def _is_over(self) -> bool:
+    def _is_finalized(self) -> bool:
         return self._controller.image.migration is MigrationState.POST_MIGRATION
 
     def _failed(self, error: Exception) -> None:
@@ -185,17 +185,17 @@ class MigrationDriver:
         if self.status.state is _S.FINISHED:
             return  # ZooKeeper may be stopped by now, and the error was logged before
         _log.warning("migration step failed; retrying", state=self.status.state.value, why=str(error))
-        if self._is_over():
-            self._rests(_S.FINISHED, f"{_FINISHED}; {paths.MIGRATION} may not say so yet")
+        if self._is_finalized():
+            self._enter_final_state(_S.FINISHED, f"{_FINISHED}; {paths.MIGRATION} may not record that yet")
 
     # ---- the steps -----------------------------------------------------------------------------------
 
     async def _drive(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Runs the remaining steps, starting from the state in the log. The caller retries after an error."""
-        if self._is_over():
+        if self._is_finalized():
             await self._stay_finished(epoch, zk)
         if order_of(self._controller.image) is MigrationOrder.ROLLED_BACK:
-            await self._rest(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
+            await self._stay_in(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
         tree = None
         if self._controller.image.migration is MigrationState.PRE_MIGRATION:
             taken = await self._take_over(epoch, zk)
@@ -207,7 +207,7 @@ class MigrationDriver:
             held = await self._claim_again(epoch, zk)
         if order_of(self._controller.image) is not MigrationOrder.HAND_BACK:
             await self._sync(zk, held, tree)
-            await self._write_both(epoch, zk, held)
+            await self._dual_write(epoch, zk, held)
         await self._hand_back(epoch, zk, held)
 
     async def _take_over(self, epoch: Epoch, zk: ZooKeeper) -> tuple[Claim, Tree] | None:
@@ -218,7 +218,7 @@ class MigrationDriver:
             order = await self._wait_for_order(epoch, zk)
             if order is not MigrationOrder.RUN:
                 return None
-            self._move(_S.CHECK_TREE, "reading what is to be copied")
+            self._move(_S.CHECK_TREE, "reading the metadata to copy")
             checked, reading = await self._read(zk)
             if await self._is_blocked(epoch, zk, reading):
                 continue
@@ -238,17 +238,17 @@ class MigrationDriver:
                 await self._withdraw(epoch)
                 continue
             forced = image.migration_order is not None and image.migration_order.forced
-            lacking = readiness.missing_controllers(image, self._controller.voters)
-            if lacking:
-                self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "not every controller is ready", lacking)
+            missing = readiness.missing_controllers(image, self._controller.voters)
+            if missing:
+                self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "not every controller is ready", missing)
             else:
                 if self.status.state in (_S.INACTIVE, _S.CHECK_TREE, _S.BECOME_CONTROLLER, _S.ZK_MIGRATION):
                     self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "checking controllers and brokers")
-                lacking, why = readiness.awaited_brokers(image, live, self.status.kafka_znodes)
-                if lacking and not (forced and order is MigrationOrder.RUN):
+                missing, why = readiness.awaited_brokers(image, live, self.status.kafka_znodes)
+                if missing and not (forced and order is MigrationOrder.RUN):
                     if self.status.state is _S.WAIT_FOR_ORDER:
                         self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "another broker started")
-                    self._move(_S.WAIT_FOR_BROKERS, why, lacking)
+                    self._move(_S.WAIT_FOR_BROKERS, why, missing)
                 elif order is MigrationOrder.RUN:
                     if self.status.state is _S.WAIT_FOR_CONTROLLER_QUORUM:
                         self._move(_S.WAIT_FOR_BROKERS, "every broker has registered")
@@ -256,14 +256,14 @@ class MigrationDriver:
                 elif self.status.state is not _S.WAIT_FOR_ORDER:
                     self._move(_S.WAIT_FOR_BROKERS, "every broker has registered")
                     self._move(_S.WAIT_FOR_ORDER, "everything is ready")
-            await wait_for_change(self._controller, _LOOK_AGAIN_S)
+            await wait_for_change(self._controller, _POLL_INTERVAL_S)
 
     async def _is_blocked(self, epoch: Epoch, zk: ZooKeeper, reading: Reading) -> bool:
         """Whether the copy is blocked. If so the order is withdrawn: a retry would find the same blockers."""
         _, ownership = await self._read_ownership(zk)
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
-        _, unfit = await self._settings.run_in_thread(trial)
-        found = readiness.blockers(reading, self._settings.cluster_id, (*unfit, *ownership.issues))
+        _, uncopyable = await self._settings.run_in_thread(trial)
+        found = readiness.blockers(reading, self._settings.cluster_id, (*uncopyable, *ownership.issues))
         await self._brokers.read(zk, self._controller.image)
         self.status.blockers = found
         if not found and not self.has_kafka_brokers():
@@ -285,7 +285,7 @@ class MigrationDriver:
         self, zk: ZooKeeper, known: LoggedClaims | None = None
     ) -> tuple[ClaimZnodes, Ownership]:
         """Finds out which quorum has claimed the cluster, and updates the status."""
-        found = await look(zk)
+        found = await read_claim(zk)
         ownership = ownership_of(
             found, known or LoggedClaims.of(self._controller.image, self._controller.voters)
         )
@@ -306,12 +306,12 @@ class MigrationDriver:
                 return None
             if not ownership.is_signed:
                 await self._controller.write(
-                    epoch, "claim ZooKeeper", operations.note_claim(given.attempt, found.name)
+                    epoch, "claim ZooKeeper", operations.record_claim(given.attempt, found.name)
                 )
             try:
                 return await self._claim(epoch, zk, found, ownership, above)
-            except ClaimRefused as refusal:  # nothing was written; perhaps a broker became the controller
-                self.status.failed(str(refusal), paths.CONTROLLER, self._wall_ms())
+            except ClaimFailed as rejection:  # nothing was written; perhaps a broker became the controller
+                self.status.failed(str(rejection), paths.CONTROLLER, self._wall_ms())
         raise StepBlocked(f"{_CLAIMS} claims in a row failed because ZooKeeper changed")
 
     async def _claim_again(self, epoch: Epoch, zk: ZooKeeper) -> Claim:
@@ -321,14 +321,14 @@ class MigrationDriver:
             if ownership.may_claim:
                 self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
                 return await self._claim(epoch, zk, found, ownership)
-            lacking = self._brokers_in_the_way()
+            missing = self._brokers_blocking_rollback()
             order = order_of(self._controller.image)
-            if order is MigrationOrder.HAND_BACK or (order is MigrationOrder.ROLL_BACK and not lacking):
+            if order is MigrationOrder.HAND_BACK or (order is MigrationOrder.ROLL_BACK and not missing):
                 await self._begin_hand_back(epoch)
-                await self._say_rolled_back(epoch)
+                await self._record_rolled_back(epoch)
             await self._brokers.refresh(zk, self._controller.image)
-            self._move(_S.CLAIM_LOST, ownership.words, lacking if order is MigrationOrder.ROLL_BACK else ())
-            await wait_for_change(self._controller, _LOOK_AGAIN_S)
+            self._move(_S.CLAIM_LOST, ownership.words, missing if order is MigrationOrder.ROLL_BACK else ())
+            await wait_for_change(self._controller, _POLL_INTERVAL_S)
 
     async def _claim(
         self, epoch: Epoch, zk: ZooKeeper, found: ClaimZnodes, ownership: Ownership, above: int = 0
@@ -373,10 +373,10 @@ class MigrationDriver:
             await self._controller.write(
                 epoch, "end the copy", operations.end_copy(order.attempt), changes_partitions=True
             )
-        except (RequestRejected, FenceLost, ZooKeeperError) as refusal:
+        except (RequestRejected, FenceLost, ZooKeeperError) as rejection:
             # The order was withdrawn, or the leadership or the claim lost. Only the next leader may abort the open
             # transaction, because this node's uncommitted image already has its records.
-            self._controller.resign(epoch, f"the copy from ZooKeeper failed: {refusal}")
+            self._controller.resign(epoch, f"the copy from ZooKeeper failed: {rejection}")
             await trio.sleep_forever()
         image = self._controller.image
         self.status.copied = {
@@ -406,39 +406,39 @@ class MigrationDriver:
         if tree is None:
             tree, _ = await self._read(zk)
         image = self._controller.image
-        self._behind()
-        self._reconciler.require_sane(tree, image)
-        await self._carry_out(held, await self._reconciler.differing(tree, image, held.epoch))
-        await self._level(held, image)
+        self._mark_behind()
+        self._reconciler.require_few_deletions(tree, image)
+        await self._write_all(held, await self._reconciler.differing(tree, image, held.epoch))
+        await self._mark_in_sync(held, image)
 
-    async def _write_both(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
+    async def _dual_write(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
         """Dual-writes; returns when the rollback can start."""
-        self._move(_S.DUAL_WRITE, _LEVEL)
+        self._move(_S.DUAL_WRITE, _IN_SYNC)
         while True:
             await self._brokers.refresh(zk, self._controller.image)
             image = self._controller.image
             if image is not self._written:
                 await self._write_changes(held, image)
                 if self._finalizing is None:
-                    continue  # not before finalizing: clients may write for ever, and both sides are in sync now
+                    continue  # not before finalizing: clients may write forever, and both sides are in sync now
             order = order_of(image)
             if order is MigrationOrder.ROLL_BACK:
-                lacking = self._brokers_in_the_way()
-                if not lacking:
+                missing = self._brokers_blocking_rollback()
+                if not missing:
                     return
-                self._move(_S.ROLLBACK_WAIT_FOR_BROKERS, "brokers still need the quorum", lacking)
+                self._move(_S.ROLLBACK_WAIT_FOR_BROKERS, "brokers still need the quorum", missing)
             elif self.status.state is not _S.DUAL_WRITE:
                 self._move(_S.DUAL_WRITE, "the order to roll back was withdrawn")
             if self._finalizing is not None:
-                await self._try_to_end(self._finalizing, epoch, zk, held)
+                await self._try_to_finalize(self._finalizing, epoch, zk, held)
                 continue
             await self._controller.changed()
 
-    def _brokers_in_the_way(self) -> tuple[str, ...]:
+    def _brokers_blocking_rollback(self) -> tuple[str, ...]:
         """The brokers that block a rollback."""
         given = self._controller.image.migration_order
         forced = given is not None and given.forced
-        return () if forced else readiness.brokers_of_the_quorum(self._controller.image)
+        return () if forced else readiness.kraft_mode_brokers(self._controller.image)
 
     async def _write_changes(self, held: Claim, image: MetadataImage) -> None:
         changes = writes(self._written, image, self._reconciler.write_options(held.epoch))
@@ -447,21 +447,21 @@ class MigrationDriver:
             self._written = image  # no change for ZooKeeper: a fenced broker, a NoOp
             self.status.written_offset = image.offset
             return
-        self._behind()
-        await self._carry_out(held, itertools.chain((first,), changes))
-        await self._level(held, image)
+        self._mark_behind()
+        await self._write_all(held, itertools.chain((first,), changes))
+        await self._mark_in_sync(held, image)
 
-    def _behind(self) -> None:
+    def _mark_behind(self) -> None:
         if self.status.behind_since_wall_ms is None:
             self.status.behind_since_wall_ms = self._wall_ms()
 
-    async def _level(self, held: Claim, image: MetadataImage) -> None:
+    async def _mark_in_sync(self, held: Claim, image: MetadataImage) -> None:
         await held.advance(image.offset, image.provenance.epoch)
         self._written = image
         self.status.written_offset = image.offset
         self.status.behind_since_wall_ms = None
 
-    async def _carry_out(self, held: Claim, changes: Iterable[Write]) -> None:
+    async def _write_all(self, held: Claim, changes: Iterable[Write]) -> None:
         """Carries out the writes in order; small ones share a transaction. None is split: a change notification and its
         change must be in the same transaction."""
         gathered: list[Op] = []
@@ -485,7 +485,7 @@ class MigrationDriver:
 
     # ---- finalization --------------------------------------------------------------------------------
 
-    async def end(self) -> str | None:
+    async def finalize(self) -> str | None:
         """Finalizes the migration once both sides are in sync. Returns None, or why nothing was changed."""
         if self.status.state is _S.FINISHED:
             return None
@@ -493,11 +493,11 @@ class MigrationDriver:
             self._finalizing = FinalizeRequest(self._now_ms())
             self._controller.notify()
         request = self._finalizing
-        request.asked_ms = self._now_ms()
+        request.requested_ms = self._now_ms()
         await request.done.wait()
-        return request.refusal
+        return request.rejection
 
-    def reasons_against_end(self, in_zookeeper: Iterable[int] = ()) -> tuple[str, ...]:
+    def finalize_blockers(self, in_zookeeper: Iterable[int] = ()) -> tuple[str, ...]:
         """What blocks finalization until an operator fixes it; `in_zookeeper`: the live brokers there."""
         image = self._controller.image
         if (
@@ -506,19 +506,21 @@ class MigrationDriver:
             or self.status.state is _S.CLAIM_LOST
         ):
             return (f"the driver is in state {self.status.state}, not in DUAL_WRITE: {self.status.why}",)
-        against = readiness.brokers_of_zookeeper(image, in_zookeeper)
+        against = readiness.zookeeper_mode_brokers(image, in_zookeeper)
         return (*against, *readiness.missing_controllers(image, self._controller.voters))
 
-    async def _try_to_end(self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
+    async def _try_to_finalize(
+        self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim
+    ) -> None:
         """Both sides are in sync. After ZooKeeper errors and temporary obstacles the request stays pending."""
         image = self._written
         live = await self._brokers.read(zk, image)
-        against = [*self.reasons_against_end(live)]
-        if self._now_ms() - request.asked_ms > _ASKED_AGAIN_MS:
+        against = [*self.finalize_blockers(live)]
+        if self._now_ms() - request.requested_ms > _FINALIZE_EXPIRY_MS:
             against.append("the request to finalize has expired")
-        if not against and (lacking := readiness.former_sessions(self._controller.image, live)):
-            self._move(_S.DUAL_WRITE, "waiting to finalize", lacking)
-            await wait_for_change(self._controller, _LOOK_AGAIN_S)
+        if not against and (missing := readiness.former_sessions(self._controller.image, live)):
+            self._move(_S.DUAL_WRITE, "waiting to finalize", missing)
+            await wait_for_change(self._controller, _POLL_INTERVAL_S)
             return
         if not against and not await self._reconciler.are_equal(zk, image):
             against.append(
@@ -527,15 +529,15 @@ class MigrationDriver:
         if not against:
             try:
                 await self._controller.write(epoch, "finish the migration", operations.finish())
-            except RequestRejected as refusal:
-                against.append(str(refusal.message))
+            except RequestRejected as rejection:
+                against.append(str(rejection.message))
             else:
                 await held.finish(_reason(image))
-                await self._rest(_S.FINISHED, _FINISHED)
+                await self._stay_in(_S.FINISHED, _FINISHED)
         self._finalizing = None
-        request.refuse("; ".join(against))
+        request.reject("; ".join(against))
         if self.status.state is _S.DUAL_WRITE:
-            self._move(_S.DUAL_WRITE, _LEVEL)
+            self._move(_S.DUAL_WRITE, _IN_SYNC)
 
     async def _stay_finished(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Makes sure that /migration says it is finalized: the leader that finalized may have failed before that."""
@@ -549,7 +551,7 @@ class MigrationDriver:
                 is_signed=True,
                 finished=_reason(self._controller.image),
             )
-        await self._rest(_S.FINISHED, _FINISHED)
+        await self._stay_in(_S.FINISHED, _FINISHED)
 
     # ---- rollback ------------------------------------------------------------------------------------
 
@@ -558,13 +560,13 @@ class MigrationDriver:
         await self._begin_hand_back(epoch)
         image = self._controller.image
         tree, reading = await self._read(zk)
-        self._reconciler.require_sane(tree, image)
+        self._reconciler.require_few_deletions(tree, image)
         changes = await self._reconciler.differing(tree, image, held.epoch)
-        await self._carry_out(held, changes)
+        await self._write_all(held, changes)
         if not await self._reconciler.are_equal(zk, image, None if changes else tree):
-            raise StepBlocked("ZooKeeper is not equal to the log; the claim is not released before it is")
+            raise StepBlocked("ZooKeeper differs from the log; the claim is kept until they are equal")
         await held.release(reading.highest_controller_epoch)
-        await self._say_rolled_back(epoch)
+        await self._record_rolled_back(epoch)
 
     async def _begin_hand_back(self, epoch: Epoch) -> None:
         given = self._controller.image.migration_order
@@ -579,7 +581,7 @@ class MigrationDriver:
         self._move(_S.ROLLBACK_HAND_BACK, "nothing was copied yet")
         await self._begin_hand_back(epoch)
         await self._release_unused_claim(epoch, zk)
-        await self._say_rolled_back(epoch)
+        await self._record_rolled_back(epoch)
 
     async def _release_unused_claim(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Releases a claim for a copy that failed: the brokers have no controller until then."""
@@ -590,19 +592,19 @@ class MigrationDriver:
         _, reading = await self._read(zk)
         await held.release(reading.highest_controller_epoch)
 
-    async def _say_rolled_back(self, epoch: Epoch) -> None:
+    async def _record_rolled_back(self, epoch: Epoch) -> None:
         given = self._controller.image.migration_order
         assert given is not None
         await self._order(epoch, MigrationOrder.ROLLED_BACK, given.attempt, expected=MigrationOrder.HAND_BACK)
-        await self._rest(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
+        await self._stay_in(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
 
     # ---- helpers -------------------------------------------------------------------------------------
 
-    async def _rest(self, state: DriverState, why: str) -> NoReturn:
-        self._rests(state, why)
+    async def _stay_in(self, state: DriverState, why: str) -> NoReturn:
+        self._enter_final_state(state, why)
         await trio.sleep_forever()
 
-    def _rests(self, state: DriverState, why: str) -> None:
+    def _enter_final_state(self, state: DriverState, why: str) -> None:
         if state is _S.ROLLED_BACK and self.status.state is not _S.ROLLBACK_HAND_BACK:
             self._move(_S.INACTIVE, why)
         self._move(state, why)

@@ -34,22 +34,22 @@ class DryRun:
         self._reconciler = reconciler
         self._connect = connect
         self._batch_records = batch_records
-        self._asked = trio.Event()
+        self._requested = trio.Event()
 
     def request(self) -> None:
         self._reconciler.status.downtime = None
-        self._asked.set()
+        self._requested.set()
 
     async def run(self) -> None:
         """Until cancelled."""
         while True:
-            await self._asked.wait()
-            self._asked = trio.Event()
+            await self._requested.wait()
+            self._requested = trio.Event()
             copying = rolling_back = None
-            why = "one reading and one decoding, measured at the active controller, as often as each happens"
+            why = "extrapolated from one reading and one decoding on the active controller"
             try:
                 async with self._connect() as zk:
-                    copying, rolling_back = await self._looked(zk)
+                    copying, rolling_back = await self._measure(zk)
             except (CannotConnect, ZooKeeperError) as error:
                 why = str(error)
             self._reconciler.status.downtime = {
@@ -59,20 +59,20 @@ class DryRun:
                 "why": why,
             }
 
-    async def _looked(self, zk: ZooKeeper) -> tuple[float, float]:
+    async def _measure(self, zk: ZooKeeper) -> tuple[float, float]:
         now_ms = self._reconciler.now_ms
         began_ms = now_ms()
         tree = await read_tree(zk)
         read_ms = now_ms()
-        _, reading = await self._reconciler.meant(tree, self._controller.image.features.metadata_version)
-        look = Measurement(
+        _, reading = await self._reconciler.decode(tree, self._controller.image.features.metadata_version)
+        measured = Measurement(
             znodes=len(tree),
             batches=sum(1 for _ in gathered(reading.batches, self._batch_records)),
             reading_s=(read_ms - began_ms) / 1000,
             decoding_s=(now_ms() - read_ms) / 1000,
         )
         self._update_blockers(tree, reading)
-        estimate = estimate_downtime(look)
+        estimate = estimate_downtime(measured)
         return round(estimate.copy_s, 1), round(estimate.rollback_s, 1)
 
     def _update_blockers(self, tree: Tree, reading: Reading) -> None:
@@ -80,4 +80,4 @@ class DryRun:
         image, status = self._controller.image, self._reconciler.status
         status.ownership = ownership_of(ClaimZnodes.of(tree), LoggedClaims.of(image, self._controller.voters))
         if image.migration is MigrationState.PRE_MIGRATION and order_of(image) is MigrationOrder.WAIT:
-            status.blockers = blockers(reading, self._reconciler.cluster_id, status.ownership.issues)
+            status.blockers = blockers(reading, self._reconciler.settings.cluster_id, status.ownership.issues)

@@ -9,10 +9,10 @@ class FinalizeRequest:
     """A request to finalize, which is irreversible: it is not in the log, and valid only while the operator repeats
     it."""
 
-    asked_ms: int
+    requested_ms: int
     done: trio.Event = attrs.Factory(trio.Event)
-    refusal: str | None = None
+    rejection: str | None = None
 
-    def refuse(self, why: str) -> None:
-        self.refusal = why
+    def reject(self, why: str) -> None:
+        self.rejection = why
         self.done.set()

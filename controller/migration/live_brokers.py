@@ -18,7 +18,7 @@ _REFRESH_TIMEOUT_S: Final = 1.0
 
 
 class LiveBrokers:
-    """Reads /brokers/ids, and tells the status which of the brokers are Apache Kafka's."""
+    """Reads /brokers/ids, and records in the status which of the brokers are Apache Kafka's."""
 
     def __init__(self, status: MigrationStatus, now_ms: Callable[[], int]) -> None:
         self._status = status
@@ -26,7 +26,7 @@ class LiveBrokers:
         self._read_ms = 0
 
     async def read(self, zk: ZooKeeper, image: MetadataImage) -> set[int]:
-        """The ids. The znode of a broker that sends heartbeats to the quorum is not read: its registration tells."""
+        """The ids. The znode of a broker that sends heartbeats to the quorum is not read: its registration is used."""
         self._read_ms = self._now_ms()
         live: set[int] = set()
         try:

@@ -66,20 +66,18 @@ def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataIm
         try:
             trial.add(batch.records, atomic=False, wall_ms=0)
         except ReplayError as error:
-            words = f"Its records cannot be true together with the others: {error}"
+            words = f"The znode contradicts other metadata: {error}"
             found.append(_blocker(batch, "contradiction", batch.path, words))
         except (MalformedRecord, RequestRejected) as error:
             path, what = _without_form(batch)
-            found.append(
-                _blocker(batch, "malformed-record", path, f"The log has no form for {what}: {error}")
-            )
+            found.append(_blocker(batch, "malformed-record", path, f"The log cannot store {what}: {error}"))
         else:
             image = trial.image
     return image, found
 
 
 _REMEDIES: Final = {
-    "contradiction": "Correct it; do not delete it: that would delete a topic with its messages",
+    "contradiction": "Correct the znode. Do not delete it: that would delete a topic with its messages",
     "malformed-record": "Shorten or remove it with Kafka's own tools",
 }
 
@@ -105,11 +103,11 @@ def _without_form(batch: Batch) -> tuple[str, str]:
         except MalformedRecord:
             of_topic = record.resource_type == ResourceType.TOPIC
             return (topic_config if of_topic else broker_config)(record.resource_name), record.name
-    return batch.path, "it"
+    return batch.path, "the znode"
 
 
-def note_claim(attempt: uuid.UUID, over: uuid.UUID) -> Operation:
-    """Writes to the log that this attempt claims ZooKeeper, and the claim that it replaces (`verdict.Found.name`).
+def record_claim(attempt: uuid.UUID, over: uuid.UUID) -> Operation:
+    """Writes to the log that this attempt claims ZooKeeper, and the claim that it replaces (`ClaimZnodes.name`).
 
     Raises (when it is run):
         RequestRejected: as `begin_copy`.
@@ -196,7 +194,7 @@ def give_order(
 ) -> Operation:
     """Writes an order to the log.
 
-    `replaces`: the claim that it allows to replace (`verdict.Found.name`). `expected`: the previous order.
+    `replaces`: the claim that it allows to replace (`ClaimZnodes.name`). `expected`: the previous order.
     Raises (when it is run):
         RequestRejected: INVALID_REQUEST; the previous order is another one.
     """
@@ -206,7 +204,7 @@ def give_order(
         if now is not expected:
             reject(
                 ErrorCode.invalid_request,
-                f"The order {expected.name} was replaced by {now.name} in the meantime. Look at the status again.",
+                f"The order {expected.name} was replaced by {now.name} in the meantime. Check the status.",
             )
         record = MigrationOrderRecord(
             order=order.value, attempt=attempt, forced=forced, time_ms=context.wall_ms, operator=operator

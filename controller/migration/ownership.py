@@ -55,49 +55,49 @@ class ClaimZnodes:
         return cls(epoch=epoch, controller=controller, migration=migration)
 
     @property
-    def seat(self) -> ControllerZnode | None:
+    def controller_content(self) -> ControllerZnode | None:
         """/controller; None also if it cannot be decoded."""
         return _read(self.controller, decode_controller)
 
     @property
-    def note(self) -> MigrationZnode | None:
+    def migration_content(self) -> MigrationZnode | None:
         """/migration; None also if it cannot be decoded or is empty: Kafka's security tool creates an empty one
         (KAFKA-19480)."""
         return _read(self.migration, decode_migration)
 
     @property
     def is_held(self) -> bool:
-        """Whether a quorum has claimed /controller for good; True also if it cannot be decoded."""
-        seat = self.seat
-        return self.controller is not None and (seat is None or seat.kraft_epoch != NO_KRAFT_EPOCH)
+        """Whether a quorum has claimed /controller permanently; True also if it cannot be decoded."""
+        holder = self.controller_content
+        return self.controller is not None and (holder is None or holder.kraft_epoch != NO_KRAFT_EPOCH)
 
     @property
     def is_copied(self) -> bool:
         """Whether /migration says that a quorum has copied the metadata; True also if it cannot be decoded."""
-        note = self.note
-        return bool(_data(self.migration)) and (note is None or note.is_copied)
+        marker = self.migration_content
+        return bool(_data(self.migration)) and (marker is None or marker.is_copied)
 
     @property
     def signature(self) -> uuid.UUID | None:
         """The id of the attempt that wrote /migration; Kafka's has none."""
-        note = self.note
+        marker = self.migration_content
         try:
-            return None if note is None else uuid_from_text(str(note.extra.get("attempt")))
+            return None if marker is None else uuid_from_text(str(marker.extra.get("attempt")))
         except ValueError:
             return None
 
     @property
     def finished(self) -> str | None:
         """The text in /migration about a finalized migration."""
-        note = self.note
-        said = None if note is None else note.extra.get("finished")
-        return None if said is None else str(said)
+        marker = self.migration_content
+        value = None if marker is None else marker.extra.get("finished")
+        return None if value is None else str(value)
 
     @property
     def name(self) -> uuid.UUID:
         """Identifies the exact state of the znodes; its text does not begin with "-"."""
-        seat = _data(self.controller) if self.is_held else b""
-        parts = (_data(self.epoch), seat, _data(self.migration))
+        holder = _data(self.controller) if self.is_held else b""
+        parts = (_data(self.epoch), holder, _data(self.migration))
         digest = hashlib.blake2b(b"\0".join(parts), digest_size=16).digest()
         return uuid.UUID(int=int.from_bytes(digest) & ~_FIRST_BIT)
 
@@ -123,7 +123,7 @@ class LoggedClaims:
     """It has claimed the cluster for the current order: if the claim is missing, it was removed."""
     is_copied: bool = False
     voters: frozenset[int] = frozenset()
-    unnoted_since_ms: int | None = None
+    unrecorded_since_ms: int | None = None
     """The time of an order without a claim in the log: earlier releases wrote no record for it, and signed /migration
     only after they had claimed /controller."""
 
@@ -133,13 +133,13 @@ class LoggedClaims:
         order, claims = image.migration_order, image.migration_claims
         current = ZERO_UUID if order is None else order.attempt
         is_copied = image.migration in (MigrationState.MIGRATION, MigrationState.POST_MIGRATION)
-        is_noted = current in claims
+        is_recorded = current in claims
         return cls(
             own=(claims | {current}) - {ZERO_UUID},
-            has_claimed=is_copied or is_noted,
+            has_claimed=is_copied or is_recorded,
             is_copied=is_copied,
             voters=frozenset(voters),
-            unnoted_since_ms=None if order is None or is_noted else order.time_ms,
+            unrecorded_since_ms=None if order is None or is_recorded else order.time_ms,
         )
 
 
@@ -184,7 +184,7 @@ class Ownership:
         return self.standing in (OwnershipState.FREE, OwnershipState.OURS)
 
     @property
-    def way_on(self) -> str:
+    def remedy(self) -> str:
         """What to do; "" if this quorum may claim."""
         if self.may_claim:
             return ""
@@ -210,7 +210,7 @@ class Ownership:
                 code="leftover",
                 path=self.path,
                 words=self.words,
-                remedy=self.way_on,
+                remedy=self.remedy,
             ),
         )
 
@@ -220,7 +220,7 @@ class Ownership:
             "standing": self.standing.value,
             "name": uuid_to_text(self.name),
             "words": self.words,
-            "what_to_do": self.way_on,
+            "what_to_do": self.remedy,
         }
 
 
@@ -236,13 +236,13 @@ def ownership_of(found: ClaimZnodes, known: LoggedClaims = LoggedClaims()) -> Ow
             return Ownership(
                 standing=OwnershipState.FREE, words="No quorum has claimed the cluster", name=name
             )
-        words = "This quorum's claim was taken out of ZooKeeper"
+        words = "This quorum's claim was removed from ZooKeeper"
         cost = _OF_RECLAIMING if known.is_copied else ""
         return Ownership(standing=OwnershipState.GONE, words=words, cost=cost, name=name)
     standing = _of_another(found)
     return Ownership(
         standing=standing,
-        words=_what_is_there(found, standing),
+        words=_describe_claim(found, standing),
         cost=_OF_RECLAIMING if known.is_copied else _cost(found, standing),
         name=name,
         path=paths.CONTROLLER if standing is OwnershipState.HALF_DONE else paths.MIGRATION,
@@ -250,16 +250,16 @@ def ownership_of(found: ClaimZnodes, known: LoggedClaims = LoggedClaims()) -> Ow
 
 
 def _was_not_signed_yet(found: ClaimZnodes, known: LoggedClaims) -> bool:
-    seat = found.seat
+    holder = found.controller_content
     return (
-        known.unnoted_since_ms is not None
+        known.unrecorded_since_ms is not None
         and not known.is_copied
         and not found.is_copied
         and found.signature is None
-        and seat is not None
-        and seat.kraft_epoch != NO_KRAFT_EPOCH
-        and seat.broker_id in known.voters
-        and seat.timestamp_ms >= known.unnoted_since_ms
+        and holder is not None
+        and holder.kraft_epoch != NO_KRAFT_EPOCH
+        and holder.broker_id in known.voters
+        and holder.timestamp_ms >= known.unrecorded_since_ms
     )
 
 
@@ -271,17 +271,24 @@ def _of_another(found: ClaimZnodes) -> OwnershipState:
     return OwnershipState.HELD if found.is_held else OwnershipState.GIVEN_UP
 
 
-def _what_is_there(found: ClaimZnodes, standing: OwnershipState) -> str:
-    seat, note = found.seat, found.note
-    who = "unknown controller" if seat is None else f"controller {seat.broker_id} (epoch {seat.kraft_epoch})"
+def _describe_claim(found: ClaimZnodes, standing: OwnershipState) -> str:
+    holder, marker = found.controller_content, found.migration_content
+    who = (
+        "unknown controller"
+        if holder is None
+        else f"controller {holder.broker_id} (epoch {holder.kraft_epoch})"
+    )
     if standing is OwnershipState.HALF_DONE:
         return f"Another quorum's {who} holds /controller, and has copied nothing"
     copied = "/migration cannot be read"
-    if note is not None:
-        copied = f"controller {note.controller_id} of another quorum has copied the cluster, up to offset {note.offset}"
+    if marker is not None:
+        copied = (
+            f"controller {marker.controller_id} of another quorum has copied the cluster, "
+            f"up to offset {marker.offset}"
+        )
     match standing:
         case OwnershipState.FINISHED:
-            return f"{copied}, and keeps it: {found.finished}"
+            return f"{copied}, and has finalized the migration: {found.finished}"
         case OwnershipState.GIVEN_UP:
             return f"{copied}; no quorum holds /controller any more"
         case _:
@@ -289,22 +296,24 @@ def _what_is_there(found: ClaimZnodes, standing: OwnershipState) -> str:
 
 
 _OF_RECLAIMING: Final = (
-    "It makes ZooKeeper equal to this quorum's log: what others have written there since is lost."
+    "The claim makes ZooKeeper equal to this quorum's log: changes that others wrote there are lost."
 )
 
 
 def _cost(found: ClaimZnodes, standing: OwnershipState) -> str:
-    note = found.note
-    after = "" if note is None else f" after offset {note.offset}"
+    marker = found.migration_content
+    after = "" if marker is None else f" after offset {marker.offset}"
     match standing:
         case OwnershipState.HALF_DONE:
-            return "It costs nothing: ZooKeeper has everything."
+            return "Nothing is lost: ZooKeeper has all metadata."
         case OwnershipState.GIVEN_UP:
-            return f"ZooKeeper's metadata counts: what only that quorum's log has{after} is lost."
+            return (
+                f"ZooKeeper's metadata is used: changes that are only in that quorum's log{after} are lost."
+            )
         case OwnershipState.FINISHED:
-            return "ZooKeeper's metadata is of that moment: everything that was changed since is lost."
+            return "ZooKeeper's metadata dates from the finalization: all later changes are lost."
         case _:
             return (
-                f"What that quorum's log has{after} is lost: everything since the end, if it was finalized. "
+                f"Changes in that quorum's log{after} are lost, including all since a finalization. "
                 "Its brokers in KRaft mode must start in ZooKeeper mode."
             )

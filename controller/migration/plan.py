@@ -123,7 +123,7 @@ class Plan:
         return False
 
     @property
-    def active_epoch(self) -> int:
+    def claimed_epoch(self) -> int:
         """The next `/controller_epoch`. It is above the controller epoch of every partition state, so that after a
         rollback the brokers' own controller can change every partition."""
         known = (self.reading.controller_epoch, self.reading.highest_controller_epoch, self.quorum_epoch)
@@ -135,7 +135,7 @@ class Plan:
     def estimate(self, sample: Sample) -> Estimate:
         """Estimates from the times measured on this machine, and from assumptions for the rest."""
         writes = sum(self.sync_writes.values())
-        still = estimate_downtime(
+        downtime = estimate_downtime(
             Measurement(
                 znodes=self.znodes,
                 batches=self.batches,
@@ -146,10 +146,10 @@ class Plan:
         source = "assumed, since it came from a file" if sample.read_seconds is None else "measured"
         return Estimate(
             reading=sample.read_seconds,
-            copying=still.copy_s,
+            copying=downtime.copy_s,
             syncing=writes * _WRITE_S,
-            rolling_back=still.rollback_s,
-            basis=f"one reading ({source}) and one decoding (measured here), as often as each happens; "
+            rolling_back=downtime.rollback_s,
+            basis=f"one reading ({source}) and one decoding (measured here), extrapolated; "
             f"{_WRITE_S * 1000:g} ms assumed for each of {writes:,} writes",
         )
 
@@ -166,7 +166,7 @@ class Plan:
                 "zookeeper": self.reading.controller_epoch,
                 "highest_in_states": self.reading.highest_controller_epoch,
                 "quorum": self.quorum_epoch,
-                "claim": self.active_epoch,
+                "claim": self.claimed_epoch,
             },
             "records": dict(self.records),
             "total_records": self.total,
@@ -243,11 +243,11 @@ def plan(tree: Tree, options: PlanOptions) -> Plan:
 
 def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     """The same, for a tree that is already decoded."""
-    image, unreal = try_copy(reading.batches, MetadataImage.EMPTY)
+    image, uncopyable = try_copy(reading.batches, MetadataImage.EMPTY)
     writes = list(reconcile(tree, image, _comparing(reading, options)))
     known = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))
     claim = ownership_of(ClaimZnodes.of(tree), known)
-    issues = (*reading.issues, *unreal, *claim.issues, *_more_issues(tree, reading, options))
+    issues = (*reading.issues, *uncopyable, *claim.issues, *_more_issues(tree, reading, options))
     return Plan(
         reading=reading,
         znodes=sum(not path.startswith(f"{paths.CONSUMERS}/") for path in tree),
@@ -275,14 +275,16 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
     taken = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
     for broker_id in taken:
         words = f"Broker {broker_id} and a controller of the quorum have the same id"
-        remedy = "Give the controller another node.id: ids are unique over both roles"
+        remedy = "Give the controller another node.id: ids must be unique across both roles"
         path = f"{paths.BROKER_IDS}/{broker_id}"
         yield _issue(Severity.BLOCKER, Category.BROKERS, "id-taken", path, words, remedy)
     for issue in kafka_brokers(MetadataImage.EMPTY, kafka_znodes(tree)):
         yield issue if options.is_live else attrs.evolve(issue, severity=Severity.WARNING)
     sequence = tree.get(paths.BROKER_SEQUENCE)
     if sequence is not None and sequence.stat.version > 0:
-        words = f"{sequence.stat.version} broker ids were generated: a quorum's brokers have theirs in a file"
+        words = (
+            f"{sequence.stat.version} broker ids were generated: brokers in KRaft mode need a configured id"
+        )
         remedy = "Set broker.id of each such broker to the id in its meta.properties"
         yield _issue(
             Severity.WARNING, Category.BROKERS, "generated-ids", paths.BROKER_SEQUENCE, words, remedy
@@ -315,9 +317,9 @@ def _unknown_keys(reading: Reading) -> Iterator[Issue]:
             if is_topic
             else paths.broker_config(record.resource_name)
         )
-        words = f"{record.name} is no config that Kafka 4 knows; it is copied as it is"
+        words = f"{record.name} is not a config of Kafka 4; it is copied unchanged"
         category = Category.TOPIC_CONFIGS if is_topic else Category.BROKER_CONFIGS
-        remedy = "Remove it by kafka-configs if nothing reads it"
+        remedy = "Remove it with kafka-configs if nothing reads it"
         yield _issue(Severity.NOTE, category, "unknown-key", path, words, remedy)
 
 

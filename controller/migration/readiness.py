@@ -18,9 +18,7 @@ _BEFORE_THE_COPY: Final = (
     "Migrate to Kafka's own controllers first, then move the cluster with `quorate storage import-kraft` "
     "(docs/kafka-brokers.md)"
 )
-_AFTER_THE_COPY: Final = (
-    "Restart the broker in KRaft mode, or give the cluster back to ZooKeeper with `quorate migrate rollback`"
-)
+_AFTER_THE_COPY: Final = "Restart the broker in KRaft mode, or roll back with `quorate migrate rollback`"
 
 
 def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[str, ...]:
@@ -38,7 +36,7 @@ def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[st
 def missing_brokers(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[str, ...]:
     """The live brokers of ZooKeeper that have not registered with the quorum; a fenced registration counts.
 
-    Kafka also waits for every broker in an assignment, for ever if one was decommissioned. Here `plan` warns about
+    Kafka also waits forevery broker in an assignment, forever if one was decommissioned. Here `plan` warns about
     such brokers.
     """
     missing = []
@@ -51,7 +49,7 @@ def missing_brokers(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[
     return tuple(missing)
 
 
-def brokers_of_the_quorum(image: MetadataImage) -> tuple[str, ...]:
+def kraft_mode_brokers(image: MetadataImage) -> tuple[str, ...]:
     """The brokers that need the quorum: unfenced, and not in ZooKeeper mode."""
     return tuple(
         f"broker {broker.id} runs in KRaft mode"
@@ -60,7 +58,7 @@ def brokers_of_the_quorum(image: MetadataImage) -> tuple[str, ...]:
     )
 
 
-def brokers_of_zookeeper(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[str, ...]:
+def zookeeper_mode_brokers(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[str, ...]:
     """The brokers that would be lost by finalizing: still in ZooKeeper mode."""
     registered = {broker.id for broker in image.cluster.brokers.values() if broker.is_migrating_zk_broker}
     unknown = {broker_id for broker_id in in_zookeeper if image.cluster.broker(broker_id) is None}
@@ -109,7 +107,7 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[I
     }
     live = {broker_id for broker_id in in_zookeeper if not image.cluster.is_active(broker_id)}
     remedy = _AFTER_THE_COPY if image.migration is MigrationState.MIGRATION else _BEFORE_THE_COPY
-    gone = ". If the broker is gone for good: `quorate brokers unregister --id {}`"
+    gone = ". If the broker is permanently gone, run `quorate brokers unregister --id {}`"
     return tuple(
         Issue(
             category=Category.BROKERS,
@@ -128,7 +126,7 @@ def awaited_brokers(
 ) -> tuple[tuple[str, ...], str]:
     """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
     if found := kafka_brokers(image, of_kafka):
-        return tuple(one.words for one in found), "Apache Kafka's brokers cannot take part"
+        return tuple(one.words for one in found), "Apache Kafka's brokers cannot be migrated"
     return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
 
 

@@ -39,7 +39,7 @@ class StepBlocked(Exception):
 
 @attrs.define(kw_only=True)
 class Reconciler:
-    """Reads and compares both sides; the results go to the status."""
+    """Reads ZooKeeper, compares it with the log, and computes the writes that make it equal. Updates the status."""
 
     status: MigrationStatus
     settings: DriverSettings
@@ -50,10 +50,10 @@ class Reconciler:
 
     async def read(self, zk: ZooKeeper, level: int) -> tuple[Tree, Reading]:
         """All znodes, and their metadata at a metadata.version."""
-        return await self.meant(await read_tree(zk, progress=self._progress), level)
+        return await self.decode(await read_tree(zk, progress=self._progress), level)
 
     async def read_again(
-        self, zk: ZooKeeper, level: int, before: Tree, meant: Reading
+        self, zk: ZooKeeper, level: int, before: Tree, reading: Reading
     ) -> tuple[Tree, Reading]:
         """A consistent reading after a claim; the previous one if nothing but the claim has changed. A claim fences
         other controllers, but not the writers of ACLs and tokens.
@@ -63,10 +63,10 @@ class Reconciler:
         """
         tree: Tree = await read_tree(zk, progress=self._progress)
         if {*differences(before, tree)} <= {*CLAIM_PATHS}:
-            return tree, meant
-        return await self.meant(await self._held_still(zk, tree), level)
+            return tree, reading
+        return await self.decode(await self._read_until_stable(zk, tree), level)
 
-    async def meant(self, tree: Tree, level: int) -> tuple[Tree, Reading]:
+    async def decode(self, tree: Tree, level: int) -> tuple[Tree, Reading]:
         """Decodes a tree at a metadata.version."""
         options = ReadOptions(metadata_version=level, secrets=self.settings.secrets)
         reading: Reading = await self.settings.run_in_thread(partial(read, tree, options))
@@ -74,19 +74,19 @@ class Reconciler:
         self.status.kept = tuple({"path": one.path, "words": one.words} for one in reading.kept_issues())
         return tree, reading
 
-    async def _held_still(self, zk: ZooKeeper, tree: Tree) -> Tree:
+    async def _read_until_stable(self, zk: ZooKeeper, tree: Tree) -> Tree:
         for _ in range(_READINGS):
             again = await read_tree(zk)
             if not differences(tree, again):
                 return tree
             tree = again
-        raise StepBlocked(f"znodes change whenever everything is read, {_READINGS} times so far")
+        raise StepBlocked(f"the znodes changed during each of {_READINGS} readings")
 
     def _progress(self, category: Category, done: int, total: int) -> None:
         progress = self.status.begin(f"reading {category}", 0, self.now_ms())
         progress.done, progress.total, progress.last_ms = done, total, self.now_ms()
 
-    def require_sane(self, tree: Tree, image: MetadataImage) -> None:
+    def require_few_deletions(self, tree: Tree, image: MetadataImage) -> None:
         """Checks that the log has most of ZooKeeper's topics: otherwise it is probably the wrong log.
 
         Raises:
@@ -95,12 +95,13 @@ class Reconciler:
         there = {
             paths.name(path) for path in tree if path.startswith(f"{paths.TOPICS}/") and path.count("/") == 3
         }
-        doomed = {name for name in there if image.topics.by_name(name) is None}
-        doomed -= {paths.name(path) for path in tree if path.startswith(f"{paths.DELETE_TOPICS}/")}
-        if len(doomed) > _FEW_TOPICS and len(doomed) * 100 > len(there) * self.settings.max_deleted_percent:
+        deleted = {name for name in there if image.topics.by_name(name) is None}
+        deleted -= {paths.name(path) for path in tree if path.startswith(f"{paths.DELETE_TOPICS}/")}
+        if len(deleted) > _FEW_TOPICS and len(deleted) * 100 > len(there) * self.settings.max_deleted_percent:
             raise StepBlocked(
-                f"Making ZooKeeper equal to the log would delete {len(doomed)} of its {len(there)} topics. Nothing was "
-                "written. If that is right, raise quorate.migration.max.deleted.percent on the controllers."
+                f"Making ZooKeeper equal to the log would delete {len(deleted)} of its {len(there)} topics. "
+                "Nothing was written. If that is intended, raise quorate.migration.max.deleted.percent on the "
+                "controllers."
             )
 
     async def require_fitting(self, written: MetadataImage, image: MetadataImage) -> None:
@@ -142,7 +143,7 @@ class Reconciler:
         """
         found = await self.compared(tree or await read_tree(zk, progress=self._progress), image)
         if not found.is_equal:
-            found = await self.compared(await self._held_still(zk, await read_tree(zk)), image)
+            found = await self.compared(await self._read_until_stable(zk, await read_tree(zk)), image)
         self.status.verified = {
             "equal": found.is_equal,
             "differences": len(found.differences),

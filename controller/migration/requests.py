@@ -9,7 +9,7 @@ import trio
 from quorate.controller.migration import operations
 from quorate.controller.migration.controller_access import ControllerAccess
 from quorate.controller.migration.driver import MigrationDriver
-from quorate.controller.migration.preconditions import Give, Refuse, decide
+from quorate.controller.migration.preconditions import Reject, WriteOrder, decide
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch
@@ -34,7 +34,7 @@ _QUEUE: Final = 100
 
 
 class MigrationRequests:
-    """`submit` may be called at any time; `run` answers, and runs the driver."""
+    """`submit` may be called at any time; `run` responds, and runs the driver."""
 
     def __init__(
         self, driver: MigrationDriver, controller: ControllerAccess, new_attempt: Callable[[], uuid.UUID]
@@ -49,7 +49,7 @@ class MigrationRequests:
             self._send.send_nowait(call)
         except trio.WouldBlock:
             call.reject(
-                ErrorCode.request_timed_out, f"{_QUEUE} others ask about the migration; try again later"
+                ErrorCode.request_timed_out, f"{_QUEUE} migration requests are waiting. Try again later."
             )
 
     async def run(self) -> None:
@@ -58,13 +58,13 @@ class MigrationRequests:
             nursery.start_soon(self.driver.run)
             nursery.start_soon(keep_running, "estimating the migration", self.driver.dry_run.run)
             async for call in self._receive:
-                nursery.start_soon(self._answer, call)
+                nursery.start_soon(self._respond, call)
 
-    async def _answer(self, call: Call) -> None:
+    async def _respond(self, call: Call) -> None:
         try:
             call.respond(await self.steer(call.request, call.principal))
-        except RequestRejected as refusal:
-            call.reject(refusal.code, refusal.message)
+        except RequestRejected as rejection:
+            call.reject(rejection.code, rejection.message)
         except Exception as error:  # noqa: BLE001  `fail` decides
             call.fail(error)
 
@@ -77,7 +77,7 @@ class MigrationRequests:
         epoch = self._controller.epoch
         if epoch is None:
             raise RequestRejected(
-                ErrorCode.not_controller, "This node is not the active controller; nothing was done."
+                ErrorCode.not_controller, "This node is not the active controller. Nothing was changed."
             )
         if request.step == FINALIZE:
             await self._finalize(epoch, validate_only=request.validate_only)
@@ -89,14 +89,14 @@ class MigrationRequests:
                 attempt=request.attempt,
                 new_attempt=self._new_attempt,
             )
-            if request.step == ROLL_BACK and isinstance(decision, Give):
+            if request.step == ROLL_BACK and isinstance(decision, WriteOrder):
                 await self.driver.require_rollback_fits()
             match decision:
-                case Refuse():
+                case Reject():
                     raise RequestRejected(ErrorCode.invalid_request, decision.why)
-                case Give() if request.step in (RUN, REPLACE) and self.driver.has_kafka_brokers():
+                case WriteOrder() if request.step in (RUN, REPLACE) and self.driver.has_kafka_brokers():
                     self.driver.dry_run.request()  # no order is given; the status has the blockers
-                case Give() if not request.validate_only:
+                case WriteOrder() if not request.validate_only:
                     order = operations.give_order(
                         decision.order,
                         decision.attempt,
@@ -118,25 +118,25 @@ class MigrationRequests:
     async def _finalize(self, epoch: Epoch, *, validate_only: bool) -> None:
         if self._is_finished():
             return
-        against = self.driver.reasons_against_end()
+        against = self.driver.finalize_blockers()
         if against:
             raise RequestRejected(
-                ErrorCode.invalid_request, "It cannot be finalized yet: " + "; ".join(against)
+                ErrorCode.invalid_request, "The migration cannot be finalized yet: " + "; ".join(against)
             )
         if validate_only:
             return
         why: str | None = None
         with trio.move_on_after(_FINALIZE_S) as limit:
-            why = await self.driver.end()
+            why = await self.driver.finalize()
         if limit.cancelled_caught:
             status = self.driver.status
             why = "; ".join(status.waiting_for) or status.why
             raise RequestRejected(ErrorCode.request_timed_out, f"Not finalized yet: {status.state}: {why}")
         if self._controller.epoch != epoch:
-            raise RequestRejected(ErrorCode.not_controller, "Another controller is active; ask it.")
+            raise RequestRejected(ErrorCode.not_controller, "Another controller became active. Try again.")
         if why is not None:
             raise RequestRejected(
-                ErrorCode.invalid_request, f"It was not finalized, and nothing was changed: {why}"
+                ErrorCode.invalid_request, f"Finalization failed, and nothing was changed: {why}"
             )
 
     def _is_finished(self) -> bool:

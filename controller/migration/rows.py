@@ -48,7 +48,9 @@ class Model:
     """All rows, by category and key."""
 
     rows: dict[Category, dict[str, Row]] = attrs.Factory(lambda: {category: {} for category in Category})
-    aside: dict[Category, dict[str, Row]] = attrs.Factory(lambda: {category: {} for category in Category})
+    not_copied: dict[Category, dict[str, Row]] = attrs.Factory(
+        lambda: {category: {} for category in Category}
+    )
     """Rows that are expected only in ZooKeeper: topics that are being deleted, configs without a topic, quotas that no
     broker uses."""
     defaulted: list[str] = attrs.Factory(list)
@@ -71,8 +73,8 @@ class Model:
 
 
 def _hash_of(key: str, row: Row) -> int:
-    said = json.dumps([key, dict(sorted(row.fields.items()))], ensure_ascii=False, separators=(",", ":"))
-    return int.from_bytes(hashlib.sha256(said.encode(errors="surrogatepass")).digest(), "big")
+    value = json.dumps([key, dict(sorted(row.fields.items()))], ensure_ascii=False, separators=(",", ":"))
+    return int.from_bytes(hashlib.sha256(value.encode(errors="surrogatepass")).digest(), "big")
 
 
 Hider: TypeAlias = Callable[[str, str], str]

@@ -46,7 +46,7 @@ class DriverState(enum.StrEnum):
     ROLLED_BACK = "ROLLED_BACK"
     """ZooKeeper has the metadata, and a broker is the controller."""
     FINISHED = "FINISHED"
-    """The quorum has the metadata, for good."""
+    """The quorum has the metadata, permanently."""
 
 
 _S = DriverState

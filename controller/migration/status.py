@@ -28,12 +28,12 @@ WHAT_TO_DO: Final[Mapping[DriverState, str]] = {
     "addresses; or run `quorate migrate run --force` if they will never register.",
     _S.WAIT_FOR_ORDER: "Check `quorate migrate plan`, then run `quorate migrate run`.",
     _S.CHECK_TREE: "Nothing: everything in ZooKeeper is being read.",
-    _S.BECOME_CONTROLLER: "Nothing, unless it lasts: then a newer leader of this quorum holds /controller.",
+    _S.BECOME_CONTROLLER: "Nothing. If this state persists, a newer leader of this quorum holds /controller.",
     _S.ZK_MIGRATION: "Nothing: the metadata is being copied.",
     _S.SYNC_KRAFT_TO_ZK: "Nothing: ZooKeeper is being made equal to the log.",
     _S.DUAL_WRITE: "Restart the brokers one by one in KRaft mode; then `quorate migrate verify` and `finalize`. "
     "Before `finalize` you can still run `quorate migrate rollback`.",
-    _S.CLAIM_LOST: "Find out which quorum has the cluster. Then claim it again (`run --replace`) or "
+    _S.CLAIM_LOST: "Find out which quorum owns the cluster. Then claim it again (`run --replace`) or "
     "roll back (`rollback`). The status shows the command, and what is lost.",
     _S.ROLLBACK_WAIT_FOR_BROKERS: "Restart the brokers named here in ZooKeeper mode, or run `rollback --force`.",
     _S.ROLLBACK_HAND_BACK: "Nothing: ZooKeeper is being synchronized and verified.",
@@ -42,11 +42,13 @@ WHAT_TO_DO: Final[Mapping[DriverState, str]] = {
 }
 
 
-_BACK: Final = frozenset({_S.ROLLBACK_WAIT_FOR_BROKERS, _S.ROLLBACK_HAND_BACK, _S.ROLLED_BACK, _S.CLAIM_LOST})
+_ROLLBACK_STATES: Final = frozenset(
+    {_S.ROLLBACK_WAIT_FOR_BROKERS, _S.ROLLBACK_HAND_BACK, _S.ROLLED_BACK, _S.CLAIM_LOST}
+)
 _DISCONNECTED: Final = (
     "Restart ZooKeeper, or correct zookeeper.connect of the controllers. The log works without ZooKeeper."
 )
-_CONNECTS: Final = "Nothing: it is connecting to ZooKeeper; a failure will be shown here."
+_CONNECTS: Final = "Nothing: the controller is connecting to ZooKeeper. A failure will be shown here."
 _NOT_YET: Final = "Nothing: the request was accepted, and is carried out after the current step."
 
 
@@ -127,9 +129,11 @@ class MigrationStatus:
             case MigrationOrder.WAIT:
                 return self.state.name.startswith("WAIT_FOR") or self.state is _S.INACTIVE
             case MigrationOrder.RUN:
-                return self.state not in (_BACK - {_S.CLAIM_LOST} | {_S.WAIT_FOR_ORDER, _S.INACTIVE})
+                return self.state not in (
+                    _ROLLBACK_STATES - {_S.CLAIM_LOST} | {_S.WAIT_FOR_ORDER, _S.INACTIVE}
+                )
             case _:
-                return self.state in _BACK
+                return self.state in _ROLLBACK_STATES
 
     def kafka_brokers(self, image: MetadataImage) -> tuple[Issue, ...]:
         """See `readiness.kafka_brokers`; none once the migration is over."""
@@ -146,9 +150,9 @@ class MigrationStatus:
             return _CONNECTS
         if self.state is not _S.INACTIVE and not self.matches(order):
             return _NOT_YET
-        asked = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
-        if asked and self.ownership is not None and not self.ownership.may_claim:
-            return f"{self.ownership.words}. {self.ownership.way_on}"
+        needs_order = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
+        if needs_order and self.ownership is not None and not self.ownership.may_claim:
+            return f"{self.ownership.words}. {self.ownership.remedy}"
         return WHAT_TO_DO[self.state]
 
     def move(self, to: DriverState, why: str, wall_ms: int, waiting_for: Iterable[str] = ()) -> bool:

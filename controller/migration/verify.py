@@ -39,7 +39,7 @@ class Phase(enum.StrEnum):
 
 
 EXPECTED: Final[Mapping[str, str]] = {
-    "partition-epoch": "In dual write several changes of a partition may be one write: epoch and version part",
+    "partition-epoch": "In dual write several changes of a partition may be one write, so epoch and version diverge",
     "pending-deletion": "A topic that is being deleted is not copied",
     "orphan-config": "Configs of a topic that does not exist are not copied",
     "kept": "No broker uses it: it is not copied, and stays in ZooKeeper",
@@ -50,7 +50,7 @@ EXPECTED: Final[Mapping[str, str]] = {
 }
 """Expected differences, by code."""
 
-_ASIDE: Final = {
+_NOT_COPIED: Final = {
     Category.TOPICS: "pending-deletion",
     Category.TOPIC_CONFIGS: "orphan-config",
     Category.QUOTAS: "kept",
@@ -238,8 +238,8 @@ class _Comparison:
             ours, theirs = self.left.rows[category], self.right.rows[category]
             for key in sorted({*ours, *theirs}):
                 yield from self._of(category, key, ours.get(key), theirs.get(key))
-            for key, row in sorted(self.left.aside[category].items()):
-                yield self._aside(category, key, row)
+            for key, row in sorted(self.left.not_copied[category].items()):
+                yield self._not_copied(category, key, row)
         for path, why in sorted(self.left.unreadable):
             yield self._unreadable(path, why)
 
@@ -295,7 +295,7 @@ class _Comparison:
             expected="partition-epoch" if drifted else "",
         )
 
-    def _aside(self, category: Category, key: str, row: Row) -> Difference:
+    def _not_copied(self, category: Category, key: str, row: Row) -> Difference:
         return Difference(
             category=category,
             kind=Kind.ONLY_ZOOKEEPER,
@@ -303,7 +303,7 @@ class _Comparison:
             path=row.path,
             version=self.tree[row.path].stat.version,
             mzxid=self.tree[row.path].stat.mzxid,
-            expected=_ASIDE[category],
+            expected=_NOT_COPIED[category],
         )
 
     def _unreadable(self, path: str, why: str) -> Difference:
@@ -324,7 +324,7 @@ class _Comparison:
 def _other_resources(image: MetadataImage) -> Iterator[Difference]:
     """Configs that ZooKeeper mode does not support: those of client metrics and groups."""
     for one in unwritable(image, with_secret=True):
-        if one.about.startswith("resource ") and one.category is Category.BROKER_CONFIGS:
+        if one.category is Category.BROKER_CONFIGS:
             yield Difference(
                 category=one.category,
                 kind=Kind.ONLY_LOG,

@@ -84,12 +84,12 @@ class _TreeModel:
         self._each("/brokers/ids", self._broker)
         return self.made
 
-    def _each(self, folder: str, look: Callable[[str, Znode], None]) -> None:
-        """Calls `look` for each child; errors go to `unreadable`."""
+    def _each(self, folder: str, decode: Callable[[str, Znode], None]) -> None:
+        """Calls `decode` for each child; errors go to `unreadable`."""
         for name in self.names.get(folder, ()):
             node = self.tree[f"{folder}/{name}"]
             try:
-                look(name, node)
+                decode(name, node)
             except (ValueError, KeyError, TypeError, AttributeError, ZnodeFormatError) as error:
                 self.made.unreadable.append((node.path, _reason(error)))
 
@@ -101,12 +101,12 @@ class _TreeModel:
     # ---- topics
 
     def _topics(self) -> None:
-        doomed = set(self.names.get("/admin/delete_topics", ()))
+        deleted = set(self.names.get("/admin/delete_topics", ()))
 
-        def look(name: str, node: Znode) -> None:
+        def decode(name: str, node: Znode) -> None:
             topic = json.loads(node.data or b"")
-            if name in doomed:
-                self.made.aside[Category.TOPICS][name] = Row(fields={}, path=node.path)
+            if name in deleted:
+                self.made.not_copied[Category.TOPICS][name] = Row(fields={}, path=node.path)
                 return
             indexes = sorted(map(int, topic["partitions"]))
             topic_id = base64.urlsafe_b64decode(topic["topic_id"] + "==").hex()
@@ -114,7 +114,7 @@ class _TreeModel:
             for index in indexes:
                 self._partition(name, index, topic, node)
 
-        self._each("/brokers/topics", look)
+        self._each("/brokers/topics", decode)
 
     def _partition(self, name: str, index: int, topic: Mapping[str, Any], topic_node: Znode) -> None:
         moving = {
@@ -151,12 +151,14 @@ class _TreeModel:
 
     def _configs(self) -> None:
         topics = set(self.names.get("/brokers/topics", ()))
-        doomed = set(self.names.get("/admin/delete_topics", ()))
+        deleted = set(self.names.get("/admin/delete_topics", ()))
 
         def of_topic(name: str, node: Znode) -> None:
             for key, value in _settings(node).items():
-                if name not in topics or name in doomed:
-                    self.made.aside[Category.TOPIC_CONFIGS][f"{name} {key}"] = Row(fields={}, path=node.path)
+                if name not in topics or name in deleted:
+                    self.made.not_copied[Category.TOPIC_CONFIGS][f"{name} {key}"] = Row(
+                        fields={}, path=node.path
+                    )
                 else:
                     self._put(Category.TOPIC_CONFIGS, f"{name} {key}", node, value=value)
 
@@ -196,10 +198,10 @@ class _TreeModel:
             self._each(f"/config/users/{user}/clients", self._entity(above, "client-id"))
 
     def _entity(self, above: Mapping[str, str | None], kind: str) -> Callable[[str, Znode], None]:
-        def look(name: str, node: Znode) -> None:
+        def decode(name: str, node: Znode) -> None:
             parts = {**above, kind: None if name == "<default>" else unquote_plus(name, errors="strict")}
             if self._is_second(node.path):
-                self.made.aside[Category.QUOTAS][node.path] = Row(fields={}, path=node.path)
+                self.made.not_copied[Category.QUOTAS][node.path] = Row(fields={}, path=node.path)
                 return
             for key, value in _settings(node).items():
                 if key in _MECHANISMS:
@@ -207,9 +209,11 @@ class _TreeModel:
                 elif _is_used(kind, key, value):
                     self._put(Category.QUOTAS, f"{entity_key(parts)} {key}", node, value=float(value))
                 else:
-                    self.made.aside[Category.QUOTAS][f"{node.path} {key}"] = Row(fields={}, path=node.path)
+                    self.made.not_copied[Category.QUOTAS][f"{node.path} {key}"] = Row(
+                        fields={}, path=node.path
+                    )
 
-        return look
+        return decode
 
     def _is_second(self, path: str) -> bool:
         """Whether another znode is for the same entity or parent entity, and has the name as Kafka encodes it."""
@@ -224,7 +228,7 @@ class _TreeModel:
     def _credential(self, parts: Mapping[str, str | None], mechanism: str, value: str, node: Znode) -> None:
         user = parts.get("user")
         if user is None or len(parts) > 1:
-            raise ValueError(f"{mechanism} where no user is")
+            raise ValueError(f"a {mechanism} credential needs a user")
         part = dict(one.split("=", 1) for one in value.split(","))
         self._put(
             Category.CREDENTIALS,
@@ -255,17 +259,17 @@ class _TreeModel:
                 self._each(f"{folder}/{kind}", self._acls_of(number, pattern))
 
     def _acls_of(self, kind: int, pattern: int) -> Callable[[str, Znode], None]:
-        def look(name: str, node: Znode) -> None:
+        def decode(name: str, node: Znode) -> None:
             for acl in json.loads(node.data)["acls"] if node.data else ():
                 operation = _OPERATIONS.get(acl["operation"].lower(), 0)
                 permission = _PERMISSIONS[acl["permissionType"].lower()]
                 key = acl_key(kind, pattern, name, acl["principal"], acl["host"], operation, permission)
                 self._put(Category.ACLS, key, node, there=True)
 
-        return look
+        return decode
 
     def _tokens(self) -> None:
-        def look(name: str, node: Znode) -> None:
+        def decode(name: str, node: Znode) -> None:
             if not node.data:
                 return
             token = json.loads(node.data)
@@ -283,7 +287,7 @@ class _TreeModel:
                 ends=token["maxTimestamp"],
             )
 
-        self._each("/delegation_token/tokens", look)
+        self._each("/delegation_token/tokens", decode)
 
     def _broker(self, name: str, node: Znode) -> None:
         broker = json.loads(node.data or b"")
@@ -301,7 +305,7 @@ class _TreeModel:
 
 
 def _is_used(kind: str, key: str, value: str) -> bool:
-    """Whether brokers in ZooKeeper mode accept the quota. A value that is no number raises ValueError."""
+    """Whether brokers in ZooKeeper mode accept the quota. A value that is not a number raises ValueError."""
     if key not in (("connection_creation_rate",) if kind == "ip" else _CLIENT_QUOTAS):
         return False
     float(value)
@@ -316,7 +320,7 @@ def _settings(node: Znode) -> Mapping[str, str]:
         return {}
     settings: Mapping[str, str] = json.loads(node.data).get("config") or {}
     if not all(isinstance(value, str) for value in settings.values()):
-        raise TypeError("a value is no text")
+        raise TypeError("a value is not a string")
     return settings
 
 

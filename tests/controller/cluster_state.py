@@ -1,7 +1,4 @@
-"""A cluster to decide about: an image built by the handlers' own records, and contexts on it.
-
-No quorum, and no time of its own.
-"""
+"""The input of handlers: an image built from their own records, and contexts on it. There is no quorum and no clock."""
 
 import random
 import uuid
@@ -62,7 +59,7 @@ def incarnation(broker_id: int, life: int = 0) -> uuid.UUID:
 
 @attrs.define
 class ClusterState:
-    """An image that grows; `run` decides and replays."""
+    """A cluster's image and sessions; `run` calls a handler and replays its records."""
 
     config: ControllerConfig = attrs.Factory(config)
     image: MetadataImage = MetadataImage.EMPTY
@@ -208,7 +205,7 @@ class ClusterState:
 
 
 def rejection_code(cluster: ClusterState, handler: Callable[[Context, Any], Any], request: Any) -> ErrorCode:
-    """The code with which a whole call is refused."""
+    """The error code with which the whole request is rejected."""
     with pytest.raises(RequestRejected) as refusal:
         handler(cluster.context(), request)
     assert refusal.value.message

@@ -1,4 +1,4 @@
-"""An ActiveController and a quorum of one's own making: what is appended, committed, lost is the test's decision."""
+"""An ActiveController without a quorum: the test decides which batches are committed or lost."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -44,7 +44,7 @@ OTHER = NodeId(3001)
 
 
 def control_batch(base_offset: int, epoch: int, leader: NodeId = NODE) -> RecordBatch:
-    """What the quorum appends when somebody becomes leader."""
+    """The batch that the quorum appends for a new leader."""
     record = LeaderChangeRecord(version=0, leader_id=leader, voters=(), granting_voters=())
     return RecordBatch.seal(
         [record], base_offset=Offset(base_offset), epoch=Epoch(epoch), append_time_ms=0, is_control=True
@@ -57,16 +57,16 @@ def data_batch(base_offset: int, epoch: int, records: Sequence[AnyDataRecord]) -
 
 @attrs.define
 class SteppedController:
-    """The controller under test, its log, and everything it said."""
+    """The controller under test, its log, and all its effects."""
 
     config: ControllerConfig = attrs.Factory(config)
     policies: Policies = NO_POLICIES
     now_ms: int = 1_000
     log: list[RecordBatch] = attrs.Factory(list)
     committed: int = 0
-    """How many batches of the log."""
+    """The number of committed batches."""
     responses: dict[Any, Any] = attrs.Factory(dict)
-    """token -> response; each token is answered once."""
+    """The response for each token."""
     effects: list[ControllerEffects] = attrs.Factory(list)
     controller: ActiveController = attrs.field(init=False)
     _last_token: int = 0
@@ -84,9 +84,9 @@ class SteppedController:
 
     def step(self, event: ControllerEvent) -> ControllerEffects:
         effects = self.controller.step(event, self.now_ms)
-        for answer in effects.responses:
-            assert answer.token not in self.responses, "answered twice"
-            self.responses[answer.token] = answer.response
+        for one in effects.responses:
+            assert one.token not in self.responses, "two responses to one request"
+            self.responses[one.token] = one.response
         for batch in effects.append:
             assert batch.base_offset == self.log_end
             self.log.append(batch)
@@ -94,7 +94,7 @@ class SteppedController:
         return effects
 
     def lead(self, epoch: int = 1) -> "SteppedController":
-        """Elected, its LeaderChange committed, the leadership claimed and the first turn taken."""
+        """Elects this node, commits its LeaderChange, activates it and takes the first turn."""
         self.elect(epoch)
         self.commit()
         self.activate()
@@ -124,12 +124,12 @@ class SteppedController:
         return self.step(LeaderChanged(LeaderAndEpoch(Epoch(epoch), leader)))
 
     def replace_uncommitted(self, *batches: RecordBatch) -> None:
-        """The new leader's log takes the place of what was not committed."""
+        """Replaces the uncommitted batches with the new leader's."""
         del self.log[self.committed :]
         self.log += batches
 
     def pass_time(self, ms: int) -> None:
-        """Serves every deadline of the next `ms`, and commits what comes of it."""
+        """Takes a turn at every deadline of the next `ms`, and commits its records."""
         end_ms = self.now_ms + ms
         while True:
             deadline = self.controller.next_deadline()
@@ -159,7 +159,7 @@ class SteppedController:
         client_id: str | None = None,
         connected: Callable[[], bool] = lambda: True,
     ) -> int:
-        """Sends a request; its token."""
+        """Submits a request; returns its token."""
         self._last_token += 1
         pending = PendingRequest(
             request=request,
@@ -176,14 +176,14 @@ class SteppedController:
         return self._last_token
 
     def call(self, request: Any, **how: Any) -> Any:
-        """Sends a request and sees it through."""
+        """Submits a request, commits its records, and returns the response."""
         token = self.submit(request, **how)
         self.turn()
         self.commit()
         return self.responses[token]
 
     def broker(self, broker_id: int = 1, *, running: bool = True) -> int:
-        """Registers a broker and lets it run; its epoch."""
+        """Registers a broker and, if `running`, unfences it; returns its epoch."""
         epoch: int = self.call(registration(broker_id)).broker_epoch
         if running:
             assert not self.call(self.heartbeat(broker_id)).is_fenced
@@ -238,6 +238,6 @@ def controller_with_broker() -> SteppedController:
 
 
 def codes(response: Any) -> list[ErrorCode]:
-    """The codes of a CreateTopics or IncrementalAlterConfigs answer."""
+    """The error codes of a CreateTopics or IncrementalAlterConfigs response."""
     items = response.topics if hasattr(response, "topics") else response.responses
     return [item.error_code for item in items]

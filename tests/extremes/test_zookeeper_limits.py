@@ -129,15 +129,15 @@ async def test_a_znode_that_an_earlier_release_accepted_is_named_and_can_shrink(
     made = await copied()
     with monkeypatch.context() as earlier:
         earlier.setattr(migration_guard, "is_dual_written", lambda image, request: False)
-        made.quorum.ask(plugin_configs(40))
+        made.quorum.call(plugin_configs(40))
     made.quorum.order(MigrationOrder.ROLL_BACK, forced=True)
     made.replace_driver()
 
-    await made.until_mishap()
+    await made.until_failure()
     assert "while writing /config/brokers/<default>, which has" in made.driver.status.last_failure.text
 
     for count in (2, 10):  # the first step leaves it too large
-        assert not holds_error(made.quorum.ask(plugin_configs(count, DELETE)), ErrorCode.invalid_request)
+        assert not holds_error(made.quorum.call(plugin_configs(count, DELETE)), ErrorCode.invalid_request)
     made.replace_driver()
     await made.until(DriverState.ROLLED_BACK)
     assert made.driver.status.verified["equal"]

@@ -66,12 +66,12 @@ async def _migrate(rng: random.Random) -> str | None:
         await world.until(DriverState.DUAL_WRITE)
         for number in range(rng.randint(1, 3)):
             created.append(f"made-{number}")
-            world.quorum.ask(create(created[-1], partitions=2))
-            world.quorum.ask(set_config(created[-1], "retention.ms", str(number)))
+            world.quorum.call(create(created[-1], partitions=2))
+            world.quorum.call(set_config(created[-1], "retention.ms", str(number)))
             if rng.random() < 0.5:
                 world.quorum.fail_over()
                 world.replace_driver()
-            await world.level()
+            await world.until_in_sync()
             differs = _difference(world)
             if differs is not None:
                 raise Unequal(differs)
@@ -113,8 +113,8 @@ async def _migrate_beside(rng: random.Random) -> str | None:
     async def on(world: Migration) -> None:
         await world.until(DriverState.DUAL_WRITE)
         created.append(f"made-{len(created)}")
-        world.quorum.ask(create(created[-1], partitions=2))
-        await world.level()
+        world.quorum.call(create(created[-1], partitions=2))
+        await world.until_in_sync()
 
     async def comes(way: Callable[[Migration], Awaitable[None]]) -> bool:
         """The other one, when the leader was killed on a way, or was not; whether it wrote something."""
@@ -136,8 +136,8 @@ async def _migrate_beside(rng: random.Random) -> str | None:
             return wrote
     await made.until(DriverState.DUAL_WRITE)
     if rng.random() < 0.5:
-        await made.move_brokers_to_the_quorum()
-        if await comes(Migration.ask_for_the_end):
+        await made.restart_brokers_in_kraft_mode()
+        if await comes(Migration.finalize):
             return wrote
         is_over = made.quorum.image.migration is MigrationState.POST_MIGRATION
         await made.until(DriverState.FINISHED if is_over else DriverState.DUAL_WRITE)
@@ -148,12 +148,12 @@ async def _wakes_up_late(world: Migration) -> None:
     """A leader stands still just before it writes; another one leads by then, and has written something else."""
 
     def change() -> object:
-        return world.quorum.ask(set_config(_WRITTEN, "retention.ms", "33"))
+        return world.quorum.call(set_config(_WRITTEN, "retention.ms", "33"))
 
     async with world.paused_while_writing(change) as wake:
         world.quorum.fail_over()
         newer = world.another_driver()
-        world.quorum.ask(set_config(_WRITTEN, "retention.ms", "77"))
+        world.quorum.call(set_config(_WRITTEN, "retention.ms", "77"))
         await world.until(DriverState.DUAL_WRITE, driver=newer)
         await wake()
     world.driver = newer

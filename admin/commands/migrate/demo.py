@@ -62,16 +62,16 @@ class _Demo:
         self._chapter("From ZooKeeper to the quorum")
         with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
             async with parts.staged(pathlib.Path(directory), ports) as scene:
-                await self._there(scene)
+                await self._migrate(scene)
         self._chapter("Migration and rollback to ZooKeeper")
         with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
             async with parts.staged(pathlib.Path(directory), ports) as scene:
-                await self._there_and_back(scene)
+                await self._migrate_and_roll_back(scene)
         self._sum_up()
 
     # --- the two demos
 
-    async def _there(self, scene: Scene) -> None:
+    async def _migrate(self, scene: Scene) -> None:
         await self._begin(scene)
         async with parts.writing(scene) as client:
             await client.more_changes()
@@ -85,7 +85,7 @@ class _Demo:
         await self._compare(scene, client)
         await self._finalize(scene)
 
-    async def _there_and_back(self, scene: Scene) -> None:
+    async def _migrate_and_roll_back(self, scene: Scene) -> None:
         await self._begin(scene)
         async with parts.writing(scene) as client:
             await client.more_changes()
@@ -111,8 +111,7 @@ class _Demo:
         seat = await scene.seat()
         self._say(
             "Topics, a config, a quota and an ACL were created through the brokers. Broker "
-            f"{None if seat is None else seat[0]} "
-            "holds /controller: it is the first candidate."
+            f"{None if seat is None else seat[0]} holds /controller."
         )
         await self._sides(scene)
 
@@ -152,8 +151,7 @@ class _Demo:
         seat = await scene.seat()
         self._say(
             f"After {time.monotonic() - began:.1f} s: {copied['records']} records copied in one transaction; "
-            "dual writes are "
-            f"on. /controller is held by controller {None if seat is None else seat[0]}."
+            f"dual write is on. /controller is held by controller {None if seat is None else seat[0]}."
         )
         await client.more_changes()
         async with (
@@ -191,8 +189,7 @@ class _Demo:
         await client.more_changes()
         self._say(
             "Broker 2 was paused for longer than its session timeout: its znodes were deleted, then created again. The "
-            "client "
-            f"waited {client.longest_latency_s:.1f} s at most so far."
+            f"client waited {client.longest_latency_s:.1f} s at most so far."
         )
 
     async def _move_brokers(self, scene: Scene, client: Writer, broker_ids: tuple[int, ...]) -> None:
@@ -244,7 +241,7 @@ class _Demo:
             "The controllers are stopped. One of the brokers is the controller again, and the client keeps working."
         )
 
-    # --- telling
+    # --- output
 
     async def _check_written(self, scene: Scene, client: Writer, *, in_quorum: bool) -> None:
         there = decode_config((await scene.tree())[topic_config(TOPIC)].data).get(KEY)

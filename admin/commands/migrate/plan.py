@@ -66,7 +66,7 @@ def plan(
         "changed_while_read": list(found.changed_znodes),
         **made.document(estimate),
     }
-    found.printer.show(document, *changed_tree_notes(found), *_for_people(made, estimate, found))
+    found.printer.show(document, *changed_tree_notes(found), *_as_text(made, estimate, found))
     if not made.can_run:
         first = made.of(Severity.BLOCKER)[0]
         raise Unhealthy(
@@ -77,7 +77,7 @@ def plan(
         )
 
 
-def _for_people(made: Plan, estimate: Estimate, found: LoadedTree) -> Iterator[str | Table]:
+def _as_text(made: Plan, estimate: Estimate, found: LoadedTree) -> Iterator[str | Table]:
     yield f"Cluster {made.reading.cluster_id or '(unknown)'}, {plural(made.znodes, 'znode')}, from {found.source}"
     yield ""
     yield f"The copy writes {plural(made.total, 'record')} in {plural(made.batches, 'batch', 'batches')}:"
@@ -108,7 +108,7 @@ def _epochs(made: Plan) -> str:
     quorum = "" if made.quorum_epoch is None else f", the quorum's {made.quorum_epoch}"
     return (
         f"The controller epoch is {made.reading.controller_epoch}, the highest in a partition "
-        f"{made.reading.highest_controller_epoch}{quorum}: it is claimed with {made.active_epoch}."
+        f"{made.reading.highest_controller_epoch}{quorum}: the claim will use epoch {made.claimed_epoch}."
     )
 
 

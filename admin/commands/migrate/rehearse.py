@@ -29,10 +29,8 @@ def rehearse(
     Copies the tree, writes to both sides, compares them, and rolls back. A separate controller does that, in this
     process and a temporary directory. Nothing is written to the source. Exit code 10 if the rehearsal fails.
     """
-    said: list[str] = []
 
     def tell(words: str) -> None:
-        said.append(words)
         if found.printer.for_people:
             typer.echo(words, err=True)
 
@@ -42,15 +40,15 @@ def rehearse(
         partial(rehearse_migration, found.tree, secret=secret, replaces=claim, tell=tell, within_s=within)
     )
     document = {"source": found.source, "changed_while_read": list(found.changed_znodes), **result.document()}
-    found.printer.show(document, *changed_tree_notes(found), *_for_people(result))
+    found.printer.show(document, *changed_tree_notes(found), *_as_text(result))
     if result.went_well and (ids := kafka_znodes(found.tree)):
         named = ", ".join(map(str, sorted(ids)))
         found.printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
     if not result.went_well:
-        raise _unwell(result)
+        raise _failure(result)
 
 
-def _for_people(result: Rehearsal) -> list[str | Table]:
+def _as_text(result: Rehearsal) -> list[str | Table]:
     parts: list[str | Table] = [
         Table(
             ("STEP", "SECONDS", "RESULT"),
@@ -66,7 +64,7 @@ def _for_people(result: Rehearsal) -> list[str | Table]:
     return parts
 
 
-def _unwell(result: Rehearsal) -> Unhealthy:
+def _failure(result: Rehearsal) -> Unhealthy:
     if result.blockers:
         first = result.blockers[0]
         return Unhealthy(

@@ -39,7 +39,7 @@ from quorate.metadata.zookeeper.znodes import Tree
 P = ParamSpec("P")
 
 _SHOWN = 50
-_LOOKS = 3
+_READINGS = 3
 """How often running systems are read until they are equal. A difference counts if it persists while others write."""
 
 
@@ -105,7 +105,7 @@ def verify(
     (--directory). While others write, only persistent differences count. Exit code 10 if the sides differ.
     """
     result = _compared(both, phase, frozenset(lenient or ()), None)
-    for _ in range(_LOOKS - 1):
+    for _ in range(_READINGS - 1):
         if result.is_equal or both.again is None:
             break
         both = both.again()
@@ -114,7 +114,7 @@ def verify(
     document = {"source": tree.source, "changed_while_read": list(tree.changed_znodes), **result.evidence()}
     if evidence is not None:
         evidence.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    both.printer.show(document, *changed_tree_notes(tree), *_for_people(result, tree))
+    both.printer.show(document, *changed_tree_notes(tree), *_as_text(result, tree))
     if not result.is_equal:
         raise _not_equal(result)
 
@@ -164,7 +164,7 @@ def _phase(choice: PhaseChoice, tree: Tree) -> Phase:
     return Phase.DUAL_WRITE if migration.is_copied else Phase.COPIED
 
 
-def _for_people(result: Verification, found: LoadedTree) -> Iterator[str | Table]:
+def _as_text(result: Verification, found: LoadedTree) -> Iterator[str | Table]:
     yield f"ZooKeeper ({found.source}) and the log at offset {result.offset}, phase {result.phase.value}:"
     rows = [
         (

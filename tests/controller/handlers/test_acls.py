@@ -1,4 +1,4 @@
-"""CreateAcls and DeleteAcls: what is written, what is refused and in which words, and what a filter means."""
+"""CreateAcls and DeleteAcls: records, rejections and their messages, and filters."""
 
 from typing import Any
 
@@ -156,7 +156,7 @@ def test_create_acls_warns_of_allow_and_rejects_deny_for_a_host_name(
 def test_create_acls_accepts_an_existing_acl_whose_host_is_now_invalid(
     cluster: ClusterState, host: str
 ) -> None:
-    """By scripts that say every time what there should be."""
+    """Declarative scripts create the same ACLs on every run."""
     cluster.replay(acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host=host))
 
     assert made_for(cluster, host, DENY)[0] is ErrorCode.none

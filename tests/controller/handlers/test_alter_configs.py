@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs and AlterConfigs: what may be set where, what is written, what is refused."""
+"""IncrementalAlterConfigs and AlterConfigs: valid changes, their records, and rejections."""
 
 from typing import Any
 
@@ -71,7 +71,7 @@ def configs_of(cluster: ClusterState, type_: int, name: str) -> dict[str, str]:
     return dict(cluster.image.configs.of(type_, name))
 
 
-# --- what is written
+# --- records
 
 
 def test_set_stores_a_config_and_delete_removes_it(cluster: ClusterState) -> None:
@@ -167,7 +167,7 @@ def test_change_is_validated_together_with_the_stored_configs(cluster: ClusterSt
 def test_stored_key_that_kafka_removed_does_not_block_other_changes(
     cluster: ClusterState, type_: int, name: str, old: str, new: str, value: str
 ) -> None:
-    # KAFKA-19851. Kafka 3.9's brokers still heed it, so it stays until somebody deletes it; nobody sets it again.
+    # KAFKA-19851. Kafka 3.9's brokers still use the key: it stays until it is deleted, and cannot be set again.
     cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=old, value="false")])
 
     assert alter(cluster, resource(type_, name, (SET, new, value))) == [ErrorCode.none]
@@ -178,7 +178,7 @@ def test_stored_key_that_kafka_removed_does_not_block_other_changes(
 
 
 @pytest.mark.parametrize(
-    ("type_", "name", "stored", "other", "judged"),
+    ("type_", "name", "stored", "other", "invalid"),
     [
         (
             GROUP,
@@ -230,9 +230,9 @@ def test_stored_invalid_value_does_not_block_changes_of_other_keys(
     name: str,
     stored: dict[str, str],
     other: tuple[str, str],
-    judged: tuple[str, str],
+    invalid: tuple[str, str],
 ) -> None:
-    """`judged`: a change that is refused still, since it is about one of the stored keys."""
+    """`invalid`: a change that is still rejected, because it involves one of the stored keys."""
     cluster.replay(
         [
             ConfigRecord(resource_type=type_, resource_name=name, name=key, value=value)
@@ -242,10 +242,10 @@ def test_stored_invalid_value_does_not_block_changes_of_other_keys(
 
     assert alter(cluster, resource(type_, name, (SET, *other))) == [ErrorCode.none]
     assert configs_of(cluster, type_, name) == {**stored, other[0]: other[1]}
-    assert alter(cluster, resource(type_, name, (SET, *judged))) != [ErrorCode.none]
+    assert alter(cluster, resource(type_, name, (SET, *invalid))) != [ErrorCode.none]
 
 
-# --- what is refused
+# --- rejections
 
 
 @pytest.mark.parametrize(("level", "code"), [(29, ErrorCode.invalid_config), (30, ErrorCode.none)])
@@ -283,7 +283,7 @@ def test_direct_request_may_uncordon_directories_but_not_cordon_them(cluster: Cl
 
 
 def test_direct_request_deletes_a_config_that_is_set_to_null(cluster: ClusterState) -> None:
-    """A broker refuses it, as Kafka's do."""
+    """A broker rejects the null value, as Kafka's brokers do."""
     cluster.direct = True
     alter(cluster, resource(TOPIC, "t", (SET, "retention.ms", "5"), (SET, "flush.ms", "6")))
 
@@ -436,7 +436,7 @@ def test_alter_configs_over_the_record_limit_is_rejected_as_a_whole() -> None:
     assert rejection_code(cluster, incremental_alter_configs, request) is ErrorCode.policy_violation
 
 
-# --- the older call
+# --- legacy AlterConfigs
 
 
 def test_legacy_alter_configs_deletes_keys_missing_from_the_request(cluster: ClusterState) -> None:

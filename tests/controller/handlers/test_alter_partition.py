@@ -1,4 +1,4 @@
-"""AlterPartition: every fence in Kafka's order, and the state that the leader is told."""
+"""AlterPartition: every check in Kafka's order, and the state in the response."""
 
 import uuid
 from typing import Any
@@ -54,9 +54,9 @@ def alter(
 
 
 def test_alter_partition_expands_the_isr(cluster: ClusterState) -> None:
-    answer = alter(cluster, wanted((1, 2, 3)))[0]
+    response = alter(cluster, wanted((1, 2, 3)))[0]
 
-    assert answer == AlterPartitionResponsePartitionData(
+    assert response == AlterPartitionResponsePartitionData(
         partition_index=0,
         leader_id=1,
         leader_epoch=3,
@@ -68,17 +68,17 @@ def test_alter_partition_expands_the_isr(cluster: ClusterState) -> None:
 
 
 def test_alter_partition_shrinks_the_isr_without_a_new_leader_epoch(cluster: ClusterState) -> None:
-    answer = alter(cluster, wanted((1,)))[0]
+    response = alter(cluster, wanted((1,)))[0]
 
-    assert (answer.isr, answer.leader_epoch, answer.partition_epoch) == ((1,), 3, 8)
+    assert (response.isr, response.leader_epoch, response.partition_epoch) == ((1,), 3, 8)
 
 
 def test_alter_partition_with_an_unchanged_isr_writes_no_record(cluster: ClusterState) -> None:
     before = cluster.next_offset
 
-    answer = alter(cluster, wanted((1, 2)))[0]
+    response = alter(cluster, wanted((1, 2)))[0]
 
-    assert (answer.error_code, answer.partition_epoch, cluster.next_offset) == (ErrorCode.none, 7, before)
+    assert (response.error_code, response.partition_epoch, cluster.next_offset) == (ErrorCode.none, 7, before)
 
 
 @pytest.mark.parametrize(("sender", "epoch"), [(9, 1), (1, 10_000), (1, -1)])
@@ -91,9 +91,9 @@ def test_alter_partition_rejects_an_unknown_broker_or_stale_broker_epoch(
 
 
 def test_alter_partition_rejects_an_unknown_topic_id(cluster: ClusterState) -> None:
-    answer = alter(cluster, wanted((1,)), topic_id=uuid.UUID(int=5))[0]
+    response = alter(cluster, wanted((1,)), topic_id=uuid.UUID(int=5))[0]
 
-    assert answer.error_code is ErrorCode.unknown_topic_id
+    assert response.error_code is ErrorCode.unknown_topic_id
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_alter_partition_rejects_an_unknown_topic_id(cluster: ClusterState) -> N
         (wanted((1,), partition_index=1), ErrorCode.unknown_topic_or_partition),
         (wanted((1,), leader_epoch=4), ErrorCode.not_controller),
         (wanted((1,), partition_epoch=8), ErrorCode.not_controller),
-        # An epoch ahead of ours counts before one behind.
+        # A newer epoch is reported before a stale one.
         (wanted((1,), leader_epoch=2, partition_epoch=8), ErrorCode.not_controller),
         (wanted((1,), leader_epoch=2), ErrorCode.fenced_leader_epoch),
         (wanted((1,), leader_epoch=2, partition_epoch=6), ErrorCode.fenced_leader_epoch),
@@ -180,16 +180,16 @@ def test_alter_partition_returns_new_leader_elected_when_a_reassignment_removes_
     )
     cluster.replay([moving])
 
-    answer = alter(cluster, wanted((1, 2, 4), partition_epoch=8))[0]
+    response = alter(cluster, wanted((1, 2, 4), partition_epoch=8))[0]
 
-    assert answer.error_code is ErrorCode.new_leader_elected
+    assert response.error_code is ErrorCode.new_leader_elected
     partition = cluster.partition("t")
     assert (partition.replicas, partition.isr, partition.leader) == ((4,), (4,), 4)
     assert partition.leader_epoch == 4
 
 
 def test_alter_partition_rejects_the_second_entry_for_a_partition(cluster: ClusterState) -> None:
-    answers = alter(cluster, wanted((1,)), wanted((1, 2, 3)))
+    responses = alter(cluster, wanted((1,)), wanted((1, 2, 3)))
 
-    assert [a.error_code for a in answers] == [ErrorCode.none, ErrorCode.invalid_request]
+    assert [a.error_code for a in responses] == [ErrorCode.none, ErrorCode.invalid_request]
     assert cluster.partition("t").isr == (1,)

@@ -1,4 +1,4 @@
-"""Two processes with one broker id, and one process that died and came back: who is served, and who hears of it."""
+"""Two processes with one broker id, and a restarted process: which one is accepted, and what is logged."""
 
 import attrs
 
@@ -20,20 +20,20 @@ class Process:
     connected: bool = True
 
     def registers(self) -> bool:
-        answer = self.node.call(registration(1, self.life, self.host), connected=lambda: self.connected)
-        if answer.error_code is ErrorCode.none:
-            self.epoch = answer.broker_epoch
+        response = self.node.call(registration(1, self.life, self.host), connected=lambda: self.connected)
+        if response.error_code is ErrorCode.none:
+            self.epoch = response.broker_epoch
             return True
-        assert answer.error_code is ErrorCode.duplicate_broker_registration
+        assert response.error_code is ErrorCode.duplicate_broker_registration
         return False
 
     def beats(self) -> bool:
         """Whether it is still the broker."""
-        answer = self.node.call(
+        response = self.node.call(
             self.node.heartbeat(1, broker_epoch=self.epoch), connected=lambda: self.connected
         )
-        assert answer.error_code in (ErrorCode.none, ErrorCode.stale_broker_epoch)
-        return answer.error_code is ErrorCode.none
+        assert response.error_code in (ErrorCode.none, ErrorCode.stale_broker_epoch)
+        return response.error_code is ErrorCode.none
 
 
 def two(*, first_registers: bool = True) -> tuple[SteppedController, Process, Process]:
@@ -77,7 +77,7 @@ def test_clone_cannot_replace_a_live_broker() -> None:
         assert first.beats()
         node.pass_time(HEARTBEAT_MS)
 
-    first.connected = False  # for a moment: its network does that
+    first.connected = False  # a short network failure
     assert not clone.registers()
     assert Process(node, 2).registers(), "the first one was killed, and is back"
 
@@ -92,7 +92,7 @@ def test_clone_with_the_same_address_waits_for_the_session_to_expire() -> None:
     for _ in range(3):
         assert not clone.registers()
         assert first.beats()
-    assert node.controller.refused_brokers[1].count("is refused") == 1
+    assert node.controller.refused_brokers[1].count("is rejected") == 1
 
     first.connected = False
     assert not clone.registers()

@@ -1,4 +1,4 @@
-"""CreatePartitions: a topic grows, by the controller's choice or by hand."""
+"""CreatePartitions, with automatic and manual assignments."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""CreateTopics: every check in Kafka's order, with its code; what is created, and what is answered."""
+"""CreateTopics: every check in Kafka's order, with its code; the records and the response."""
 
 from typing import Any
 
@@ -54,7 +54,7 @@ def create(cluster: ClusterState, *topics: CreatableTopic, validate_only: bool =
 
 
 def code_of(cluster: ClusterState, wanted: CreatableTopic) -> ErrorCode:
-    """The code for one topic; a refused topic leaves no records."""
+    """The error code for one topic; a rejected topic leaves no records."""
     before = cluster.next_offset
     result: CreatableTopicResult = create(cluster, wanted)[0]
     if result.error_code is not ErrorCode.none:
@@ -98,7 +98,7 @@ def test_create_topics_rejects_an_existing_topic(cluster: ClusterState) -> None:
 
 @pytest.mark.parametrize("others", [0, 40])
 def test_names_that_differ_only_in_dots_and_underscores_collide(cluster: ClusterState, others: int) -> None:
-    # Few topics are looked through, among many the possible names are looked up.
+    # The collision is found among few topics and among many.
     for number in range(others):
         cluster.add_topic(f"other-{number}", (1,))
     cluster.add_topic("a.b_c", (1,))
@@ -114,7 +114,7 @@ def test_names_collide_within_one_request(cluster: ClusterState) -> None:
     assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_topic_exception]
 
 
-# --- rights
+# --- authorization
 
 
 def test_create_topics_requires_create_on_the_cluster_or_the_topic(cluster: ClusterState) -> None:

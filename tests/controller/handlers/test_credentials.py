@@ -1,4 +1,4 @@
-"""AlterUserScramCredentials: what is kept of a password, and which credentials are refused."""
+"""AlterUserScramCredentials: the stored keys, and rejections."""
 
 import base64
 import hashlib
@@ -103,7 +103,7 @@ def test_duplicate_user_is_rejected_and_other_users_are_changed(cluster: Cluster
 
 
 def test_duplicate_user_is_rejected_even_with_different_mechanisms(cluster: ClusterState) -> None:
-    """As kafka-configs asks, when it is given both; Kafka's controllers refuse it too."""
+    """kafka-configs sends this request when given both mechanisms. Kafka's controllers reject it too."""
     assert alter(cluster, upsert("a"), upsert("a", SCRAM_SHA_512)) == {"a": ErrorCode.duplicate_resource}
     assert cluster.image.credentials.users() == []
 

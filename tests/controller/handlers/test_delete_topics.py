@@ -1,4 +1,4 @@
-"""DeleteTopics: by name and by id, what is refused and what is hidden."""
+"""DeleteTopics by name and by id: rejections and authorization."""
 
 import uuid
 
@@ -131,7 +131,7 @@ def test_delete_on_the_cluster_or_the_topic_permits_deletion(
 
 
 def test_client_with_delete_but_not_describe_can_delete_only_by_id(cluster: ClusterState) -> None:
-    """DENY of DESCRIBE hides the topic from whoever names it; an id is nothing to hide."""
+    """Without DESCRIBE a topic's name is hidden. A request by id reveals no name."""
     cluster.permits = permit_only((Operation.DELETE, Resource.TOPIC, "a"))
 
     results = delete(cluster, by_name("a"), by_name("nowhere"))

@@ -1,4 +1,4 @@
-"""ElectLeaders, and the elections that the clock asks for."""
+"""ElectLeaders, and the periodic elections."""
 
 from typing import Any
 
@@ -84,7 +84,7 @@ def test_preferred_election_fails_for_a_fenced_or_out_of_sync_replica(
 
 
 def test_preferred_election_elects_no_other_replica(cluster: ClusterState) -> None:
-    # The present leader is gone as well; that is for another kind of election.
+    # The current leader is fenced too, but a preferred election does not replace it.
     cluster.add_topic("t", (1, 2, 3), leader=2, isr=(2, 3))
     cluster.set_broker(2, fenced=True)
 
@@ -152,7 +152,7 @@ def test_elect_leaders_over_the_record_limit_is_rejected() -> None:
     assert rejection_code(cluster, elect_leaders, ElectLeadersRequest()) is ErrorCode.policy_violation
 
 
-# --- by the clock
+# --- periodic elections
 
 
 def test_imbalanced_partitions_are_found_and_balanced(cluster: ClusterState) -> None:

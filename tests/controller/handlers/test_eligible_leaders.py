@@ -1,4 +1,4 @@
-"""Eligible leader replicas (KIP-966): who may lead when the ISR is empty, and who may not."""
+"""Eligible leader replicas (ELR, KIP-966): which replicas may lead when the ISR is empty."""
 
 from typing import Any
 
@@ -110,7 +110,7 @@ def state(
 
 
 def in_sync(cluster: ClusterState, *members: int) -> ErrorCode:
-    """The leader says who is in sync."""
+    """Sends the leader's AlterPartition with this ISR."""
     now = cluster.partition("t")
     states = tuple(BrokerState(broker_id=m, broker_epoch=cluster.broker(m).epoch) for m in members)
     wanted = AlterPartitionRequestPartitionData(
@@ -186,7 +186,7 @@ def test_the_order_of_the_assignment_decides_between_eligible_replicas() -> None
 
 
 def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
-    """The only member of the ISR may have gone on; nothing else is known of it."""
+    """The only member of the ISR may have newer records."""
     cluster = cluster_with(2, (1, 2))
     fence(cluster, 2)
     cluster.set_broker(2, fenced=False)
@@ -260,7 +260,7 @@ def test_disabling_elr_keeps_the_eligible_replicas_of_a_leaderless_partition() -
     assert state(cluster) == (2, (2,), (), ())
 
 
-# --- nobody is eligible
+# --- an empty ELR
 
 
 def test_last_known_leader_is_elected_uncleanly_when_the_elr_is_empty() -> None:
@@ -299,9 +299,9 @@ def test_requested_unclean_election_prefers_an_eligible_replica() -> None:
     cluster.set_broker(3, fenced=False)
     cluster.set_broker(2, fenced=False)
 
-    answer = cluster.run(elect_leaders, _election(UNCLEAN))
+    response = cluster.run(elect_leaders, _election(UNCLEAN))
 
-    assert answer.replica_election_results[0].partition_result[0].error_code is ErrorCode.none
+    assert response.replica_election_results[0].partition_result[0].error_code is ErrorCode.none
     assert state(cluster) == (2, (2,), (1,), ())
     assert cluster.partition("t").leader_recovery_state == RECOVERED
 
@@ -311,9 +311,9 @@ def test_preferred_election_elects_an_eligible_preferred_replica() -> None:
     fence(cluster, 3, 2, 1)
     cluster.set_broker(1, fenced=False)
 
-    answer = cluster.run(elect_leaders, _election(PREFERRED))
+    response = cluster.run(elect_leaders, _election(PREFERRED))
 
-    assert answer.replica_election_results[0].partition_result[0].error_code is ErrorCode.none
+    assert response.replica_election_results[0].partition_result[0].error_code is ErrorCode.none
     assert state(cluster) == (1, (1,), (2,), ())
 
 
@@ -392,17 +392,17 @@ def test_restarted_lightweight_broker_stays_eligible() -> None:
 def test_uncleanly_stopped_broker_registers_only_after_leaving_every_isr_and_elr(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Afterwards nobody could tell that what is left of its former life is not to be trusted."""
+    """The registration erases the evidence of the unclean shutdown."""
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 2)
     cluster = cluster_with(2, (1, 2), (2, 1), (2, 3), (3, 2), (2,))
     fence(cluster, 2)
     former = cluster.broker(2).incarnation_id
 
-    answers = []
+    responses = []
     while cluster.broker(2).incarnation_id == former:
-        answers.append(restart(cluster, 2, cleanly=False))
+        responses.append(restart(cluster, 2, cleanly=False))
 
-    assert answers == [ErrorCode.request_timed_out] * 2 + [ErrorCode.none]
+    assert responses == [ErrorCode.request_timed_out] * 2 + [ErrorCode.none]
     assert not any(2 in {*state(cluster, i)[1], *state(cluster, i)[2]} for i in range(5))
 
 
@@ -418,7 +418,7 @@ def test_broker_that_returns_without_a_directory_leaves_the_elr() -> None:
 
 
 def test_a_replica_whose_directory_went_offline_is_not_eligible() -> None:
-    """Whatever is put in its place may be empty."""
+    """The replacement disk may be empty."""
     cluster = cluster_with(3, (1, 2, 3))
     cluster.add_broker(2, directories=2)
     fence(cluster, 3)
@@ -509,17 +509,17 @@ def test_elr_forbids_a_per_broker_min_isr_and_deleting_the_cluster_default() -> 
     cluster.replay([ConfigRecord(resource_type=4, resource_name="", name=MIN_ISR, value="1")])
 
     for name, value in (("1", "2"), ("", None)):
-        answer = cluster.run(incremental_alter_configs, setting(ResourceType.BROKER, name, value))
-        assert answer.responses[0].error_code is ErrorCode.invalid_config
-        assert "while ELR is enabled" in answer.responses[0].error_message
+        response = cluster.run(incremental_alter_configs, setting(ResourceType.BROKER, name, value))
+        assert response.responses[0].error_code is ErrorCode.invalid_config
+        assert "while ELR is enabled" in response.responses[0].error_message
 
     cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=0)])
     for name, value in (("1", "2"), ("", None)):
-        answer = cluster.run(incremental_alter_configs, setting(ResourceType.BROKER, name, value))
-        assert answer.responses[0].error_code is ErrorCode.none
+        response = cluster.run(incremental_alter_configs, setting(ResourceType.BROKER, name, value))
+        assert response.responses[0].error_code is ErrorCode.none
 
 
-# --- the feature begins
+# --- enabling the feature
 
 
 def enabling(validate_only: bool = False) -> UpdateFeaturesRequest:
@@ -557,10 +557,10 @@ def test_enabling_elr_requires_metadata_version_23() -> None:
     cluster = ClusterState()
     cluster.replay([FeatureLevelRecord(name=METADATA_VERSION, feature_level=22)])
 
-    answer = cluster.run(update_features, enabling())
+    response = cluster.run(update_features, enabling())
 
-    assert answer.error_code is ErrorCode.invalid_update_version
-    assert "depends on metadata.version 23 (4.0-IV1)" in answer.error_message
+    assert response.error_code is ErrorCode.invalid_update_version
+    assert "depends on metadata.version 23 (4.0-IV1)" in response.error_message
 
 
 def test_cluster_formatted_with_elr_gets_a_min_isr_in_its_first_records() -> None:

@@ -1,4 +1,4 @@
-"""UpdateFeatures (KIP-584, KIP-778): all or nothing, and only what every node can live with."""
+"""UpdateFeatures (KIP-584, KIP-778): atomic, and only to levels that every node supports."""
 
 import uuid
 from typing import Any
@@ -62,7 +62,7 @@ def decide(cluster: ClusterState, *updates: FeatureUpdateKey, **context: Any) ->
     return list(update_features(cluster.context(**context), request(*updates)).records)
 
 
-def why_not(cluster: ClusterState, *updates: FeatureUpdateKey, **context: Any) -> str:
+def rejection_message(cluster: ClusterState, *updates: FeatureUpdateKey, **context: Any) -> str:
     result = update_features(cluster.context(**context), request(*updates))
     assert result.records == ()
     assert result.response.results == ()
@@ -95,7 +95,7 @@ def cluster() -> ClusterState:
     return made
 
 
-# --- up
+# --- upgrades
 
 
 def test_upgrade_writes_a_feature_level_record(cluster: ClusterState) -> None:
@@ -120,8 +120,8 @@ def test_validate_only_checks_everything_and_writes_nothing(cluster: ClusterStat
     result = update_features(cluster.context(), request(updating(METADATA_VERSION, 25), validate_only=True))
     assert result.records == ()
 
-    refused = update_features(cluster.context(), request(updating(METADATA_VERSION, 26), validate_only=True))
-    assert refused.response.error_code is ErrorCode.invalid_update_version
+    rejected = update_features(cluster.context(), request(updating(METADATA_VERSION, 26), validate_only=True))
+    assert rejected.response.error_code is ErrorCode.invalid_update_version
 
 
 @pytest.mark.parametrize(
@@ -138,13 +138,13 @@ def test_only_old_api_versions_have_a_result_for_each_feature(
     assert result.response.error_code is ErrorCode.none
 
 
-# --- down
+# --- downgrades
 
 
 def test_lossless_downgrade_is_accepted_with_a_downgrade_type(cluster: ClusterState) -> None:
     cluster.run(update_features, request(updating(METADATA_VERSION, 22)))
 
-    assert "without setting the upgrade type" in why_not(cluster, updating(METADATA_VERSION, 21))
+    assert "without setting the upgrade type" in rejection_message(cluster, updating(METADATA_VERSION, 21))
     assert decide(cluster, updating(METADATA_VERSION, 21, SAFE_DOWNGRADE)) == [
         FeatureLevelRecord(name=METADATA_VERSION, feature_level=21)
     ]
@@ -155,36 +155,38 @@ def test_lossless_downgrade_is_accepted_with_a_downgrade_type(cluster: ClusterSt
 def test_lossy_downgrade_is_rejected_even_if_unsafe(cluster: ClusterState, target: int) -> None:
     cluster.run(update_features, request(updating(METADATA_VERSION, 25)))
 
-    safe = why_not(cluster, updating(METADATA_VERSION, target, SAFE_DOWNGRADE))
-    unsafe = why_not(cluster, updating(METADATA_VERSION, target, UNSAFE_DOWNGRADE))
+    safe = rejection_message(cluster, updating(METADATA_VERSION, target, SAFE_DOWNGRADE))
+    unsafe = rejection_message(cluster, updating(METADATA_VERSION, target, UNSAFE_DOWNGRADE))
 
     assert "might delete metadata information: 4.0-IV1 (eligible leader replicas)" in safe
     assert "Unsafe metadata downgrade is not supported" in unsafe
     assert decide(cluster, updating(METADATA_VERSION, 23, SAFE_DOWNGRADE)) != []
 
 
-# --- what is refused
+# --- rejections
 
 
 @pytest.mark.parametrize("how", [0, 4, -1])
 def test_update_features_rejects_an_unknown_upgrade_type(cluster: ClusterState, how: int) -> None:
-    assert "does not support the given upgrade type" in why_not(cluster, updating(METADATA_VERSION, 22, how))
+    assert "does not support the given upgrade type" in rejection_message(
+        cluster, updating(METADATA_VERSION, 22, how)
+    )
 
 
 def test_update_features_rejects_negative_and_unsupported_levels(cluster: ClusterState) -> None:
-    assert "cannot be less than 0" in why_not(cluster, updating(METADATA_VERSION, -1))
-    assert "Local controller 3000 only supports versions 21-33" in why_not(
+    assert "cannot be less than 0" in rejection_message(cluster, updating(METADATA_VERSION, -1))
+    assert "Local controller 3000 only supports versions 21-33" in rejection_message(
         cluster, updating(METADATA_VERSION, 34)
     )
-    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 2**15 - 1))
-    assert "cannot be less than 0" in why_not(cluster, updating(METADATA_VERSION, -(2**15)))
-    # What is not supported is said before what would be lost.
-    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 20, SAFE_DOWNGRADE))
-    assert "only supports" in why_not(cluster, updating(METADATA_VERSION, 0, UNSAFE_DOWNGRADE))
+    assert "only supports" in rejection_message(cluster, updating(METADATA_VERSION, 2**15 - 1))
+    assert "cannot be less than 0" in rejection_message(cluster, updating(METADATA_VERSION, -(2**15)))
+    # An unsupported level is reported before a lossy downgrade.
+    assert "only supports" in rejection_message(cluster, updating(METADATA_VERSION, 20, SAFE_DOWNGRADE))
+    assert "only supports" in rejection_message(cluster, updating(METADATA_VERSION, 0, UNSAFE_DOWNGRADE))
 
 
 def test_downgrade_to_a_newer_level_is_rejected(cluster: ClusterState) -> None:
-    assert "Can't downgrade to a newer version" in why_not(
+    assert "Can't downgrade to a newer version" in rejection_message(
         cluster, updating(METADATA_VERSION, 22, SAFE_DOWNGRADE)
     )
 
@@ -193,7 +195,9 @@ def test_downgrade_to_a_newer_level_is_rejected(cluster: ClusterState) -> None:
 def test_upgrade_requires_support_by_every_registered_broker(cluster: ClusterState, fenced: bool) -> None:
     cluster.add_broker(7, fenced=fenced, features={METADATA_VERSION: (1, 22)})
 
-    assert "Broker 7 only supports versions 1-22" in why_not(cluster, updating(METADATA_VERSION, 23))
+    assert "Broker 7 only supports versions 1-22" in rejection_message(
+        cluster, updating(METADATA_VERSION, 23)
+    )
     assert decide(cluster, updating(METADATA_VERSION, 22)) != []
 
 
@@ -203,7 +207,9 @@ def test_unregistering_an_old_controller_unblocks_an_upgrade_to_level_33(
     for broker_id in [*cluster.image.cluster.brokers]:
         cluster.run(unregister_broker, UnregisterBrokerRequest(broker_id=broker_id))
     controller(cluster, 3001, highest=30)
-    assert "Controller 3001 only supports versions 21-30" in why_not(cluster, updating(METADATA_VERSION, 33))
+    assert "Controller 3001 only supports versions 21-30" in rejection_message(
+        cluster, updating(METADATA_VERSION, 33)
+    )
 
     cluster.run(unregister_controller, UnregisterControllerRequest(controller_id=3001))
 
@@ -213,14 +219,16 @@ def test_unregistering_an_old_controller_unblocks_an_upgrade_to_level_33(
     assert (left.listeners, left.features[METADATA_VERSION].max_supported_version >= 33) == ((), True)
 
     controller(cluster, 3001, highest=30)
-    assert "Controller 3001 only supports" in why_not(cluster, updating(METADATA_VERSION, 33))
+    assert "Controller 3001 only supports" in rejection_message(cluster, updating(METADATA_VERSION, 33))
 
 
 def test_upgrade_requires_support_by_every_registered_controller(cluster: ClusterState) -> None:
     controller(cluster, 3001, highest=22)
-    controller(cluster, OWN_NODE, highest=21)  # of a former life: what runs now is judged by itself
+    controller(cluster, OWN_NODE, highest=21)  # of a previous process: the running one is checked directly
 
-    assert "Controller 3001 only supports versions 21-22" in why_not(cluster, updating(METADATA_VERSION, 23))
+    assert "Controller 3001 only supports versions 21-22" in rejection_message(
+        cluster, updating(METADATA_VERSION, 23)
+    )
     assert decide(cluster, updating(METADATA_VERSION, 22)) != []
 
 
@@ -233,11 +241,11 @@ def test_the_levels_of_4_4_need_every_broker_and_controller(level: int) -> None:
     controller(cluster, 3001, highest=30)
     quorum = voters(OWN_NODE, 3001)
 
-    assert "Broker 2 only supports versions 7-30" in why_not(
+    assert "Broker 2 only supports versions 7-30" in rejection_message(
         cluster, updating(METADATA_VERSION, level), voters=quorum
     )
     cluster.add_broker(2, features={METADATA_VERSION: newest})
-    assert "Controller 3001 only supports versions 21-30" in why_not(
+    assert "Controller 3001 only supports versions 21-30" in rejection_message(
         cluster, updating(METADATA_VERSION, level), voters=quorum
     )
     controller(cluster, 3001, highest=33)
@@ -250,7 +258,7 @@ def test_share_version_2_requires_no_metadata_version() -> None:
     """Kafka's `ShareVersion` 2 goes with 4.4 by default, and works at any level."""
     cluster = ClusterState()
     cluster.add_broker(1, features={SHARE_VERSION: (0, 1)})
-    assert "Broker 1 only supports versions 0-1" in why_not(cluster, updating(SHARE_VERSION, 2))
+    assert "Broker 1 only supports versions 0-1" in rejection_message(cluster, updating(SHARE_VERSION, 2))
 
     cluster.add_broker(1, features={SHARE_VERSION: (0, 2)})
     assert decide(cluster, updating(SHARE_VERSION, 2)) == [
@@ -262,7 +270,7 @@ def test_unregistered_voter_blocks_an_upgrade(cluster: ClusterState) -> None:
     controller(cluster, 3001)
     quorum = voters(OWN_NODE, 3001, 3002)
 
-    assert "Controller 3002 has not registered" in why_not(
+    assert "Controller 3002 has not registered" in rejection_message(
         cluster, updating(METADATA_VERSION, 22), voters=quorum
     )
     controller(cluster, 3002)
@@ -274,13 +282,15 @@ def test_unregistered_voter_blocks_an_upgrade(cluster: ClusterState) -> None:
 def test_update_features_rejects_unknown_features(cluster: ClusterState, name: str, level: int) -> None:
     cluster.add_broker(3, lightweight=True)
 
-    assert "Local controller 3000 does not support this feature" in why_not(cluster, updating(name, level))
+    assert "Local controller 3000 does not support this feature" in rejection_message(
+        cluster, updating(name, level)
+    )
 
 
 def test_finalized_feature_that_a_broker_lacks_can_only_be_disabled(cluster: ClusterState) -> None:
     cluster.replay([FeatureLevelRecord(name="group.version", feature_level=1)])
 
-    assert "does not support this feature" in why_not(cluster, updating("group.version", 1))
+    assert "does not support this feature" in rejection_message(cluster, updating("group.version", 1))
     assert decide(cluster, updating("group.version", 0, SAFE_DOWNGRADE)) == [
         FeatureLevelRecord(name="group.version", feature_level=0)
     ]
@@ -290,7 +300,7 @@ def test_one_invalid_update_rejects_the_whole_request(cluster: ClusterState) -> 
     good, bad = updating(METADATA_VERSION, 22), updating("nonsense", 1)
 
     for pair in ((good, bad), (bad, good)):
-        assert "for feature nonsense" in why_not(cluster, *pair)
+        assert "for feature nonsense" in rejection_message(cluster, *pair)
 
 
 def test_update_features_rejects_a_duplicate_feature(cluster: ClusterState) -> None:
@@ -327,12 +337,14 @@ def test_kraft_version_cannot_be_changed(cluster: ClusterState) -> None:
     quorum = voters(OWN_NODE)
 
     assert decide(cluster, updating(KRAFT_VERSION, 1), voters=quorum) == []
-    assert "The quorum is at 1" in why_not(cluster, updating(KRAFT_VERSION, 0, SAFE_DOWNGRADE), voters=quorum)
-    assert "The quorum is at 0" in why_not(cluster, updating(KRAFT_VERSION, 1))
+    assert "The quorum is at 1" in rejection_message(
+        cluster, updating(KRAFT_VERSION, 0, SAFE_DOWNGRADE), voters=quorum
+    )
+    assert "The quorum is at 0" in rejection_message(cluster, updating(KRAFT_VERSION, 1))
 
 
 def test_group_and_transaction_versions_require_no_metadata_version(cluster: ClusterState) -> None:
-    """That new clusters have them from a level on is no dependency, in Kafka neither."""
+    """New clusters enable them from some level on. That is not a dependency, here or in Kafka."""
     for broker_id in (1, 2):
         cluster.add_broker(broker_id, features={"group.version": (0, 1), "transaction.version": (0, 2)})
 

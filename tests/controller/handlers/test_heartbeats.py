@@ -8,8 +8,8 @@ import pytest
 
 from quorate.controller.handlers.assignments import place_partitions
 from quorate.controller.handlers.heartbeats import (
-    Beat,
     ControlState,
+    Heartbeat,
     assess,
     broker_heartbeat,
     control_state,
@@ -66,7 +66,7 @@ def test_next_state_matches_the_transition_table_for_every_input(
 
     following = next_state(
         now,
-        Beat(
+        Heartbeat(
             want_fence=want_fence,
             want_shut_down=want_shut_down,
             caught_up=caught_up,
@@ -83,7 +83,7 @@ def never() -> bool:
 
 
 def test_ordinary_heartbeat_does_not_inspect_partitions() -> None:
-    ordinary = Beat(
+    ordinary = Heartbeat(
         want_fence=False, want_shut_down=False, caught_up=True, leads_something=never, may_leave=never
     )
 
@@ -104,7 +104,7 @@ def cluster() -> ClusterState:
     return made
 
 
-def beat(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
+def heartbeat(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> BrokerHeartbeatRequest:
     values: dict[str, Any] = {
         "broker_epoch": cluster.broker(broker_id).epoch,
         "current_metadata_offset": cluster.next_offset,
@@ -115,7 +115,7 @@ def beat(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> BrokerHear
 
 def send(cluster: ClusterState, broker_id: int = 1, **fields: Any) -> tuple[bool, bool, bool]:
     """(caught up, fenced, should shut down)"""
-    request = beat(cluster, broker_id, **fields)
+    request = heartbeat(cluster, broker_id, **fields)
     offset, epoch = request.current_metadata_offset, request.broker_epoch
     cluster.sessions.touch(broker_id, epoch, offset, cluster.now_ms)
     response = cluster.run(broker_heartbeat, request)
@@ -135,7 +135,10 @@ def changes(cluster: ClusterState, since: int) -> list[type]:
 def test_heartbeat_with_a_stale_broker_epoch_is_rejected(
     cluster: ClusterState, change: dict[str, int]
 ) -> None:
-    assert rejection_code(cluster, broker_heartbeat, beat(cluster, **change)) is ErrorCode.stale_broker_epoch
+    assert (
+        rejection_code(cluster, broker_heartbeat, heartbeat(cluster, **change))
+        is ErrorCode.stale_broker_epoch
+    )
 
 
 def test_heartbeat_of_an_unknown_broker_is_rejected(cluster: ClusterState) -> None:
@@ -185,7 +188,7 @@ def test_controlled_shutdown_ends_when_other_brokers_have_seen_the_new_leaders(c
     assert changes(cluster, before) == [BrokerRegistrationChangeRecord, PartitionChangeRecord]
     assert cluster.partition("t").leader == 2
 
-    # Broker 2 has not read of it yet.
+    # Broker 2 has not replayed the change yet.
     before = cluster.next_offset
     assert send(cluster, want_shut_down=True) == (True, False, False)
     assert cluster.next_offset == before
@@ -193,7 +196,7 @@ def test_controlled_shutdown_ends_when_other_brokers_have_seen_the_new_leaders(c
     cluster.sessions.touch(2, cluster.broker(2).epoch, cluster.next_offset - 1, cluster.now_ms)
     assert send(cluster, want_shut_down=True) == (True, True, True)
     assert cluster.broker(1).fenced
-    # The broker may not have heard the answer: it asks again and gets it again.
+    # The response may be lost: a repeated heartbeat gets the same one.
     before = cluster.next_offset
     assert send(cluster, want_shut_down=True) == (True, True, True)
     assert cluster.next_offset == before
@@ -226,11 +229,11 @@ def test_broker_is_not_unfenced_while_its_partition_changes_are_pending() -> Non
     cluster.add_broker(1, fenced=True)
     cluster.sessions.partitions_pending(1)
 
-    assert not assess(cluster.context(), beat(cluster)).writes
-    assert assess(cluster.context(), beat(cluster)).response.is_fenced
-    assert assess(cluster.context(), beat(cluster)).response.is_caught_up
+    assert not assess(cluster.context(), heartbeat(cluster)).writes
+    assert assess(cluster.context(), heartbeat(cluster)).response.is_fenced
+    assert assess(cluster.context(), heartbeat(cluster)).response.is_caught_up
     cluster.sessions.partitions_done(1, 0, 0)
-    assert assess(cluster.context(), beat(cluster)).writes
+    assert assess(cluster.context(), heartbeat(cluster)).writes
 
 
 def test_offline_directory_is_unregistered_and_its_leaderships_move() -> None:
@@ -278,7 +281,7 @@ def test_heartbeat_writes_records_only_for_a_change_of_state(
     writes: bool,
 ) -> None:
     prepare(cluster)
-    request = beat(cluster, **request_fields)
+    request = heartbeat(cluster, **request_fields)
 
     assert assess(cluster.context(), request).writes is writes
     assert bool(cluster.decide(broker_heartbeat, request).records) is writes
@@ -293,7 +296,7 @@ def test_control_state_follows_the_registration_flags(cluster: ClusterState) -> 
 
 
 def test_delayed_heartbeat_does_not_unfence_a_broker_that_is_shutting_down() -> None:
-    """It would be made the leader of what only it has, and end in the next moment."""
+    """It would become the leader of the partitions that only it has, and then exit."""
     node = SteppedController().lead()
     node.broker(1)
     assert codes(node.call(create("t"))) == [ErrorCode.none]

@@ -142,7 +142,7 @@ def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def continue_change(cluster: ClusterState, broker_id: int) -> int:
-    """Does the rest; how many slices it took."""
+    """Changes the remaining partitions; returns the number of slices."""
     slices = [*isr.find_partitions(cluster.image, broker_id)]
     for part in slices:
         cluster.replay(isr.continue_change(cluster.context(), broker_id, part).records)
@@ -207,7 +207,7 @@ def test_brokers_with_unfinished_partition_changes_are_found_after_a_failover() 
     cluster.replay(isr.unregister(cluster.context(), cluster.broker(3)).records)
     cluster.add_broker(9, fenced=True)
 
-    assert isr.brokers_to_settle(cluster.image) == [1, 2]  # 3 has left its ISR, and 5 is in it
+    assert isr.brokers_with_pending_changes(cluster.image) == [1, 2]  # 3 has left its ISR, and 5 is in it
 
 
 @pytest.mark.usefixtures("small_slices")
@@ -218,7 +218,7 @@ def test_broker_with_too_many_partitions_to_check_counts_as_a_leader(cluster: Cl
     assert isr.leads_something(cluster.context(), 3), "it has three replicas, and two were looked at"
 
 
-# --- leaving for good
+# --- unregistration
 
 
 def test_unregistering_changes_the_partitions_before_the_registration(cluster: ClusterState) -> None:

@@ -1,4 +1,4 @@
-"""controller_mutation_rate: whose bucket it is, how it fills, and what becomes of requests that ask for more."""
+"""controller_mutation_rate: the choice of a bucket, its refill and eviction, and requests over the quota."""
 
 import cProfile
 import pstats
@@ -97,9 +97,9 @@ def test_strict_quota_allows_one_overdraft_and_then_rejects() -> None:
     assert take(buckets, 90, 1_000).throttle_ms == 0  # it was empty, and not in debt
 
     late = allowed(buckets, 1_000)
-    with pytest.raises(RequestRejected) as refusal:
+    with pytest.raises(RequestRejected) as rejection:
         late.take(1)
-    assert refusal.value.code is ErrorCode.throttling_quota_exceeded
+    assert rejection.value.code is ErrorCode.throttling_quota_exceeded
     assert late.throttle_ms == 9_000
 
     waited = allowed(buckets, 6_000)
@@ -260,9 +260,9 @@ def test_create_partitions_and_delete_topics_use_the_quota() -> None:
     delete = DeleteTopicsRequest(topics=(DeleteTopicState(name="b"),), timeout_ms=1_000)
 
     assert codes(node.call(grow, principal="User:alice", api_version=3).results) == [EXCEEDED]
-    refused = node.call(delete, principal="User:alice", api_version=5)
-    assert codes(refused.responses) == [EXCEEDED]
-    assert refused.throttle_time_ms > 0
+    rejected = node.call(delete, principal="User:alice", api_version=5)
+    assert codes(rejected.responses) == [EXCEEDED]
+    assert rejected.throttle_time_ms > 0
     old = node.call(grow, principal="User:alice", api_version=2)
     assert codes(old.results) == [ErrorCode.none]
     assert old.throttle_time_ms == 2_000

@@ -1,4 +1,4 @@
-"""Names with every byte: whatever a client calls a thing, it is answered, and what is written can be read again."""
+"""Names with every byte: each request gets a response, and its records can be replayed."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -95,5 +95,5 @@ def test_create_topics_accepts_only_kafkas_legal_characters() -> None:
     made = {name for name in NAMES if node.call(create(name)).topics[0].error_code is ErrorCode.none}
 
     legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
-    # a.b and a_b would be one metric's name: the second of them is refused.
+    # a.b and a_b collide in metric names: the second one is rejected.
     assert made == ({f"a{one}b" for one in legal} - {"a_b"}) | {"a" * 249}

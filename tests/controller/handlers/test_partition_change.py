@@ -1,4 +1,4 @@
-"""One partition from what it is to what it should be: leader, ISR, epochs, reassignment (`partition_change`)."""
+"""Changes of one partition: leader, ISR, epochs, reassignment (`partition_change`)."""
 
 import uuid
 from typing import Any
@@ -213,7 +213,7 @@ def partitions(draw: st.DrawFn) -> PartitionRegistration:
 
 
 def test_reassignment_is_completed_by_the_change_after_an_unclean_election() -> None:
-    """As in Kafka, which looks at the reassignment first: what was to be removed was all that was in sync."""
+    """As in Kafka, the reassignment is checked before the election. Here only the replica to remove was in sync."""
     before = partition((3, 1), isr=(3,), removing_replicas=(3,), leader=NO_LEADER)
     record = change(before, active=(1,), election=Election.UNCLEAN)
     assert record is not None

@@ -1,4 +1,4 @@
-"""Where replicas go: the laws of `placement`, for any cluster."""
+"""Properties of replica placement, for any cluster."""
 
 import random
 from collections import Counter
@@ -112,8 +112,8 @@ def test_same_seed_gives_the_same_placement() -> None:
 def test_placement_is_rejected_with_too_few_or_only_fenced_brokers(
     brokers: list[Candidate], factor: int, words: str
 ) -> None:
-    with pytest.raises(RequestRejected, match="Unable to replicate") as refusal:
+    with pytest.raises(RequestRejected, match="Unable to replicate") as rejection:
         place(brokers, partition_count=1, replication_factor=factor, rng=random.Random(1))
 
-    assert refusal.value.code is ErrorCode.invalid_replication_factor
-    assert words in refusal.value.message
+    assert rejection.value.code is ErrorCode.invalid_replication_factor
+    assert words in rejection.value.message

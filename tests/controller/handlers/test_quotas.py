@@ -1,4 +1,4 @@
-"""AlterClientQuotas: which entities may have which quotas, what is written, what is refused."""
+"""AlterClientQuotas: valid entities and quotas, their records, and rejections."""
 
 import math
 from typing import Any

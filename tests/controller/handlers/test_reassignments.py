@@ -1,4 +1,4 @@
-"""AlterPartitionReassignments: what begins, what ends at once, what is refused, what a cancellation restores."""
+"""AlterPartitionReassignments: start, completion, cancellation and rejections."""
 
 import pytest
 
@@ -63,8 +63,8 @@ def lists(cluster: ClusterState, name: str = "t") -> tuple[tuple[int, ...], ...]
     return found.replicas, found.isr, found.adding_replicas, found.removing_replicas
 
 
-def say_in_sync(cluster: ClusterState, *members: int) -> ErrorCode:
-    """What a leader with data does once its followers have caught up."""
+def report_isr(cluster: ClusterState, *members: int) -> ErrorCode:
+    """Sends the AlterPartition of a leader whose followers have caught up."""
     partition = cluster.partition("t")
     changed = AlterPartitionRequestPartitionData(
         partition_index=0,
@@ -96,9 +96,9 @@ def test_reassignment_completes_when_the_added_replicas_join_the_isr(cluster: Cl
     assert cluster.partition("t").directories == tuple(directory(b) for b in (6, 5, 1, 2, 3))
     assert (cluster.partition("t").leader, cluster.partition("t").leader_epoch) == (1, 0)
 
-    assert say_in_sync(cluster, 1, 2, 3, 5) is ErrorCode.none
+    assert report_isr(cluster, 1, 2, 3, 5) is ErrorCode.none
     assert cluster.partition("t").is_reassigning
-    assert say_in_sync(cluster, 1, 2, 3, 5, 6) is ErrorCode.new_leader_elected
+    assert report_isr(cluster, 1, 2, 3, 5, 6) is ErrorCode.new_leader_elected
     assert lists(cluster) == ((6, 5, 1), (1, 5, 6), (), ())
     assert cluster.partition("t").leader_epoch == 1
 
@@ -110,7 +110,7 @@ def test_dead_replica_that_stays_does_not_delay_a_reassignment(cluster: ClusterS
 
     assert reassign(cluster, ("t", 0, (1, 2, 4))) == [ErrorCode.none]
     assert lists(cluster) == ((1, 2, 4, 3), (1, 3), (4,), (3,))
-    say_in_sync(cluster, 1, 3, 4)
+    report_isr(cluster, 1, 3, 4)
     assert lists(cluster) == ((1, 2, 4), (1, 4), (), ())
 
 
@@ -119,9 +119,9 @@ def test_shrinking_reassignment_waits_for_every_target_replica(cluster: ClusterS
     cluster.add_topic("t", (5, 1, 2, 3, 4), isr=(5, 1))
 
     assert reassign(cluster, ("t", 0, (2, 3, 4, 6))) == [ErrorCode.none]
-    say_in_sync(cluster, 5, 1, 6)
+    report_isr(cluster, 5, 1, 6)
     assert lists(cluster) == ((2, 3, 4, 6, 1, 5), (5, 1, 6), (6,), (1, 5))
-    say_in_sync(cluster, 5, 1, 2, 3, 4, 6)
+    report_isr(cluster, 5, 1, 2, 3, 4, 6)
     assert lists(cluster) == ((2, 3, 4, 6), (2, 3, 4, 6), (), ())
 
 
@@ -172,7 +172,7 @@ def test_second_reassignment_removes_no_replica_of_its_target(cluster: ClusterSt
 
     assert reassign(cluster, ("t", 0, (1, 2, 3, 4))) == [ErrorCode.none]
     assert lists(cluster) == ((1, 2, 3, 4), (1, 2), (3, 4), ())
-    say_in_sync(cluster, 1, 2, 3, 4)
+    report_isr(cluster, 1, 2, 3, 4)
     assert lists(cluster) == ((1, 2, 3, 4), (1, 2, 3, 4), (), ())
 
 
@@ -182,7 +182,7 @@ def test_second_reassignment_removes_no_replica_of_its_target(cluster: ClusterSt
 def test_cancellation_restores_the_original_replicas(cluster: ClusterState) -> None:
     cluster.add_topic("t", (1, 2))
     reassign(cluster, ("t", 0, (3, 2)))
-    say_in_sync(cluster, 1, 2)
+    report_isr(cluster, 1, 2)
 
     assert reassign(cluster, ("t", 0, None)) == [ErrorCode.none]
     replicas, members, adding, removing = lists(cluster)
@@ -212,7 +212,7 @@ def test_cancellation_that_empties_the_isr_requires_unclean_elections(
     assert cluster.partition("t").leader == (1 if unclean else 3)
 
 
-# --- refusals
+# --- rejections
 
 
 @pytest.mark.parametrize("replicas", [(), (1, 1), (-1,), (1, 77)], ids=str)
@@ -270,7 +270,7 @@ def test_reassignment_to_a_lightweight_broker_is_rejected_beside_brokers_with_da
     assert reassign(cluster, ("t", 0, (1, 9))) == [ErrorCode.invalid_replica_assignment]
 
 
-# --- brokers without data
+# --- lightweight brokers
 
 
 def test_reassignment_between_lightweight_brokers_completes_at_once() -> None:

@@ -1,4 +1,4 @@
-"""BrokerRegistration, ControllerRegistration and their ends, AllocateProducerIds."""
+"""Registration and unregistration of brokers and controllers, and producer ids."""
 
 import uuid
 from typing import Any
@@ -117,7 +117,7 @@ def test_second_process_is_rejected_while_the_first_is_alive(cluster: ClusterSta
 def test_only_a_disconnected_broker_with_the_same_directories_is_replaced_at_once(
     cluster: ClusterState, same_directories: bool, connected: bool, waits: bool
 ) -> None:
-    """Not a killed broker that is started again; Kafka lets it wait too (KAFKA-19047)."""
+    """A killed and restarted broker does not wait. In Kafka it does (KAFKA-19047)."""
     first = cluster.add_broker(1)
     cluster.sessions.touch(1, first.epoch, 0, cluster.now_ms, lambda: connected)
     directories = first.log_dirs if same_directories else (directory(1, 7),)
@@ -130,7 +130,7 @@ def test_only_a_disconnected_broker_with_the_same_directories_is_replaced_at_onc
     assert cluster.broker(1).fenced
 
 
-# --- one space of ids for controllers and brokers
+# --- ids shared by controllers and brokers
 
 VOTERS = VoterHistory(
     sets=((Offset(0), VoterSet.of([Voter(
@@ -199,7 +199,7 @@ def test_registered_lightweight_broker_with_a_voters_id_registers_again_with_a_w
 def test_controller_with_a_live_brokers_id_is_rejected_unless_it_is_a_voter(
     cluster: ClusterState, votes: bool, fenced: bool, ok: bool
 ) -> None:
-    """One that votes is never refused, and a broker that is gone is in nobody's way."""
+    """A voter is never rejected, and a fenced broker blocks no controller."""
     cluster.add_broker(1, fenced=fenced)
     cluster.voters = VOTERS if votes else NO_VOTERS
 

@@ -1,4 +1,4 @@
-"""AssignReplicasToDirs: where a broker keeps its replicas, and what becomes of those in a directory that is offline."""
+"""AssignReplicasToDirs: the directories of replicas, and replicas in an offline directory."""
 
 import uuid
 
@@ -22,7 +22,7 @@ UNKNOWN = uuid.UUID(int=(9 << 100))
 
 @pytest.fixture
 def cluster() -> ClusterState:
-    """Broker 1 has two directories and has not said where it keeps t-0 and t-1, which it leads."""
+    """Broker 1 has two directories. It leads t-0 and t-1, and has not reported their directories."""
     made = ClusterState()
     made.add_broker(1, directories=2)
     for broker_id in (2, 3):

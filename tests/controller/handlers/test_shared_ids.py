@@ -1,4 +1,4 @@
-"""Node ids of controllers and brokers at a controller's door: new voters, and what `quorum status` is told."""
+"""Node ids shared by controllers and brokers: new voters, and the report for `quorum status`."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -32,7 +32,7 @@ REGISTER = brokers.BrokerRegistrationRequest(broker_id=1, cluster_id=CLUSTER, in
     ("leading", "fenced", "added"), [(True, False, False), (True, True, True), (False, False, True)]
 )
 def test_add_voter_rejects_the_id_of_a_live_broker(leading: bool, fenced: bool, added: bool) -> None:
-    """Where this node does not lead, the core says who does."""
+    """A node that is not the leader passes the request to Raft, which names the leader."""
     behind, cluster = Behind(), ClusterState()
     cluster.add_broker(CANDIDATE, fenced=fenced)
     behind.image = cluster.image
@@ -63,7 +63,7 @@ def test_former_voter_is_added_again_although_a_broker_has_its_id() -> None:
 
 
 def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
-    """Kafka's brokers ask in another form. Who is silent for a fetch timeout is gone."""
+    """Kafka's brokers fetch in Kafka's form. A replica that is silent for a fetch timeout is dropped."""
     behind, registration = Behind(), Sent(REGISTER)
     rig = leads(behind)
     behind.now_ms = lambda: rig.now_ms  # type: ignore[method-assign]

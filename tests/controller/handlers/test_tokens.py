@@ -43,10 +43,10 @@ def ask(cluster: ClusterState, request: Any, principal: str = ALICE, **changes: 
     return result.response
 
 
-def refusal(cluster: ClusterState, request: Any, principal: str = ALICE, **changes: Any) -> ErrorCode:
-    with pytest.raises(RequestRejected) as refused:
+def rejection(cluster: ClusterState, request: Any, principal: str = ALICE, **changes: Any) -> ErrorCode:
+    with pytest.raises(RequestRejected) as rejected:
         HANDLERS[type(request)](context(cluster, principal, **changes), request)
-    return refused.value.code
+    return rejected.value.code
 
 
 def made(cluster: ClusterState, **fields: Any) -> Any:
@@ -136,7 +136,7 @@ def test_token_for_another_user_requires_create_tokens(cluster: ClusterState) ->
     on_bob = permit_only((Operation.CREATE_TOKENS, Resource.USER, BOB))
     on_carol = permit_only((Operation.CREATE_TOKENS, Resource.USER, CAROL))
 
-    assert refusal(cluster, request, permits=on_carol) is ErrorCode.delegation_token_authorization_failed
+    assert rejection(cluster, request, permits=on_carol) is ErrorCode.delegation_token_authorization_failed
     response = ask(cluster, request, permits=on_bob)
     assert (response.principal_name, response.token_requester_principal_name) == ("bob", "alice")
     assert (token(cluster).owner, token(cluster).requester) == (BOB, ALICE)
@@ -157,7 +157,7 @@ def test_token_for_the_requesters_own_name_requires_no_permission(cluster: Clust
     ],
 )
 def test_create_token_rejects_invalid_principal_types(cluster: ClusterState, fields: dict[str, Any]) -> None:
-    assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_principal_type
+    assert rejection(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_principal_type
 
 
 @pytest.mark.parametrize(
@@ -171,10 +171,10 @@ def test_create_token_rejects_invalid_principal_types(cluster: ClusterState, fie
 def test_create_token_rejects_long_principals_and_too_many_renewers(
     cluster: ClusterState, fields: dict[str, Any]
 ) -> None:
-    assert refusal(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_request
+    assert rejection(cluster, CreateDelegationTokenRequest(**fields)) is ErrorCode.invalid_request
 
 
-# --- who may ask at all
+# --- permitted clients
 
 
 @pytest.mark.parametrize("number", range(3))
@@ -184,13 +184,13 @@ def test_token_requests_are_rejected_for_anonymous_and_token_authenticated_clien
     request = requests(made(cluster).hmac)[number]
 
     not_allowed = ErrorCode.delegation_token_request_not_allowed
-    assert refusal(cluster, request, by_token=True) is not_allowed
-    assert refusal(cluster, request, "User:ANONYMOUS") is not_allowed
+    assert rejection(cluster, request, by_token=True) is not_allowed
+    assert rejection(cluster, request, "User:ANONYMOUS") is not_allowed
 
 
 @pytest.mark.parametrize("number", range(3))
 def test_token_requests_are_rejected_without_a_secret_key(number: int) -> None:
-    assert refusal(ClusterState(), requests()[number]) is ErrorCode.delegation_token_auth_disabled
+    assert rejection(ClusterState(), requests()[number]) is ErrorCode.delegation_token_auth_disabled
 
 
 # --- renew and expire
@@ -202,11 +202,11 @@ def test_renew_and_expire_reject_unknown_foreign_and_expired_tokens(
 ) -> None:
     hmac = made(cluster, renewers=(renewer("bob"),)).hmac
 
-    assert refusal(cluster, requests(hmac[:-1])[number]) is ErrorCode.delegation_token_not_found
-    assert refusal(cluster, requests(b"")[number]) is ErrorCode.delegation_token_not_found
-    assert refusal(cluster, requests(hmac)[number], CAROL) is ErrorCode.delegation_token_owner_mismatch
+    assert rejection(cluster, requests(hmac[:-1])[number]) is ErrorCode.delegation_token_not_found
+    assert rejection(cluster, requests(b"")[number]) is ErrorCode.delegation_token_not_found
+    assert rejection(cluster, requests(hmac)[number], CAROL) is ErrorCode.delegation_token_owner_mismatch
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
-    assert refusal(cluster, requests(hmac)[number], BOB, **late) is ErrorCode.delegation_token_expired
+    assert rejection(cluster, requests(hmac)[number], BOB, **late) is ErrorCode.delegation_token_expired
     assert ask(cluster, requests(hmac)[number], BOB, wall_ms=NOW_MS + DAY_MS).error_code is ErrorCode.none
 
 
@@ -216,15 +216,15 @@ def test_an_unauthorized_change_of_an_expired_token_gets_errors_in_kafkas_order(
     _, renew, expire = requests(made(cluster).hmac)
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
 
-    assert refusal(cluster, renew, CAROL, **late) is ErrorCode.delegation_token_expired
-    assert refusal(cluster, expire, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
+    assert rejection(cluster, renew, CAROL, **late) is ErrorCode.delegation_token_expired
+    assert rejection(cluster, expire, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
 
 
 def test_an_expired_token_can_be_removed(cluster: ClusterState) -> None:
     request = ExpireDelegationTokenRequest(hmac=made(cluster).hmac, expiry_time_period_ms=-1)
     late = {"wall_ms": NOW_MS + DAY_MS + 1}
 
-    assert refusal(cluster, request, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
+    assert rejection(cluster, request, CAROL, **late) is ErrorCode.delegation_token_owner_mismatch
     assert ask(cluster, request, **late).error_code is ErrorCode.none
     assert dict(cluster.image.tokens.by_id) == {}
 

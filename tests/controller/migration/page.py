@@ -1,15 +1,30 @@
-"""The parts of docs/migration.md that are made of the code: `python -m tests.controller.migration.page --rewrite`."""
+"""The generated parts of docs/migration.md: `python -m tests.controller.migration.page --rewrite`."""
 
+import itertools
 import re
 import sys
 from collections.abc import Iterator
 
-from quorate.controller.migration.states import TRANSITIONS, DriverState
+from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import WHAT_TO_DO
 from tests import ROOT
 
 PAGE = ROOT / "docs" / "migration.md"
-_LAST = (DriverState.FINISHED, DriverState.ROLLED_BACK)
+S = DriverState
+MIGRATION = (
+    S.INACTIVE,
+    S.WAIT_FOR_CONTROLLER_QUORUM,
+    S.WAIT_FOR_BROKERS,
+    S.WAIT_FOR_ORDER,
+    S.CHECK_TREE,
+    S.BECOME_CONTROLLER,
+    S.ZK_MIGRATION,
+    S.SYNC_KRAFT_TO_ZK,
+    S.DUAL_WRITE,
+    S.FINISHED,
+)
+ROLLBACK = (S.DUAL_WRITE, S.ROLLBACK_WAIT_FOR_BROKERS, S.ROLLBACK_HAND_BACK, S.ROLLED_BACK)
+NORMAL_TRANSITIONS = (*itertools.pairwise(MIGRATION), *itertools.pairwise(ROLLBACK))
 
 
 def states() -> Iterator[str]:
@@ -21,24 +36,22 @@ def states() -> Iterator[str]:
 
 
 def diagram() -> Iterator[str]:
-    """Which state may follow which."""
+    """The states of a migration and of a rollback without failures."""
     yield "```mermaid"
     yield "stateDiagram-v2"
     yield f"    [*] --> {DriverState.INACTIVE}"
-    for state, following in TRANSITIONS.items():
-        for to in DriverState:
-            if to in following:
-                yield f"    {state} --> {to}"
-    for state in _LAST:
-        yield f"    {state} --> [*]"
+    for state, following in NORMAL_TRANSITIONS:
+        yield f"    {state} --> {following}"
+    for path in (MIGRATION, ROLLBACK):
+        yield f"    {path[-1]} --> [*]"
     yield "```"
 
 
 PARTS = {"what to do": states, "the driver": diagram}
 
 
-def made_of_the_code(text: str) -> str:
-    """The page, with its parts made again."""
+def regenerated(text: str) -> str:
+    """The page with its generated parts up to date."""
     for name, lines in PARTS.items():
         begin, end = f"<!-- {name}: made by tests.controller.migration.page -->", "<!-- end -->"
         text, found = re.subn(
@@ -55,4 +68,4 @@ def made_of_the_code(text: str) -> str:
 if __name__ == "__main__":
     if sys.argv[1:] != ["--rewrite"]:
         sys.exit(__doc__)
-    PAGE.write_text(made_of_the_code(PAGE.read_text()))
+    PAGE.write_text(regenerated(PAGE.read_text()))

@@ -1,8 +1,7 @@
-"""A migration without sockets: real controllers' decisions, a log, the real tree in the same process, and a driver.
+"""A migration without sockets: a real controller, its log, an embedded ZooKeeper, and a driver.
 
-`Quorum` is what drivers see of the active controller: the real `ActiveController`, on a log that commits at once. It
-can be killed at any of its writes, and so can the driver at any of its writes to ZooKeeper: `Crashes` counts both in
-one order. Time is what the test says (an autojump clock).
+`Quorum` is the drivers' view of the active controller: the real `ActiveController`, on a log that commits at once.
+`Crashes` can kill the process at any write, to the log or to ZooKeeper. The tests use an autojump clock.
 """
 
 import contextlib
@@ -63,7 +62,7 @@ class Killed(BaseException):
 
 @attrs.define
 class Crashes:
-    """Kills at the n-th moment; a moment lies before and behind each write, to the log or to ZooKeeper."""
+    """Kills the process at the n-th moment; there is one before and one after each write."""
 
     at: int | None = None
     moments: int = 0
@@ -119,12 +118,12 @@ class Quorum:
     ) -> None:
         await trio.lowlevel.checkpoint()
         self.crashes.moment()
-        refusal = self.ask(
+        rejection = self.call(
             OwnOperation(name=name, epoch=epoch, run=operation, changes_partitions=changes_partitions)
         )
         self.crashes.moment()
-        if refusal is not None:
-            raise refusal
+        if rejection is not None:
+            raise rejection
 
     async def changed(self) -> None:
         await self._news.wait()
@@ -142,11 +141,11 @@ class Quorum:
 
     # --- what others do
 
-    def ask(self, request: Any) -> Any:
-        """A request, seen through."""
-        answer = self.node.call(request)
+    def call(self, request: Any) -> Any:
+        """Submits a request, commits its records, and returns the response."""
+        response = self.node.call(request)
         self.notify()
-        return answer
+        return response
 
     def order(
         self, order: MigrationOrder, *, forced: bool = False, replaces: uuid.UUID | None = None
@@ -160,8 +159,8 @@ class Quorum:
             expected=order_of(self.image),
             replaces=replaces,
         )
-        refusal = self.ask(OwnOperation(name="order", epoch=self.epoch, run=operation))
-        assert refusal is None, refusal
+        rejection = self.call(OwnOperation(name="order", epoch=self.epoch, run=operation))
+        assert rejection is None, rejection
 
     def registration(
         self, broker_id: int, *, migrating: bool = True, life: int = 0, lightweight: bool = True
@@ -182,17 +181,17 @@ class Quorum:
         self, *broker_ids: int, migrating: bool = True, life: int = 0, lightweight: bool = True
     ) -> None:
         for broker_id in broker_ids:
-            if broker_id in self.image.cluster.brokers:  # its former self leaves in order
-                self.ask(self.node.heartbeat(broker_id, want_shut_down=True))
-            answer = self.ask(
+            if broker_id in self.image.cluster.brokers:  # its previous process shuts down
+                self.call(self.node.heartbeat(broker_id, want_shut_down=True))
+            response = self.call(
                 self.registration(broker_id, migrating=migrating, life=life, lightweight=lightweight)
             )
-            assert answer.error_code.value == 0, answer
-            self.ask(self.node.heartbeat(broker_id))
+            assert response.error_code.value == 0, response
+            self.call(self.node.heartbeat(broker_id))
 
     def lacks_flag(self) -> None:
         """This controller was restarted without the migration's key."""
-        self.ask(ControllerRegistrationRequest(controller_id=3000, incarnation_id=incarnation(3000, 1)))
+        self.call(ControllerRegistrationRequest(controller_id=3000, incarnation_id=incarnation(3000, 1)))
 
     def fail_over(self) -> None:
         """The leader is gone; another one has the committed log, in a later epoch."""
@@ -205,8 +204,8 @@ class Quorum:
 
 
 @attrs.define(eq=False)
-class Seat:
-    """One process's view of the quorum; one that stands still sees nothing of what happens."""
+class QuorumView:
+    """One process's view of the quorum. A frozen view shows no later changes."""
 
     quorum: Quorum
     frozen: tuple[Epoch | None, MetadataImage] | None = None
@@ -249,13 +248,13 @@ class Seat:
 
 
 async def at_once(work: Callable[[], Any]) -> Any:
-    """In the place of a thread, of whose time an autojump clock knows nothing."""
+    """Replaces a thread, whose time an autojump clock does not see."""
     return work()
 
 
 @attrs.define(eq=False)
 class Migration:
-    """Both sides and a driver between them."""
+    """A quorum, a ZooKeeper and a driver between them."""
 
     tree: Tree | None = None
     settings: dict[str, Any] = attrs.Factory(dict)
@@ -268,10 +267,10 @@ class Migration:
     server: FaultyServer = attrs.field(init=False)
     quorum: Quorum = attrs.field(init=False)
     driver: MigrationDriver = attrs.field(init=False)
-    seat: Seat = attrs.field(init=False)
+    view: QuorumView = attrs.field(init=False)
     """The newest driver's."""
     failed: bool = False
-    """Whether the fault of `fail` came to be."""
+    """Whether the fault of `fail` has occurred."""
     _writing: bool = False
     _writes: int = 0
     _fault_at: tuple[int, Fault] | None = None
@@ -286,10 +285,10 @@ class Migration:
         self.driver = self.another_driver()
 
     def another_driver(self) -> MigrationDriver:
-        """Of the next process; it knows nothing of the one before."""
-        self.seat = Seat(self.quorum)
+        """The driver of a new process, without the state of the previous one."""
+        self.view = QuorumView(self.quorum)
         return MigrationDriver(
-            self.seat,
+            self.view,
             self._connect,
             DriverSettings(
                 cluster_id=self.formatted_for or self._cluster_of_the_tree(),
@@ -351,20 +350,20 @@ class Migration:
         status = (driver or self.driver).status
         await self._run_until(lambda: status.state in states, driver)
 
-    async def until_mishap(self) -> None:
+    async def until_failure(self) -> None:
         before = self.driver.status.failures
         await self._run_until(lambda: self.driver.status.failures > before)
 
     async def until_blocked(self) -> None:
-        """Something was found, and the order was withdrawn."""
+        """Until a blocker was found and the order was withdrawn."""
 
         def is_blocked() -> bool:
             return bool(self.driver.status.blockers) and order_of(self.quorum.image) is MigrationOrder.WAIT
 
         await self._run_until(is_blocked)
 
-    async def level(self) -> None:
-        """Until ZooKeeper has what the log has."""
+    async def until_in_sync(self) -> None:
+        """Until ZooKeeper is in sync with the log."""
         await self._run_until(
             lambda: (
                 self.state is DriverState.DUAL_WRITE or self.state is DriverState.ROLLBACK_WAIT_FOR_BROKERS
@@ -387,7 +386,7 @@ class Migration:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """A driver in the background; both sides are level to begin with."""
+        """Runs a driver in the background, and waits for dual write first."""
         self.replace_driver()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.driver.run)
@@ -397,10 +396,10 @@ class Migration:
             yield
             nursery.cancel_scope.cancel()
 
-    async def completes(self, way: Callable[["Migration"], Awaitable[None]]) -> bool:
-        """Goes a way; False if it was killed on it."""
+    async def completes(self, scenario: Callable[["Migration"], Awaitable[None]]) -> bool:
+        """Runs a scenario; returns False if the process was killed during it."""
         try:
-            await way(self)
+            await scenario(self)
         except BaseExceptionGroup as group:
             if group.split(Killed)[1] is not None:
                 raise
@@ -416,18 +415,18 @@ class Migration:
 
     # --- brokers and operators
 
-    async def move_brokers_to_the_quorum(self) -> None:
+    async def restart_brokers_in_kraft_mode(self) -> None:
         """Restarts every broker in KRaft mode; ZooKeeper has seen their sessions end."""
         session = self.server.connect()
         for broker in list(self.quorum.image.cluster.brokers):
             await session.delete(f"/brokers/ids/{broker}")
             self.quorum.register(broker, migrating=False, life=1)
 
-    async def ask_for_the_end(self) -> None:
-        """`quorate migrate finalize`, answered."""
+    async def finalize(self) -> None:
+        """Runs `quorate migrate finalize` to its response."""
         async with self.running():
             with trio.fail_after(300):
-                await self.driver.end()
+                await self.driver.finalize()
 
     def znodes(self) -> dict[str, Znode]:
         """The tree at this moment."""
@@ -437,17 +436,17 @@ class Migration:
     async def paused_while_writing(
         self, change: Callable[[], object]
     ) -> AsyncIterator[Callable[[], Awaitable[None]]]:
-        """The driver stands still just before it writes a change to ZooKeeper; `wake` lets it go on, and waits until it
-        has failed."""
+        """Pauses the driver just before it writes a change to ZooKeeper. `wake` resumes it, and waits until it has
+        failed."""
         paused, go_on = trio.Event(), trio.Event()
         self.replace_driver()
-        driver, seat = self.driver, self.seat
+        driver, view = self.driver, self.view
         armed: list[bool] = []
         session_writes = FaultyZooKeeper.multi
 
         async def multi(session: FaultyZooKeeper, ops: Any) -> Any:
             if armed and not paused.is_set():
-                seat.freeze()
+                view.freeze()
                 paused.set()
                 await go_on.wait()
             return await session_writes(session, ops)

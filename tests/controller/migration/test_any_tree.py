@@ -1,4 +1,4 @@
-"""No tree stops anybody who looks at it: whatever stands in a znode, all of it is read, planned, compared."""
+"""Any content of znodes can be read, planned and compared without an exception."""
 
 import json
 from typing import Any
@@ -128,5 +128,5 @@ def test_plan_and_verify_report_any_corrupt_znode_without_raising(
     json.dumps(verification.evidence())
     "".join(map(str, verification.differences)).encode()
     if not verification.is_equal:
-        # What was copied is not what is there: then somebody was told so before.
+        # If the copy differs from the tree, the reader must have reported an issue.
         assert reading.of(Severity.BLOCKER) or reading.of(Severity.WARNING)

@@ -1,4 +1,4 @@
-"""Claiming a cluster in ZooKeeper, writing under the claim, letting go."""
+"""Claiming a cluster in ZooKeeper, fenced writes, and release."""
 
 import uuid
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.controller.migration.claim import Claim, ClaimRefused, FenceLost, Owner, claim, look
+from quorate.controller.migration.claim import Claim, ClaimFailed, FenceLost, Owner, claim, read_claim
 from quorate.metadata.ids import Epoch
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
@@ -32,7 +32,7 @@ async def cluster(epoch: bytes = b"57", server: FaultyServer | None = None) -> F
 
 
 async def held(zk: FaultyZooKeeper, **owner: Any) -> Claim:
-    return await claim(zk, attrs.evolve(OURS, **owner), await look(zk), 9, is_signed=True)
+    return await claim(zk, attrs.evolve(OURS, **owner), await read_claim(zk), 9, is_signed=True)
 
 
 async def text(zk: FaultyZooKeeper, path: str) -> str:
@@ -53,14 +53,14 @@ async def test_claim_writes_a_persistent_controller_znode_and_raises_the_epoch()
 
 
 async def test_claimed_epoch_is_above_the_raft_epoch() -> None:
-    """Else states written later would look older to nobody, and after a way back newer than any controller."""
+    """Otherwise partition states could have a higher epoch than the controller after a rollback."""
     zk = await cluster(b"3")
     assert (await held(zk, epoch=Epoch(40))).epoch == 41
 
 
 async def test_claimed_epoch_is_above_the_epochs_of_partition_states() -> None:
     zk = await cluster(b"3")
-    assert (await claim(zk, OURS, await look(zk), 9, above=70)).epoch == 71
+    assert (await claim(zk, OURS, await read_claim(zk), 9, above=70)).epoch == 71
 
 
 async def test_replaced_controller_cannot_write() -> None:
@@ -90,9 +90,9 @@ async def test_changed_controller_epoch_fences_the_claim() -> None:
 async def test_claim_fails_for_an_older_leader_or_another_node_in_the_same_epoch() -> None:
     zk = await cluster()
     await held(zk, epoch=Epoch(6))
-    with pytest.raises(ClaimRefused, match="epoch 6"):
+    with pytest.raises(ClaimFailed, match="epoch 6"):
         await held(zk, node_id=3001, epoch=Epoch(5))
-    with pytest.raises(ClaimRefused):
+    with pytest.raises(ClaimFailed):
         await held(zk, node_id=3001, epoch=Epoch(6))
     await held(zk, epoch=Epoch(6))
 
@@ -117,7 +117,7 @@ async def test_claim_signs_the_migration_znode_and_keeps_its_offset() -> None:
     await zk.create("/migration", encode_migration(MigrationZnode(offset=812, epoch=3)))
     got = await held(zk)
 
-    written = (await look(zk)).note
+    written = (await read_claim(zk)).migration_content
     assert written == got.migration
     assert written is not None
     assert (written.offset, written.epoch, written.controller_id) == (812, 3, 3000)
@@ -127,7 +127,7 @@ async def test_claim_signs_the_migration_znode_and_keeps_its_offset() -> None:
 async def test_empty_migration_znode_does_not_block_a_claim() -> None:
     zk = await cluster()
     await zk.create("/migration", None)
-    assert (await look(zk)).note is None
+    assert (await read_claim(zk)).migration_content is None
     await held(zk)
 
 
@@ -137,7 +137,7 @@ async def test_claim_stays_valid_after_advancing_the_offset() -> None:
     await got.advance(10, 4)
     await got.advance(12, 4)
     await got.write([Create("/x")])
-    written = (await look(zk)).note
+    written = (await read_claim(zk)).migration_content
     assert written is not None
     assert written.offset == 12
 
@@ -163,7 +163,7 @@ async def test_release_leaves_an_epoch_above_every_partition_state() -> None:
 async def test_claim_does_not_overwrite_an_unreadable_controller_epoch() -> None:
     zk = await cluster()
     await zk.set("/controller_epoch", b"{")
-    with pytest.raises(ClaimRefused, match="/controller_epoch"):
+    with pytest.raises(ClaimFailed, match="/controller_epoch"):
         await held(zk)
     assert (await zk.get("/controller_epoch")).data == b"{"
 
@@ -171,17 +171,17 @@ async def test_claim_does_not_overwrite_an_unreadable_controller_epoch() -> None
 @pytest.mark.parametrize("path", ["/controller_epoch", "/controller", "/migration"])
 async def test_claim_fails_if_a_znode_changed_since_it_was_read(path: str) -> None:
     zk = await cluster()
-    found = await look(zk)
+    found = await read_claim(zk)
     if path == "/migration":
         await zk.create(path)
     else:
         await zk.set(path, b"58")
     before = [await zk.get(one) for one in ("/controller_epoch", "/controller")]
-    with pytest.raises(ClaimRefused, match=f"{path} changed"):
+    with pytest.raises(ClaimFailed, match=f"{path} changed"):
         await claim(zk, OURS, found, 9)
     assert [await zk.get(one) for one in ("/controller_epoch", "/controller")] == before
 
 
 async def test_claim_fails_without_a_controller_epoch_znode() -> None:
-    with pytest.raises(ClaimRefused, match="chroot"):
+    with pytest.raises(ClaimFailed, match="chroot"):
         await held(FaultyServer().connect())

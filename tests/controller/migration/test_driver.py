@@ -1,4 +1,4 @@
-"""The driver on the real trees of Kafka 3.9: what it waits for, the copy, both sides, the end, the way back."""
+"""The driver on real trees of Kafka 3.9: readiness, the copy, dual write, finalization and rollback."""
 
 import itertools
 import json
@@ -38,7 +38,7 @@ def migration(tree: Tree = SMALL, **how: Any) -> Migration:
 
 
 async def copied(tree: Tree = SMALL, **how: Any) -> Migration:
-    """Level on both sides."""
+    """A migration in dual write, with ZooKeeper in sync."""
     made = migration(tree, **how)
     made.quorum.order(MigrationOrder.RUN)
     await made.until(S.DUAL_WRITE)
@@ -113,14 +113,14 @@ async def test_copy_makes_the_image_equal_to_zookeeper(name: str, autojump_clock
     assert image.migration is MigrationState.MIGRATION
     assert not verify(tree, image, VerifyOptions(secrets=SECRETS, facts=NO_BROKERS)).differences
     both_sides_are_equal(made)
-    said = made.driver.document()["copied"]
+    value = made.driver.document()["copied"]
     level = image.features.metadata_version
     records = list(read(tree, ReadOptions(metadata_version=level, secrets=SECRETS)).records())
-    assert said["records"] == len(records)
+    assert value["records"] == len(records)
 
 
 async def test_driver_claims_an_epoch_above_every_partition_state(autojump_clock: object) -> None:
-    """Brokers and their own controllers take nothing from one with a smaller epoch; `plan` has promised as much."""
+    """Brokers ignore a controller with a lower epoch. `plan` predicts the same epoch."""
     path = f"/brokers/topics/{some_topic()}/partitions/0/state"
     state = {**json.loads(SMALL[path].data or b""), "controller_epoch": 99}
     tree = {**SMALL, path: attrs.evolve(SMALL[path], data=json.dumps(state).encode())}
@@ -137,15 +137,15 @@ async def test_first_sync_does_not_rewrite_equal_znodes(autojump_clock: object) 
     assert touched == {"/controller", "/controller_epoch", "/migration"}
 
 
-# --- both sides
+# --- dual write
 
 
 async def test_dual_write_copies_changes_to_zookeeper(autojump_clock: object) -> None:
     made = await copied()
-    made.quorum.ask(create("later", partitions=3))
-    made.quorum.ask(set_config("later", "retention.ms", "1000"))
-    made.quorum.ask(DeleteTopicsRequest(topics=(DeleteTopicState(name=some_topic()),), timeout_ms=1_000))
-    await made.level()
+    made.quorum.call(create("later", partitions=3))
+    made.quorum.call(set_config("later", "retention.ms", "1000"))
+    made.quorum.call(DeleteTopicsRequest(topics=(DeleteTopicState(name=some_topic()),), timeout_ms=1_000))
+    await made.until_in_sync()
 
     assert "later" in topics_there(made)
     assert some_topic() not in topics_there(made)
@@ -167,8 +167,8 @@ async def test_unknown_quota_keys_stay_in_zookeeper_through_changes_and_failover
     for number in (1.0, 2.0):
         op = OpData(key="consumer_byte_rate", value=number, remove=False)
         async with made.running():
-            made.quorum.ask(AlterClientQuotasRequest(entries=(AlteredEntry(entity=entity, ops=(op,)),)))
-            while made.driver.status.written_offset < made.quorum.image.offset:  # noqa: ASYNC110  as in the bench
+            made.quorum.call(AlterClientQuotasRequest(entries=(AlteredEntry(entity=entity, ops=(op,)),)))
+            while made.driver.status.written_offset < made.quorum.image.offset:  # noqa: ASYNC110  virtual time
                 await trio.sleep(0.05)
         there = json.loads(made.znodes()[path].data or b"")["config"]
         assert (there["consumer_byte_rate"], there.get("misspelt")) == (str(int(number)), "10")
@@ -179,25 +179,24 @@ async def test_unknown_quota_keys_stay_in_zookeeper_through_changes_and_failover
 
 
 async def test_config_and_its_notification_share_a_transaction(autojump_clock: object) -> None:
-    """However much is written at once: a transaction that ended between a config and its notification would have
-    brokers read the old one, and keep it."""
+    """If a transaction ended between a config and its notification, brokers could read the old value and keep it."""
     made = await copied()
     for number in range(150):
-        made.quorum.ask(create(f"topic-{number}", partitions=1))
-    await made.level()
-    made.quorum.ask(create("later", partitions=1))
+        made.quorum.call(create(f"topic-{number}", partitions=1))
+    await made.until_in_sync()
+    made.quorum.call(create("later", partitions=1))
     for number in range(150):
-        made.quorum.ask(set_config(f"topic-{number}", "retention.ms", "1000"))
+        made.quorum.call(set_config(f"topic-{number}", "retention.ms", "1000"))
     sent: list[tuple[str, ...]] = []
     made.server.fault = lambda call: sent.append(call.paths) if call.name == "multi" else None
-    await made.level()
+    await made.until_in_sync()
 
-    told = 0
+    reported = 0
     for multi in sent:
         configs = [path for path in multi if path.startswith("/config/topics/topic-")]
-        told += len(configs)
+        reported += len(configs)
         assert multi.count("/config/changes/config_change_") == len(configs)
-    assert told == 150
+    assert reported == 150
     assert any(len(multi) > 200 for multi in sent), "nothing was gathered"
 
 
@@ -219,7 +218,7 @@ async def test_new_leader_claims_a_higher_epoch_and_synchronizes(autojump_clock:
     made = await copied()
     old_epoch = made.driver.status.controller_epoch
     made.quorum.fail_over()
-    made.quorum.ask(create("by-the-new-one"))
+    made.quorum.call(create("by-the-new-one"))
     made.replace_driver()
     await made.until(S.DUAL_WRITE)
 
@@ -243,26 +242,26 @@ async def test_new_leader_restores_znodes_that_were_deleted_by_hand(autojump_clo
 async def test_metadata_version_cannot_change_during_dual_write(autojump_clock: object) -> None:
     made = await copied()
     update = FeatureUpdateKey(feature="metadata.version", max_version_level=22, upgrade_type=1)
-    answer = made.quorum.ask(UpdateFeaturesRequest(feature_updates=(update,), timeout_ms=1_000))
-    assert "finalize the migration first" in answer.error_message
+    response = made.quorum.call(UpdateFeaturesRequest(feature_updates=(update,), timeout_ms=1_000))
+    assert "finalize the migration first" in response.error_message
 
 
-# --- what stops it
+# --- blockers
 
 
 async def test_sync_stops_if_it_would_delete_most_topics(autojump_clock: object) -> None:
-    """The second attempt after a way back, with the first one's /migration: Kafka deleted everything (Strimzi
+    """In a second attempt after a rollback, with the first one's /migration, Kafka deleted everything (Strimzi
     #11262)."""
     tree = real_tree("rich.jsonl.gz")
     made = Migration(tree=tree)
     made.quorum.order(MigrationOrder.RUN, forced=True)
     await made.until(S.DUAL_WRITE)
     before = topics_there(made)
-    doomed = [DeleteTopicState(name=name) for name in sorted(before)]
-    made.quorum.ask(DeleteTopicsRequest(topics=tuple(doomed), timeout_ms=1_000))
+    deleted = [DeleteTopicState(name=name) for name in sorted(before)]
+    made.quorum.call(DeleteTopicsRequest(topics=tuple(deleted), timeout_ms=1_000))
     made.quorum.fail_over()
     made.replace_driver()
-    await made.until_mishap()
+    await made.until_failure()
 
     assert topics_there(made) == before
     assert "would delete" in made.driver.document()["last_error"]["text"]
@@ -285,7 +284,7 @@ async def test_migration_znode_of_another_attempt_blocks_the_copy(autojump_clock
 async def test_topic_without_an_id_blocks_the_copy_before_the_claim(
     autojump_clock: object,
 ) -> None:
-    """Kafka's driver stays in WAIT_FOR_BROKERS for ever, or halts (zookeeper.md 3.6)."""
+    """Kafka's driver stays in WAIT_FOR_BROKERS forever, or halts."""
     path = f"/brokers/topics/{some_topic()}"
     tree = dict(SMALL)
     members = json.loads(tree[path].data or b"")
@@ -299,7 +298,7 @@ async def test_topic_without_an_id_blocks_the_copy_before_the_claim(
 
 
 async def test_value_too_long_for_a_record_blocks_the_copy_before_the_claim(autojump_clock: object) -> None:
-    """Begun, it would end with the leader's resignation, and so the next one's, while the cluster is held."""
+    """The copy would make one leader after the other resign, while the quorum holds the claim."""
     path = f"/config/topics/{some_topic()}"
     huge = {"version": 1, "config": {"cleanup.policy": "x" * 40_000}}
     tree = {**SMALL, path: attrs.evolve(SMALL[path], data=json.dumps(huge).encode())}
@@ -315,7 +314,7 @@ async def test_value_too_long_for_a_record_blocks_the_copy_before_the_claim(auto
 async def test_blocker_written_just_before_the_claim_makes_the_driver_release_it(
     autojump_clock: object,
 ) -> None:
-    """Then the seat is let go again: nobody would lead the brokers."""
+    """/controller is released again: otherwise the brokers would have no controller."""
     made = migration()
     path, data = f"/config/topics/{some_topic()}", b"{"
     somebody = made.server.connect().session_id
@@ -342,22 +341,22 @@ async def test_different_cluster_id_blocks_the_copy(autojump_clock: object) -> N
     assert "another-cluster" in {one["code"] for one in made.driver.document()["blockers"]}
 
 
-# --- the end
+# --- finalization
 
 
 async def test_finalize_succeeds_only_without_brokers_in_zookeeper_mode(autojump_clock: object) -> None:
     made = await copied()
-    assert made.driver.reasons_against_end() == (
+    assert made.driver.finalize_blockers() == (
         "broker 1 runs in ZooKeeper mode",
         "broker 2 runs in ZooKeeper mode",
         "broker 3 runs in ZooKeeper mode",
     )
-    await made.ask_for_the_end()
+    await made.finalize()
     assert made.state is S.DUAL_WRITE
 
-    await made.move_brokers_to_the_quorum()
-    assert made.driver.reasons_against_end() == ()
-    await made.ask_for_the_end()
+    await made.restart_brokers_in_kraft_mode()
+    assert made.driver.finalize_blockers() == ()
+    await made.finalize()
 
     assert made.state is S.FINISHED
     assert made.quorum.image.migration is MigrationState.POST_MIGRATION
@@ -367,11 +366,11 @@ async def test_finalize_succeeds_only_without_brokers_in_zookeeper_mode(autojump
 
 async def test_finalize_fails_while_zookeeper_and_the_log_differ(autojump_clock: object) -> None:
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     session = made.server.connect()
     async with made.running():
         await session.set(f"/config/topics/{some_topic()}", b'{"version":1,"config":{"retention.ms":"7"}}')
-        await made.driver.end()
+        await made.driver.finalize()
 
     assert made.state is S.DUAL_WRITE
     verified = made.driver.document()["verified"]
@@ -379,12 +378,12 @@ async def test_finalize_fails_while_zookeeper_and_the_log_differ(autojump_clock:
     assert made.quorum.image.migration is MigrationState.MIGRATION
 
 
-# --- the way back
+# --- rollback
 
 
 async def test_rollback_writes_all_changes_and_releases_the_claim(autojump_clock: object) -> None:
     made = await copied()
-    made.quorum.ask(create("since", partitions=2))
+    made.quorum.call(create("since", partitions=2))
     made.quorum.order(MigrationOrder.ROLL_BACK)
     await made.until(S.ROLLED_BACK)
 
@@ -395,7 +394,7 @@ async def test_rollback_writes_all_changes_and_releases_the_claim(autojump_clock
     assert "/migration" not in nodes
     highest = read(nodes, ReadOptions(secrets=SECRETS)).highest_controller_epoch
     assert int(nodes["/controller_epoch"].data) > highest
-    assert made.quorum.ask(create("too-late")).topics[0].error_code.name == "not_controller"
+    assert made.quorum.call(create("too-late")).topics[0].error_code.name == "not_controller"
 
 
 async def test_rollback_waits_for_brokers_in_kraft_mode(autojump_clock: object) -> None:
@@ -404,8 +403,8 @@ async def test_rollback_waits_for_brokers_in_kraft_mode(autojump_clock: object) 
     made.quorum.order(MigrationOrder.ROLL_BACK)
     await made.until(S.ROLLBACK_WAIT_FOR_BROKERS)
     assert made.driver.document()["waiting_for"] == ["broker 2 runs in KRaft mode"]
-    made.quorum.ask(create("while-waiting"))
-    await made.level()
+    made.quorum.call(create("while-waiting"))
+    await made.until_in_sync()
     assert "while-waiting" in topics_there(made)
 
     made.quorum.order(MigrationOrder.RUN)
@@ -424,7 +423,7 @@ async def test_rollback_before_the_copy_leaves_zookeeper_unchanged(autojump_cloc
     }
 
 
-# --- whatever fails, wherever
+# --- failures at every write
 
 
 def some_topic() -> str:
@@ -433,22 +432,22 @@ def some_topic() -> str:
     )
 
 
-async def forth(made: Migration) -> None:
-    """A whole migration with something to write on the way."""
+async def migrate(made: Migration) -> None:
+    """Runs a migration up to dual write, and writes two changes."""
     made.quorum.order(MigrationOrder.RUN)
     await made.until(S.DUAL_WRITE)
-    made.quorum.ask(create("one", partitions=2))
-    made.quorum.ask(set_config("one", "retention.ms", "5"))
-    await made.level()
+    made.quorum.call(create("one", partitions=2))
+    made.quorum.call(set_config("one", "retention.ms", "5"))
+    await made.until_in_sync()
 
 
-async def back(made: Migration) -> None:
+async def roll_back(made: Migration) -> None:
     made.quorum.order(MigrationOrder.ROLL_BACK)
     await made.until(S.ROLLED_BACK)
 
 
 def nothing_is_lost(made: Migration) -> None:
-    """At no moment: ZooKeeper has every topic that it had."""
+    """ZooKeeper still has every topic that it had."""
     before = {
         paths.name(path) for path in SMALL if path.startswith("/brokers/topics/") and path.count("/") == 3
     }
@@ -456,10 +455,10 @@ def nothing_is_lost(made: Migration) -> None:
 
 
 async def test_migration_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
-    """Between each pair of writes, to the log and to ZooKeeper, the next leader finds its way."""
+    """After a crash between any two writes, to the log or to ZooKeeper, the next leader continues."""
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
-        if await made.completes(forth):
+        if await made.completes(migrate):
             break
         nothing_is_lost(made)
         await made.recover(S.DUAL_WRITE)
@@ -470,12 +469,12 @@ async def test_migration_recovers_from_a_crash_at_every_write(autojump_clock: ob
 
 async def test_rollback_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
     ready = await copied()
-    ready.quorum.ask(create("since", partitions=2))
+    ready.quorum.call(create("since", partitions=2))
     for moment in itertools.count(1):
         made = await copied()
-        made.quorum.ask(create("since", partitions=2))
+        made.quorum.call(create("since", partitions=2))
         made.crashes.at = made.crashes.moments + moment
-        if await made.completes(back):
+        if await made.completes(roll_back):
             break
         nothing_is_lost(made)
         await made.recover(S.ROLLED_BACK)
@@ -492,10 +491,10 @@ async def test_migration_and_rollback_survive_a_failure_of_any_zookeeper_write(
     for number in itertools.count(1):
         made = migration()
         made.fail(number, fault)
-        await forth(made)
-        await made.level()
+        await migrate(made)
+        await made.until_in_sync()
         both_sides_are_equal(made)
-        await back(made)
+        await roll_back(made)
         both_sides_are_equal(made)
         assert "/controller" not in made.znodes()
         if not made.failed:
@@ -504,9 +503,9 @@ async def test_migration_and_rollback_survive_a_failure_of_any_zookeeper_write(
 
 
 async def test_paused_former_leader_writes_nothing_after_it_resumes(autojump_clock: object) -> None:
-    """Two drivers race: the older leader stood still before its write, and a newer one claimed meanwhile."""
+    """The older leader is paused before its write, and a newer one claims the cluster meanwhile."""
     made = await copied()
-    async with made.paused_while_writing(lambda: made.quorum.ask(create("from-the-old-log"))) as wake:
+    async with made.paused_while_writing(lambda: made.quorum.call(create("from-the-old-log"))) as wake:
         made.quorum.fail_over()
         newer = made.another_driver()
         await made.until(S.DUAL_WRITE, driver=newer)

@@ -38,7 +38,7 @@ async def test_run_gives_no_order_and_reports_kafka_brokers(registered, forced, 
 
     assert made.quorum.image.migration_order is None
     assert blocked_by(status) == [("kafka-broker", f"/brokers/ids/{one}") for one in (1, 2, 3)]
-    assert status["why"] == "Apache Kafka's brokers cannot take part"
+    assert status["why"] == "Apache Kafka's brokers cannot be migrated"
     assert "import-kraft" in status["what_to_do"]
 
 
@@ -70,8 +70,8 @@ async def test_a_kafka_broker_that_starts_just_before_the_claim_stops_the_copy(a
                 await start_kafka_broker(made, 4)
             await write(epoch, name, operation, **options)
 
-    made.seat.quorum = Late()
-    await made.until_mishap()
+    made.view.quorum = Late()
+    await made.until_failure()
 
     assert made.quorum.image.migration is MigrationState.PRE_MIGRATION
     assert "/controller" not in made.znodes()
@@ -84,9 +84,9 @@ async def test_a_kafka_broker_cannot_register_once_run_was_accepted(is_copied, a
     if not is_copied:
         made.quorum.order(MigrationOrder.RUN)
 
-    answer = made.quorum.ask(made.quorum.registration(4, lightweight=False))
+    response = made.quorum.call(made.quorum.registration(4, lightweight=False))
 
-    assert answer.error_code is ErrorCode.broker_id_not_registered
+    assert response.error_code is ErrorCode.broker_id_not_registered
     assert made.quorum.image.cluster.broker(4) is None
     made.quorum.register(4)
 

@@ -1,4 +1,4 @@
-"""What a migration would be, on paper: the numbers are those of the copy, and every issue is named."""
+"""Plans of migrations: the counts match the copy, and every issue is reported."""
 
 import json
 from collections import Counter
@@ -30,9 +30,7 @@ OPTIONS = PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy())
 
 def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:
     found = plan(tree, attrs.evolve(OPTIONS, **options))
-    return [
-        (trouble.severity.value, trouble.code) for trouble in found.issues if trouble.code != "reassigning"
-    ]
+    return [(issue.severity.value, issue.code) for issue in found.issues if issue.code != "reassigning"]
 
 
 @pytest.mark.parametrize("name", REAL)
@@ -42,7 +40,7 @@ def test_plan_of_a_real_tree_has_no_blockers_or_warnings(name: str) -> None:
     assert found.can_run
     assert found.of(Severity.WARNING) == ()
     assert found.sync_writes == {}
-    assert found.active_epoch == (found.reading.controller_epoch or 0) + 1
+    assert found.claimed_epoch == (found.reading.controller_epoch or 0) + 1
 
 
 def test_plan_counts_match_kafkas_own_copy() -> None:
@@ -90,7 +88,7 @@ def test_plan_lists_every_blocker_warning_and_note() -> None:
 
     found = plan(healthy_and(more), attrs.evolve(OPTIONS, controller_ids=(1, 3000), quorum_epoch=60))
 
-    assert [(trouble.severity.value, trouble.code) for trouble in found.issues] == [
+    assert [(issue.severity.value, issue.code) for issue in found.issues] == [
         ("blocker", "leftover"),
         ("blocker", "id-taken"),
         ("blocker", "not-json"),
@@ -111,13 +109,13 @@ def test_plan_lists_every_blocker_warning_and_note() -> None:
         ("note", "reassigning"),
         ("note", "unknown-key"),
     ]
-    assert all(trouble.words and trouble.path.startswith("/") for trouble in found.issues)
-    assert all(trouble.remedy for trouble in found.of(Severity.BLOCKER))
-    (missing,) = (trouble for trouble in found.issues if trouble.code == "missing-broker")
+    assert all(issue.words and issue.path.startswith("/") for issue in found.issues)
+    assert all(issue.remedy for issue in found.of(Severity.BLOCKER))
+    (missing,) = (issue for issue in found.issues if issue.code == "missing-broker")
     assert "Broker 9 holds 1 replica and is not registered. A migration does not wait for it" in missing.words
     assert missing.words.endswith("Topics: dead")
     assert not found.can_run
-    assert found.active_epoch == 61
+    assert found.claimed_epoch == 61
 
 
 def test_lenient_category_does_not_block_the_plan() -> None:
@@ -170,8 +168,8 @@ def test_planned_epoch_is_above_partition_and_quorum_epochs() -> None:
     later = STATE.replace('"controller_epoch":57', '"controller_epoch":99')
     tree = healthy_and({"/brokers/topics/orders/partitions/0/state": later})
 
-    assert plan(tree, OPTIONS).active_epoch == 100
-    assert plan(tree, attrs.evolve(OPTIONS, quorum_epoch=500)).active_epoch == 501
+    assert plan(tree, OPTIONS).claimed_epoch == 100
+    assert plan(tree, attrs.evolve(OPTIONS, quorum_epoch=500)).claimed_epoch == 501
     assert ("warning", "future-controller-epoch") in _codes(tree)
 
 

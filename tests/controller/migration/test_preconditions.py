@@ -1,4 +1,4 @@
-"""Which step may be taken when."""
+"""The preconditions of each step."""
 
 import uuid
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.controller.migration.preconditions import Already, Decision, Give, Refuse, decide
+from quorate.controller.migration.preconditions import AlreadyDone, Decision, Reject, WriteOrder, decide
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.migration import ROLL_BACK, RUN, WITHDRAW
@@ -37,13 +37,13 @@ def decided(step: str, now: MetadataImage, **how: Any) -> Decision:
 
 
 def outcome(decision: Decision) -> object:
-    """The order, None where it was given already, False where it is refused."""
+    """The order; None if it exists already, False if the step is rejected."""
     match decision:
-        case Give():
+        case WriteOrder():
             return decision.order
-        case Already():
+        case AlreadyDone():
             return None
-        case Refuse():
+        case Reject():
             return False
 
 
@@ -75,20 +75,20 @@ def test_decision_matches_the_table_for_every_step_and_state(
 
 def test_run_starts_a_new_attempt_and_rollback_keeps_the_current_one() -> None:
     """/migration of an earlier attempt must never be taken for this one's."""
-    assert decided(RUN, image(PRE, WAIT)) == Give(GO, SECOND, False, WAIT)
-    assert decided(ROLL_BACK, image(MIGRATION, GO)) == Give(BACK, FIRST, False, GO)
+    assert decided(RUN, image(PRE, WAIT)) == WriteOrder(GO, SECOND, False, WAIT)
+    assert decided(ROLL_BACK, image(MIGRATION, GO)) == WriteOrder(BACK, FIRST, False, GO)
 
 
 def test_force_is_added_to_a_pending_order() -> None:
-    assert decided(RUN, image(PRE, GO), forced=True) == Give(GO, FIRST, True, GO)
-    assert isinstance(decided(RUN, image(PRE, GO, forced=True), forced=True), Already)
-    assert decided(ROLL_BACK, image(MIGRATION, BACK), forced=True) == Give(BACK, FIRST, True, BACK)
+    assert decided(RUN, image(PRE, GO), forced=True) == WriteOrder(GO, FIRST, True, GO)
+    assert isinstance(decided(RUN, image(PRE, GO, forced=True), forced=True), AlreadyDone)
+    assert decided(ROLL_BACK, image(MIGRATION, BACK), forced=True) == WriteOrder(BACK, FIRST, True, BACK)
 
 
 def test_step_for_another_attempt_is_rejected() -> None:
-    assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=SECOND), Refuse)
-    assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=FIRST), Give)
+    assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=SECOND), Reject)
+    assert isinstance(decided(ROLL_BACK, image(MIGRATION, GO), attempt=FIRST), WriteOrder)
 
 
 def test_unknown_step_is_rejected() -> None:
-    assert isinstance(decided("dance", image(PRE, WAIT)), Refuse)
+    assert isinstance(decided("dance", image(PRE, WAIT)), Reject)

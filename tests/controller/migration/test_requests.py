@@ -1,4 +1,4 @@
-"""Orders and questions about the migration, at the active controller: what is accepted, refused, and reported."""
+"""The requests of `quorate migrate` at the active controller: orders, rejections and the status."""
 
 import contextlib
 import itertools
@@ -36,7 +36,7 @@ OPERATOR = "User:operator"
 
 
 def steering(made: Migration) -> MigrationRequests:
-    return MigrationRequests(made.driver, made.seat, lambda: NEW)
+    return MigrationRequests(made.driver, made.view, lambda: NEW)
 
 
 async def steer(made: Migration, step: str, **how: Any) -> dict[str, Any]:
@@ -47,11 +47,11 @@ async def steer(made: Migration, step: str, **how: Any) -> dict[str, Any]:
     return document
 
 
-async def refused(made: Migration, step: str, **how: Any) -> RequestRejected:
+async def rejected(made: Migration, step: str, **how: Any) -> RequestRejected:
     before = made.quorum.image
     with pytest.raises(RequestRejected) as caught:
         await steer(made, step, **how)
-    assert made.quorum.image is before, "what was refused is not in the log"
+    assert made.quorum.image is before, "a rejected step writes no record"
     return caught.value
 
 
@@ -70,7 +70,7 @@ async def copied(**options: Any) -> Migration:
 
 @contextlib.asynccontextmanager
 async def driven(made: Migration) -> AsyncIterator[Callable[[S], Any]]:
-    """A driver runs in the background, as in a process that was started again; what is given waits for a state."""
+    """Runs a new driver in the background, as after a restart. Yields a function that waits for a state."""
     made.replace_driver()
 
     async def until(state: S) -> None:
@@ -86,41 +86,41 @@ async def driven(made: Migration) -> AsyncIterator[Callable[[S], Any]]:
 
 async def test_status_has_the_documented_keys(autojump_clock: object) -> None:
     made = await copied()
-    told = await steer(made, STATUS)
+    reported = await steer(made, STATUS)
 
-    assert told.keys() == {
+    assert reported.keys() == {
         "state", "since_ms", "for_seconds", "why", "waiting_for", "what_to_do", "claim", "standstill", "log",
         "zookeeper", "progress", "copied", "verified", "blockers", "kept", "last_error", "controllers", "brokers",
     }  # fmt: skip
-    assert told["state"] == "DUAL_WRITE"
-    assert told["log"]["attempt"] == uuid_to_text(ATTEMPT)
-    assert told["copied"].keys() == {"records", "by_type", "batches", "ms", "offset", "epoch", "brokers"}
-    assert told["controllers"] == [{"id": 3000, "registered": True, "ready": True}]
-    assert [one["mode"] for one in told["brokers"]] == ["zookeeper"] * 3
+    assert reported["state"] == "DUAL_WRITE"
+    assert reported["log"]["attempt"] == uuid_to_text(ATTEMPT)
+    assert reported["copied"].keys() == {"records", "by_type", "batches", "ms", "offset", "epoch", "brokers"}
+    assert reported["controllers"] == [{"id": 3000, "registered": True, "ready": True}]
+    assert [one["mode"] for one in reported["brokers"]] == ["zookeeper"] * 3
 
 
 @pytest.mark.parametrize("step", [STATUS, RUN, ROLL_BACK, WITHDRAW, FINALIZE])
 async def test_standby_rejects_every_step_with_not_controller(step: str, autojump_clock: object) -> None:
     made = ready()
-    made.seat.frozen = None, made.quorum.image
+    made.view.frozen = None, made.quorum.image
 
-    refusal = await refused(made, step)
+    rejection = await rejected(made, step)
 
-    assert refusal.code is ErrorCode.not_controller
+    assert rejection.code is ErrorCode.not_controller
 
 
 async def test_run_writes_an_order_with_a_new_attempt_and_its_operator(
     autojump_clock: object,
 ) -> None:
     made = ready()
-    told = await steer(made, RUN, forced=True)
+    reported = await steer(made, RUN, forced=True)
 
     order = made.quorum.image.migration_order
     assert order is not None
     assert (order.order, order.attempt, order.forced, order.operator) == (
         MigrationOrder.RUN.value, NEW, True, OPERATOR,
     )  # fmt: skip
-    assert told["log"] | {"offset": 0, "ordered_ms": 0} == {
+    assert reported["log"] | {"offset": 0, "ordered_ms": 0} == {
         "migration_state": "PRE_MIGRATION", "offset": 0, "order": "RUN", "attempt": uuid_to_text(NEW),
         "ordered_by": OPERATOR, "ordered_ms": 0,
     }  # fmt: skip
@@ -147,15 +147,15 @@ async def test_run_can_be_withdrawn_only_before_the_copy(autojump_clock: object)
     await steer(made, RUN)
     assert (await steer(made, WITHDRAW))["log"]["order"] == "WAIT"
 
-    refusal = await refused(await copied(), WITHDRAW)
-    assert refusal.code is ErrorCode.invalid_request
-    assert "quorate migrate rollback" in refusal.message
+    rejection = await rejected(await copied(), WITHDRAW)
+    assert rejection.code is ErrorCode.invalid_request
+    assert "quorate migrate rollback" in rejection.message
 
 
 async def test_rollback_of_another_attempt_is_rejected(autojump_clock: object) -> None:
-    refusal = await refused(await copied(), ROLL_BACK, attempt=NEW)
-    assert refusal.code is ErrorCode.invalid_request
-    assert "not the current attempt" in refusal.message
+    rejection = await rejected(await copied(), ROLL_BACK, attempt=NEW)
+    assert rejection.code is ErrorCode.invalid_request
+    assert "not the current attempt" in rejection.message
 
 
 async def test_completed_rollback_cannot_be_withdrawn_or_followed_by_run(autojump_clock: object) -> None:
@@ -163,10 +163,10 @@ async def test_completed_rollback_cannot_be_withdrawn_or_followed_by_run(autojum
     async with driven(made) as until:
         await steer(made, ROLL_BACK)
         await until(S.ROLLED_BACK)
-        told = await steer(made, ROLL_BACK)
-        assert told["state"] == "ROLLED_BACK"
+        reported = await steer(made, ROLL_BACK)
+        assert reported["state"] == "ROLLED_BACK"
         for step in (RUN, WITHDRAW):
-            assert "cannot migrate it a second time" in (await refused(made, step)).message
+            assert "cannot migrate it a second time" in (await rejected(made, step)).message
 
 
 async def test_waiting_rollback_can_be_withdrawn(autojump_clock: object) -> None:
@@ -177,7 +177,7 @@ async def test_waiting_rollback_can_be_withdrawn(autojump_clock: object) -> None
         await steer(made, ROLL_BACK)
         await until(S.ROLLBACK_WAIT_FOR_BROKERS)
         assert (await steer(made, STATUS))["waiting_for"] == ["broker 1 runs in KRaft mode"]
-        assert "Withdraw it first" in (await refused(made, RUN)).message
+        assert "Withdraw it first" in (await rejected(made, RUN)).message
         await steer(made, WITHDRAW)
         await until(S.DUAL_WRITE)
 
@@ -189,20 +189,20 @@ async def test_finalize_is_rejected_with_every_broker_in_zookeeper_mode_named(
     async with driven(made) as until:
         await until(S.DUAL_WRITE)
         for validate_only in (True, False):
-            refusal = await refused(made, FINALIZE, validate_only=validate_only)
-            assert refusal.code is ErrorCode.invalid_request
+            rejection = await rejected(made, FINALIZE, validate_only=validate_only)
+            assert rejection.code is ErrorCode.invalid_request
             for broker in (1, 2, 3):
-                assert f"broker {broker} runs in ZooKeeper mode" in refusal.message
+                assert f"broker {broker} runs in ZooKeeper mode" in rejection.message
 
 
 async def test_finalize_is_rejected_before_the_copy(autojump_clock: object) -> None:
-    refusal = await refused(ready(), FINALIZE)
-    assert "not in DUAL_WRITE" in refusal.message
+    rejection = await rejected(ready(), FINALIZE)
+    assert "not in DUAL_WRITE" in rejection.message
 
 
 async def test_finalize_is_idempotent_and_forbids_a_rollback(autojump_clock: object) -> None:
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     async with driven(made) as until:
         await until(S.DUAL_WRITE)
         before = made.quorum.image
@@ -211,12 +211,12 @@ async def test_finalize_is_idempotent_and_forbids_a_rollback(autojump_clock: obj
         assert (await steer(made, FINALIZE))["state"] == "FINISHED"
         assert made.quorum.image.migration is MigrationState.POST_MIGRATION
         assert (await steer(made, FINALIZE))["state"] == "FINISHED"
-        assert "is impossible now" in (await refused(made, ROLL_BACK)).message
+        assert "is impossible now" in (await rejected(made, ROLL_BACK)).message
 
 
 async def test_finalize_is_rejected_when_zookeeper_differs_from_the_log(autojump_clock: object) -> None:
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     async with driven(made) as until:
         await until(S.DUAL_WRITE)
         session = made.server.connect()
@@ -228,13 +228,13 @@ async def test_finalize_is_rejected_when_zookeeper_differs_from_the_log(autojump
 
 
 async def test_response_to_an_order_has_the_resulting_state(autojump_clock: object) -> None:
-    """Not with the advice that was right before: "restart the brokers in KRaft mode", of a rollback."""
+    """A rollback must not get the advice of dual write: "restart the brokers in KRaft mode"."""
     made = await copied()
     made.quorum.register(1, migrating=False, life=1)
     async with driven(made) as until:
         await until(S.DUAL_WRITE)
-        told = await steer(made, ROLL_BACK)
-        assert (told["state"], told["waiting_for"]) == (
+        reported = await steer(made, ROLL_BACK)
+        assert (reported["state"], reported["waiting_for"]) == (
             "ROLLBACK_WAIT_FOR_BROKERS",
             ["broker 1 runs in KRaft mode"],
         )
@@ -246,23 +246,23 @@ async def test_order_gets_a_response_even_if_the_driver_does_not_react(
 ) -> None:
     """Here no driver runs at all."""
     made = await copied()
-    told = await steer(made, ROLL_BACK)
-    assert told["state"] == "DUAL_WRITE"
-    assert "the request was accepted" in told["what_to_do"]
+    reported = await steer(made, ROLL_BACK)
+    assert reported["state"] == "DUAL_WRITE"
+    assert "the request was accepted" in reported["what_to_do"]
 
 
 async def test_finalize_succeeds_after_a_failover_while_clients_write(
     autojump_clock: object,
 ) -> None:
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     made.quorum.fail_over()
 
     async def write() -> None:
         for number in itertools.count():
             if made.quorum.image.migration is MigrationState.POST_MIGRATION:
                 return
-            made.quorum.ask(create(f"topic-{number}"))
+            made.quorum.call(create(f"topic-{number}"))
             await trio.lowlevel.checkpoint()
 
     async with driven(made), trio.open_nursery() as nursery:
@@ -282,15 +282,15 @@ async def test_finalize_reports_what_it_waits_for_and_expires_unless_repeated(
 ) -> None:
     """A broker died in ZooKeeper mode and came back in KRaft mode: its session ends by itself."""
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     session = made.server.connect()
     async with driven(made) as until:
         await until(S.DUAL_WRITE)
         await session.create("/brokers/ids/2", b"{}", ephemeral=True)
-        refusal = await refused(made, FINALIZE)
-        assert refusal.code is ErrorCode.request_timed_out
+        rejection = await rejected(made, FINALIZE)
+        assert rejection.code is ErrorCode.request_timed_out
         left = "broker 2 runs in KRaft mode, and its session in ZooKeeper has not ended yet"
-        assert refusal.message == f"Not finalized yet: DUAL_WRITE: {left}"
+        assert rejection.message == f"Not finalized yet: DUAL_WRITE: {left}"
         assert (await steer(made, STATUS))["waiting_for"] == [left]
 
         await trio.sleep(60)
@@ -302,7 +302,7 @@ async def test_finalize_reports_what_it_waits_for_and_expires_unless_repeated(
 
 
 async def test_pending_orders_are_carried_out_by_the_next_leader(autojump_clock: object) -> None:
-    """Nobody gives them again; the status has them with the name and the giver that they had."""
+    """The orders are not repeated, and keep their attempt and operator."""
     made = Migration(tree=SMALL)
     made.quorum.register(1, 3)
 
@@ -324,24 +324,24 @@ async def test_pending_orders_are_carried_out_by_the_next_leader(autojump_clock:
     made.quorum.register(1, migrating=False, life=1)
 
     def it_stops() -> None:
-        made.quorum.ask(made.quorum.node.heartbeat(1, want_fence=True))
+        made.quorum.call(made.quorum.node.heartbeat(1, want_fence=True))
 
     await outlives_its_leader(ROLL_BACK, S.DUAL_WRITE, S.ROLLED_BACK, it_stops)
 
 
 async def test_pending_finalize_gets_not_controller_when_leadership_is_lost(autojump_clock: object) -> None:
     made = await copied()
-    await made.move_brokers_to_the_quorum()
+    await made.restart_brokers_in_kraft_mode()
     made.replace_driver()
     async with trio.open_nursery() as nursery:
 
         async def ask() -> None:
-            assert (await refused(made, FINALIZE)).code is ErrorCode.not_controller
+            assert (await rejected(made, FINALIZE)).code is ErrorCode.not_controller
 
         nursery.start_soon(ask)
         await trio.sleep(1)
         nursery.start_soon(made.driver.run)
-        made.seat.frozen = None, made.quorum.image
+        made.view.frozen = None, made.quorum.image
         made.quorum.notify()
         await trio.sleep(1)
         nursery.cancel_scope.cancel()
@@ -356,16 +356,16 @@ async def test_dry_run_estimates_the_downtime_without_an_order(autojump_clock: o
         asked = SteerMigrationRequest(step=RUN, validate_only=True)
         assert json.loads((await one.steer(asked, OPERATOR)).status)["standstill"] is None
         await trio.sleep(1)
-        told = json.loads((await one.steer(SteerMigrationRequest(), OPERATOR)).status)
+        reported = json.loads((await one.steer(SteerMigrationRequest(), OPERATOR)).status)
         nursery.cancel_scope.cancel()
-    assert told["standstill"].keys() == {"copying", "rolling_back", "ms", "why"}
-    assert told["standstill"]["copying"] >= 0
-    assert told["log"]["order"] == "WAIT"
+    assert reported["standstill"].keys() == {"copying", "rolling_back", "ms", "why"}
+    assert reported["standstill"]["copying"] >= 0
+    assert reported["log"]["order"] == "WAIT"
 
 
 @attrs.define
 class _Call:
-    """A request that waits for its answer."""
+    """A request that waits for its response."""
 
     request: SteerMigrationRequest
     principal: str = OPERATOR
@@ -382,7 +382,7 @@ class _Call:
 
 
 async def test_each_queued_request_gets_a_response_and_a_full_queue_rejects(autojump_clock: object) -> None:
-    """A finalize that waits for ZooKeeper must not keep anybody from the status."""
+    """A finalize that waits for ZooKeeper must not block status requests."""
     made = ready()
     one = steering(made)
     calls = [_Call(SteerMigrationRequest(step=step)) for step in (STATUS, "dance", WITHDRAW)]

@@ -8,7 +8,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.migration import ROLL_BACK
 from quorate.metadata.zookeeper import embedded
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
-from tests.controller.migration.test_requests import copied, refused, steer
+from tests.controller.migration.test_requests import copied, rejected, steer
 from tests.extremes.scenarios import acl, credential
 from tests.extremes.test_zookeeper_limits import DELETE, LONG, new_acls, new_users, plugin_configs
 
@@ -22,7 +22,7 @@ TOO_LARGE = {
 def write_as_an_earlier_release(migration, request):
     with pytest.MonkeyPatch.context() as earlier:
         earlier.setattr(migration_guard, "is_dual_written", lambda image, request: False)
-        migration.quorum.ask(request)
+        migration.quorum.call(request)
 
 
 @pytest.mark.parametrize("options", [{}, {"forced": True}, {"validate_only": True}])
@@ -36,7 +36,7 @@ async def test_rollback_is_rejected_with_the_path_of_an_oversized_znode(
     if restarted:
         migration.replace_driver()
 
-    rejection = await refused(migration, ROLL_BACK, **options)
+    rejection = await rejected(migration, ROLL_BACK, **options)
 
     assert rejection.code is ErrorCode.invalid_request
     assert f"znode {path} " in rejection.message
@@ -45,8 +45,8 @@ async def test_rollback_is_rejected_with_the_path_of_an_oversized_znode(
 async def test_rollback_is_accepted_once_the_oversized_znode_has_shrunk(autojump_clock):
     migration = await copied()
     write_as_an_earlier_release(migration, plugin_configs(40))
-    await refused(migration, ROLL_BACK)
-    migration.quorum.ask(plugin_configs(10, DELETE))
+    await rejected(migration, ROLL_BACK)
+    migration.quorum.call(plugin_configs(10, DELETE))
 
     await steer(migration, ROLL_BACK)
 
@@ -61,7 +61,7 @@ async def test_rollback_is_accepted_if_zookeeper_has_stored_the_large_znode(auto
     migration = await copied()
     write_as_an_earlier_release(migration, plugin_configs(40))
     migration.replace_driver()
-    await migration.level()
+    await migration.until_in_sync()
     assert len(migration.znodes()["/config/brokers/<default>"].data) > JUTE_MAXBUFFER
 
     status = await steer(migration, ROLL_BACK)
@@ -71,7 +71,7 @@ async def test_rollback_is_accepted_if_zookeeper_has_stored_the_large_znode(auto
 
 async def test_rollback_is_accepted_if_the_configured_jute_maxbuffer_is_large_enough(autojump_clock):
     migration = await copied(settings={"jute_maxbuffer": 2 * JUTE_MAXBUFFER})
-    migration.quorum.ask(plugin_configs(40))
+    migration.quorum.call(plugin_configs(40))
 
     status = await steer(migration, ROLL_BACK)
 

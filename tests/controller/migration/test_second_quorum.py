@@ -1,5 +1,5 @@
-"""A second quorum with the migration's flag beside a migration: whoever dies when, it changes nothing without an order,
-and after one the first quorum changes nothing any more."""
+"""A second quorum beside a migration. It writes nothing without an order to replace the claim, and after such an order
+the first quorum writes nothing. Both hold after a crash at any write."""
 
 import itertools
 import uuid
@@ -14,7 +14,7 @@ from quorate.controller.migration.states import DriverState
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from tests.controller.migration.rig import Crashes, Migration
-from tests.controller.migration.test_driver import back, both_sides_are_equal, copied, forth, migration
+from tests.controller.migration.test_driver import both_sides_are_equal, copied, migrate, migration, roll_back
 from tests.controller.stepped_controller import create
 
 S = DriverState
@@ -35,7 +35,7 @@ def touched(first: Migration) -> Mapping[str, int]:
     return {path: node.stat.mzxid for path, node in first.znodes().items()}
 
 
-async def started_in_vain(first: Migration) -> None:
+async def assert_second_quorum_writes_nothing(first: Migration) -> None:
     """Without an order, and with one that is not meant to replace anything."""
     before = touched(first)
     other = second(first)
@@ -50,17 +50,17 @@ async def started_in_vain(first: Migration) -> None:
 
 
 async def end(made: Migration) -> None:
-    await made.move_brokers_to_the_quorum()
-    await made.ask_for_the_end()
+    await made.restart_brokers_in_kraft_mode()
+    await made.finalize()
 
 
 async def test_second_quorum_writes_nothing_after_a_crash_during_the_copy(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
-        if await made.completes(forth):
+        if await made.completes(migrate):
             break
         made.crashes.at = None
-        await started_in_vain(made)
+        await assert_second_quorum_writes_nothing(made)
         await made.recover(S.DUAL_WRITE)
         both_sides_are_equal(made)
     assert moment > 20
@@ -72,28 +72,28 @@ async def test_crash_during_finalize_recovers_and_a_second_quorum_writes_nothing
     """The log says that it is over before /migration does."""
     for moment in itertools.count(1):
         made = await copied()
-        await made.move_brokers_to_the_quorum()
+        await made.restart_brokers_in_kraft_mode()
         made.crashes.at = made.crashes.moments + moment
-        if await made.completes(lambda one: one.ask_for_the_end()):
+        if await made.completes(lambda one: one.finalize()):
             break
         made.crashes.at = None
-        await started_in_vain(made)
+        await assert_second_quorum_writes_nothing(made)
         over = made.quorum.image.migration is MigrationState.POST_MIGRATION
         await made.recover(S.FINISHED if over else S.DUAL_WRITE)
         assert (b"finished" in (made.znodes()["/migration"].data or b"")) is over
-        await started_in_vain(made)
+        await assert_second_quorum_writes_nothing(made)
     assert moment > 6
-    await started_in_vain(made)
+    await assert_second_quorum_writes_nothing(made)
 
 
 async def test_crash_during_rollback_releases_the_claim_only_once(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = await copied()
         made.crashes.at = made.crashes.moments + moment
-        if await made.completes(back):
+        if await made.completes(roll_back):
             break
         made.crashes.at = None
-        await started_in_vain(made)
+        await assert_second_quorum_writes_nothing(made)
         is_free = paths.CONTROLLER not in made.znodes()
         before = touched(made)
         await made.recover(S.ROLLED_BACK)
@@ -103,7 +103,7 @@ async def test_crash_during_rollback_releases_the_claim_only_once(autojump_clock
 
 
 async def replaced_by(first: Migration, *, run: bool = True) -> Migration:
-    """An operator takes the first quorum for lost."""
+    """Orders a second quorum to replace the claim of the first."""
     other = second(first)
     other.quorum.order(RUN, replaces=ClaimZnodes.of(first.znodes()).name)
     if run:
@@ -112,23 +112,23 @@ async def replaced_by(first: Migration, *, run: bool = True) -> Migration:
 
 
 async def test_a_quorum_that_was_replaced_at_any_moment_writes_nothing_more(autojump_clock: object) -> None:
-    """Also where its successor has given the cluster back since, and ZooKeeper looks as if nobody had come."""
+    """Also if its successor has rolled back since, so that ZooKeeper shows no claim."""
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
-        if await made.completes(forth):
+        if await made.completes(migrate):
             break
         made.crashes.at = None
         had_claimed = "/migration" in made.znodes()
         other = await replaced_by(made)
         both_sides_are_equal(other)
         if moment % 2:
-            await back(other)
+            await roll_back(other)
         before = touched(made)
         made.quorum.fail_over()
         made.replace_driver()
         is_copied = made.quorum.image.migration is MigrationState.MIGRATION
         if not had_claimed:
-            continue  # it was only about to, and may
+            continue  # it had not claimed yet, and still may
         await made.until(S.CLAIM_LOST if is_copied else S.WAIT_FOR_ORDER)
         assert touched(made) == before, moment
     assert moment > 20
@@ -141,12 +141,12 @@ async def test_replaced_quorum_stops_writing_and_can_claim_the_cluster_again(
     async with made.running():
         other = await replaced_by(made)
         before = touched(made)
-        made.quorum.ask(create("too-late"))
+        made.quorum.call(create("too-late"))
         await made.until(S.CLAIM_LOST)
         assert touched(made) == before
-    told = made.driver.document()
-    assert told["claim"]["standing"] == "held"
-    assert "what others have written there since is lost" in told["what_to_do"]
+    reported = made.driver.document()
+    assert reported["claim"]["standing"] == "held"
+    assert "changes that others wrote there are lost" in reported["what_to_do"]
 
     made.quorum.attempt = uuid.UUID(int=0xCAFE << 64)
     made.quorum.order(RUN, replaces=ClaimZnodes.of(made.znodes()).name)
@@ -175,24 +175,24 @@ async def test_order_to_replace_an_outdated_claim_writes_nothing(autojump_clock:
     made = await copied()
     other = second(made)
     other.quorum.order(RUN, replaces=ClaimZnodes.of(made.znodes()).name)
-    made.quorum.ask(create("alive"))
-    await made.level()
+    made.quorum.call(create("alive"))
+    await made.until_in_sync()
     before = touched(made)
     await other.until_blocked()
     assert touched(made) == before
 
 
-def _noted_nothing(attempt: uuid.UUID, over: uuid.UUID) -> operations.Operation:
+def _without_claim_record(attempt: uuid.UUID, over: uuid.UUID) -> operations.Operation:
     return lambda context: ControllerResult([context.image.migration_order], None)  # type: ignore[list-item]
 
 
-@pytest.mark.parametrize("way", [back, end])
+@pytest.mark.parametrize("way", [roll_back, end])
 async def test_migration_begun_by_an_earlier_release_can_be_finalized_or_rolled_back(
     way: Callable[[Migration], Awaitable[None]], autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It noted no claim in the log, and signed /migration as it is signed now."""
+    """That release wrote no record of the claim, and signed /migration in the same form."""
     with monkeypatch.context() as before:
-        before.setattr(operations, "note_claim", _noted_nothing)
+        before.setattr(operations, "record_claim", _without_claim_record)
         made = await copied()
     assert not made.quorum.image.migration_claims
     made.quorum.fail_over()

@@ -1,4 +1,4 @@
-"""What the driver tells: moves that the table has, rates, what is lacking since when."""
+"""The driver's status: transitions, progress, lag and errors."""
 
 import json
 
@@ -32,7 +32,7 @@ def test_transition_outside_the_table_raises_and_changes_nothing(now: S, followi
 
 
 def test_final_states_have_no_transitions() -> None:
-    """Whoever has kept the cluster does not give it back, and whoever has given it back does not write any more."""
+    """A finalized migration is not rolled back, and a rolled back one writes nothing."""
     for last in (S.FINISHED, S.ROLLED_BACK):
         assert TRANSITIONS[last] == frozenset()
         with pytest.raises(InvariantViolated):
@@ -81,8 +81,8 @@ def test_the_lag_counts_from_the_first_record_that_zookeeper_lacks() -> None:
     )
 
     status.behind_since_wall_ms = 8_500
-    told = status.document(image, 9_000, (1,))["zookeeper"]
-    assert (told["lag_records"], told["lag_ms"], told["written_offset"]) == (10, 500, 40)
+    reported = status.document(image, 9_000, (1,))["zookeeper"]
+    assert (reported["lag_records"], reported["lag_ms"], reported["written_offset"]) == (10, 500, 40)
 
 
 def test_last_error_keeps_the_state_in_which_it_happened() -> None:
@@ -97,26 +97,26 @@ def test_last_error_keeps_the_state_in_which_it_happened() -> None:
 
 
 def test_newly_active_controller_reports_that_it_is_connecting() -> None:
-    told = [
+    reported = [
         MigrationStatus(is_active=active).document(_at(1), 0, ())["what_to_do"] for active in (False, True)
     ]
 
-    assert told[0] == "Ask the active controller."
-    assert told[1].startswith("Nothing: it is connecting to ZooKeeper")
+    assert reported[0] == "Ask the active controller."
+    assert reported[1].startswith("Nothing: the controller is connecting to ZooKeeper")
 
 
 def test_status_lists_controllers_brokers_and_the_order() -> None:
-    told = MigrationStatus().document(_at(3), 0, (3000, 3001))
+    reported = MigrationStatus().document(_at(3), 0, (3000, 3001))
 
-    assert told["controllers"] == [
+    assert reported["controllers"] == [
         {"id": 3000, "registered": False, "ready": False},
         {"id": 3001, "registered": False, "ready": False},
     ]
-    assert told["brokers"] == []
-    assert told["log"]["migration_state"] == "PRE_MIGRATION"
-    assert told["log"]["order"] == "RUN"
-    assert told["log"]["ordered_by"] == "User:a"
-    assert json.loads(json.dumps(told)) == told
+    assert reported["brokers"] == []
+    assert reported["log"]["migration_state"] == "PRE_MIGRATION"
+    assert reported["log"]["order"] == "RUN"
+    assert reported["log"]["ordered_by"] == "User:a"
+    assert json.loads(json.dumps(reported)) == reported
 
 
 def _at(offset: int) -> MetadataImage:

@@ -1,4 +1,4 @@
-"""Two sides that say the same, and every way in which they do not."""
+"""Verification of equal metadata, and of every kind of difference."""
 
 import json
 import random
@@ -76,7 +76,7 @@ def test_real_tree_and_its_copy_are_equal(name: str) -> None:
 
 
 def test_difference_counts_only_if_the_previous_comparison_had_it() -> None:
-    """While others write one side is always read earlier; of what stays different both values stay as well."""
+    """During writes one side is always read earlier. A persistent difference keeps both of its values."""
     tree = real("small")
     records = _records(tree)
     lost = next(record for record in records if isinstance(record, ClientQuotaRecord))
@@ -156,7 +156,7 @@ NOT_COMPARED = {
     "ProducerIdsRecord": {"broker_id", "broker_epoch"},
     "ClientQuotaRecord": {"remove", "entity"},
 }
-"""What ZooKeeper has no form for, and what would be a record that cannot be."""
+"""Fields that ZooKeeper cannot store, or whose change would make the record invalid."""
 SPECIAL: Mapping[tuple[str, str], Any] = {
     ("PartitionRecord", "leader_recovery_state"): 1,
     ("UserScramCredentialRecord", "mechanism"): 0,
@@ -199,7 +199,7 @@ def test_verify_finds_any_changed_field_in_the_log(seed: int) -> None:
     tried = set()
 
     for what, changed in _mutations(records, random.Random(seed)):
-        unique = _without_twins(changed)
+        unique = _without_duplicate_acls(changed)
         verification = _verify(tree, _image(unique))
         tried.add(what.split(" ")[0])
         assert verification.differences, what
@@ -209,7 +209,7 @@ def test_verify_finds_any_changed_field_in_the_log(seed: int) -> None:
     assert len(tried) == 38
 
 
-def _without_twins(records: list[AnyDataRecord]) -> list[AnyDataRecord]:
+def _without_duplicate_acls(records: list[AnyDataRecord]) -> list[AnyDataRecord]:
     """A mutation may make an ACL that exists already; then one of the two must go for the image to take it."""
     seen: set[Any] = set()
     kept: list[AnyDataRecord] = []
@@ -251,8 +251,8 @@ def test_verify_finds_an_extra_record(more: AnyDataRecord) -> None:
 
     verification = _verify(tree, _image([*_records(tree), more]))
 
-    told = [*verification.differences, *verification.expected]
-    assert [d.kind for d in told] == [Kind.ONLY_LOG]
+    reported = [*verification.differences, *verification.expected]
+    assert [d.kind for d in reported] == [Kind.ONLY_LOG]
 
 
 # ---- mutations of the tree: change one value in the JSON of each znode, and it is found
@@ -263,7 +263,7 @@ UNSEEN = re.compile(
     r"|.*/tokens/.* version|/latest_producer_id_block (version|broker|block_start)"
     r"|/brokers/ids/.*|/config/(users|clients|ips)/.* config"
 )
-"""Members that say nothing: what a value of theirs means is the same as before, or is looked at elsewhere."""
+"""JSON members that are not metadata, or that are checked elsewhere."""
 
 
 def _leaves(value: Any, at: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
@@ -330,10 +330,10 @@ def test_verify_finds_any_changed_value_in_zookeeper(name: str) -> None:
 
     for what, changed in _tree_mutations(tree):
         tried += 1
-        told = _verify(changed, image)
-        found = [*told.differences, *told.expected]
+        reported = _verify(changed, image)
+        found = [*reported.differences, *reported.expected]
         assert found, what
-        assert not told.is_equal, what
+        assert not reported.is_equal, what
 
     assert tried > 70
 
@@ -371,7 +371,7 @@ def test_verify_finds_a_different_leader_recovery_state() -> None:
     assert [check.number for check in different.checks if not check.is_passed] == [10]
 
 
-# ---- what may differ, and is reported
+# ---- expected differences
 
 
 def test_pending_deletions_and_orphan_configs_are_expected_differences() -> None:

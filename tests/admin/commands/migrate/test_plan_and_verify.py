@@ -1,4 +1,4 @@
-"""`quorate migrate plan` and `verify`: on dumps, on a living server, against a directory; texts and documents."""
+"""`quorate migrate plan` and `verify` on dumps, a running server and a directory: texts and documents."""
 
 import json
 import re
@@ -139,7 +139,7 @@ COPIED = ZkMigrationStateRecord(zk_migration_state=1)
 
 
 def _directory(tmp_path, tree, change=lambda records: records):
-    """A controller's directory with a log that says what the tree says, changed or not."""
+    """A controller's directory whose log has the tree's metadata, after `change`."""
     reading = read(tree, ReadOptions(secrets=(SECRET,)))
     records = change([*reading.records()])
     pieces = (tuple(records[i : i + 100]) for i in range(0, len(records), 100))
@@ -231,7 +231,7 @@ def test_verify_fails_for_the_log_of_another_cluster(run, tmp_path):
     assert "failed: the id of the cluster" in ran.out
 
 
-# ---- a living server
+# ---- a running server
 
 
 @pytest.fixture
@@ -274,11 +274,11 @@ def test_plan_and_verify_read_a_running_zookeeper(run, config, tmp_path, ensembl
     assert verified.code == 0, verified.out + verified.err
 
 
-# ---- a living quorum
+# ---- a running quorum
 
 
 def _tree_of(image, cluster_id):
-    """What a ZooKeeper would hold that says the same."""
+    """The znodes with the same metadata as the image."""
     options = WriteOptions(controller_epoch=58, entropy=entropy())
     tree = applied_writes(new_cluster(), writes(MetadataImage.EMPTY, image, options))
     told = json.dumps({"version": "1", "id": cluster_id}).encode()

@@ -50,7 +50,7 @@ _TRIES = 600
 
 
 @attrs.define
-class Place:
+class RunningQuorum:
     """A quorum of one, formatted for a tree's cluster, and that tree."""
 
     port: int
@@ -67,7 +67,7 @@ class Place:
     epochs: dict[int, int] = attrs.Factory(dict)
 
     def register(self, *broker_ids, migrating=True, lightweight=True):
-        """Brokers, one after the other, and none is fenced; each leaves in order if it was there before."""
+        """Registers and unfences brokers. One that is already registered shuts down first."""
         for broker_id in broker_ids:
             if broker_id in self.epochs:
                 self._leave(broker_id)
@@ -101,7 +101,7 @@ class Place:
         assert any(self.call(beat).should_shut_down for _ in range(_TRIES))
 
     def write(self, path, data):
-        """Creates a znode, or deletes one (None), as somebody else does."""
+        """Creates a znode, or deletes one (None), as another client."""
         done = threading.Event()
 
         async def write():
@@ -130,7 +130,7 @@ async def _session(server):
 
 
 @pytest.fixture
-def place(tmp_path):
+def quorum(tmp_path):
     settings = {
         "zookeeper.metadata.migration.enable": "true",
         "zookeeper.connect": "embedded",
@@ -159,7 +159,7 @@ def place(tmp_path):
                 partial(run_controller, config, stop=stop, zookeeper=partial(_session, server))
             )
             token = trio.lowlevel.current_trio_token()
-            made.append(Place(files.controllers[0].port, server, token))
+            made.append(RunningQuorum(files.controllers[0].port, server, token))
             stops.append(stop)
             started.set()
 
@@ -174,9 +174,9 @@ def place(tmp_path):
 
 
 @pytest.fixture
-def quorate(capsys, monkeypatch, place):
-    """Runs a command against the place."""
-    monkeypatch.setenv("QUORATE_BOOTSTRAP", f"127.0.0.1:{place.port}")
+def quorate(capsys, monkeypatch, quorum):
+    """Runs a command against the quorum."""
+    monkeypatch.setenv("QUORATE_BOOTSTRAP", f"127.0.0.1:{quorum.port}")
     monkeypatch.delenv("QUORATE_ZOOKEEPER", raising=False)
     return partial(_run, capsys)
 
@@ -223,8 +223,8 @@ def _check(name, ran):
 # --- waiting
 
 
-def test_status_names_the_brokers_that_it_waits_for(quorate, place):
-    place.register(1, 3)
+def test_status_names_the_brokers_that_it_waits_for(quorate, quorum):
+    quorum.register(1, 3)
     _until(quorate, "WAIT_FOR_BROKERS")
 
     ran = quorate("status")
@@ -233,8 +233,8 @@ def test_status_names_the_brokers_that_it_waits_for(quorate, place):
     _check("status-waiting", ran)
 
 
-def test_the_status_as_json_is_as_documented(quorate, place):
-    place.register(1, 2, 3)
+def test_the_status_as_json_is_as_documented(quorate, quorum):
+    quorum.register(1, 2, 3)
     assert quorate("run").code == 0
 
     document = json.loads(quorate("status", "-o", "json").out)
@@ -243,7 +243,7 @@ def test_the_status_as_json_is_as_documented(quorate, place):
 
 
 def _fixed(found):
-    """Categories and types of records come with what there is; an error and a verdict may be null."""
+    """Drops the members that depend on the data: categories, record types, errors, the last comparison."""
     free = (".progress.", ".copied.by_type.", ".last_error.", ".verified.", ".blockers[].", ".kept[].")
     return {one for one in found if not any(part in f"{one}." for part in free)} | {
         ".last_error",
@@ -251,11 +251,11 @@ def _fixed(found):
     }
 
 
-# --- there
+# --- run
 
 
-def test_run_waits_for_dual_write_and_is_idempotent(quorate, place):
-    place.register(1, 2, 3)
+def test_run_waits_for_dual_write_and_is_idempotent(quorate, quorum):
+    quorum.register(1, 2, 3)
 
     ran = quorate("run")
 
@@ -267,15 +267,15 @@ def test_run_waits_for_dual_write_and_is_idempotent(quorate, place):
     assert json.loads(again.out)["log"]["attempt"] == before["attempt"]
 
 
-def test_run_names_unregistered_brokers_and_waits_for_them(quorate, place):
-    place.register(1)
+def test_run_names_unregistered_brokers_and_waits_for_them(quorate, quorum):
+    quorum.register(1)
     _until(quorate, "WAIT_FOR_BROKERS")
 
     with ThreadPoolExecutor(1) as beside:
-        given = beside.submit(_alone, "run", "--bootstrap", f"127.0.0.1:{place.port}")
+        given = beside.submit(_alone, "run", "--bootstrap", f"127.0.0.1:{quorum.port}")
         while _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] != "RUN":
             pass
-        place.register(2, 3)
+        quorum.register(2, 3)
 
     ran = given.result()
     assert ran.code == 0
@@ -283,9 +283,9 @@ def test_run_names_unregistered_brokers_and_waits_for_them(quorate, place):
         assert f"waits for: broker {broker_id} is in ZooKeeper and has not registered" in ran.err
 
 
-def test_run_with_no_wait_returns_at_once_and_dry_run_gives_no_order(quorate, place):
+def test_run_with_no_wait_returns_at_once_and_dry_run_gives_no_order(quorate, quorum):
     """Broker 2 never registers."""
-    place.register(1, 3)
+    quorum.register(1, 3)
     _until(quorate, "WAIT_FOR_BROKERS")
 
     assert quorate("run", "--dry-run").code == 0
@@ -298,9 +298,9 @@ def test_run_with_no_wait_returns_at_once_and_dry_run_gives_no_order(quorate, pl
     assert _until(quorate, "DUAL_WRITE")["copied"]["records"] == 29
 
 
-def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, place, capsys):
-    place.register(1, 2, 3)
-    place.register(4, lightweight=False)
+def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, quorum, capsys):
+    quorum.register(1, 2, 3)
+    quorum.register(4, lightweight=False)
 
     for options in ((), ("--force",), ("--force", "--no-wait"), ("--dry-run",)):
         ran = quorate("run", *options)
@@ -313,10 +313,10 @@ def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, place, cap
     assert quorate("run").code == 0
 
 
-def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, place):
-    place.register(1, 2, 3)
+def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, quorum):
+    quorum.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
-    place.write("/config/users/dave", b'{"version":1,"config":{"producer_byte_rate":"fast"}}')
+    quorum.write("/config/users/dave", b'{"version":1,"config":{"producer_byte_rate":"fast"}}')
 
     ran = quorate("run")
 
@@ -327,17 +327,17 @@ def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, place):
         "run-blocked",
         attrs.evolve(quorate("status"), err=ran.err[ran.err.index("Nothing was copied.") :].rstrip()),
     )
-    place.write("/config/users/dave", None)
+    quorum.write("/config/users/dave", None)
     assert quorate("run").code == 0
 
 
-def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, place, config, tmp_path):
-    """As after a way back by hand from Kafka's own controllers, whose documentation forgets /migration."""
-    place.register(1, 2, 3)
+def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, quorum, config, tmp_path):
+    """As after a manual rollback from Kafka's own controllers, which leaves /migration behind."""
+    quorum.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
-    place.write("/migration", encode_migration(MigrationZnode(controller_id=3000, offset=812, epoch=6)))
+    quorum.write("/migration", encode_migration(MigrationZnode(controller_id=3000, offset=812, epoch=6)))
     dump = tmp_path / "tree.jsonl"
-    tree = {node.path: node for node in all_znodes(place.server.state.tree)}
+    tree = {node.path: node for node in all_znodes(quorum.server.state.tree)}
     dump.write_text("".join(f"{line}\n" for line in dump_lines(tree)))
     command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)}`"
 
@@ -362,11 +362,11 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, pl
     assert quorate("run", "--replace", "nonsense").code == 2
 
 
-# --- the end
+# --- finalization
 
 
-def test_finalize_is_refused_while_brokers_are_in_zookeeper_mode(quorate, place):
-    place.register(1, 2, 3)
+def test_finalize_is_refused_while_brokers_are_in_zookeeper_mode(quorate, quorum):
+    quorum.register(1, 2, 3)
     assert quorate("run").code == 0
 
     dry, wet = quorate("finalize", "--dry-run"), quorate("finalize", "--yes")
@@ -377,12 +377,12 @@ def test_finalize_is_refused_while_brokers_are_in_zookeeper_mode(quorate, place)
     assert _until(quorate, "DUAL_WRITE")["log"]["migration_state"] == "MIGRATION"
 
 
-def test_finalize_succeeds_and_a_later_rollback_is_refused(quorate, place):
-    place.register(1, 2, 3)
+def test_finalize_succeeds_and_a_later_rollback_is_refused(quorate, quorum):
+    quorum.register(1, 2, 3)
     assert quorate("run").code == 0
     for broker_id in (1, 2, 3):
-        place.write(f"/brokers/ids/{broker_id}", None)
-        place.register(broker_id, migrating=False)
+        quorum.write(f"/brokers/ids/{broker_id}", None)
+        quorum.register(broker_id, migrating=False)
 
     dry = quorate("finalize", "--dry-run")
     assert dry.code == 0
@@ -396,9 +396,9 @@ def test_finalize_succeeds_and_a_later_rollback_is_refused(quorate, place):
     _check("rollback-too-late", back)
 
 
-def test_finalize_and_rollback_require_confirmation(quorate, place):
-    """Nothing can be asked here: that is wrong usage, and nothing is done."""
-    place.register(1, 2, 3)
+def test_finalize_and_rollback_require_confirmation(quorate, quorum):
+    """Without a terminal the missing confirmation is a usage error, and nothing is changed."""
+    quorum.register(1, 2, 3)
     assert quorate("run").code == 0
 
     assert quorate("finalize").code == 2
@@ -406,28 +406,28 @@ def test_finalize_and_rollback_require_confirmation(quorate, place):
     assert _until(quorate, "DUAL_WRITE")["log"]["order"] == "RUN"
 
 
-# --- back
+# --- rollback
 
 
-def test_rollback_before_the_copy_writes_nothing_to_zookeeper(quorate, place):
-    place.register(1, 2, 3)
+def test_rollback_before_the_copy_writes_nothing_to_zookeeper(quorate, quorum):
+    quorum.register(1, 2, 3)
     _until(quorate, "WAIT_FOR_ORDER")
-    before = place.server.state.tree
+    before = quorum.server.state.tree
 
     ran = quorate("rollback", "--yes")
 
     assert ran.code == 0
     _check("rollback-uncopied", attrs.evolve(ran, err=""))
-    assert place.server.state.tree is before, "nothing was written"
+    assert quorum.server.state.tree is before, "nothing was written"
     again = quorate("run")
     assert again.code == 1
     _check("run-after-rollback", again)
 
 
-def test_rollback_waits_for_kraft_brokers_and_can_be_withdrawn_or_forced(quorate, place):
-    place.register(1, 2, 3)
+def test_rollback_waits_for_kraft_brokers_and_can_be_withdrawn_or_forced(quorate, quorum):
+    quorum.register(1, 2, 3)
     assert quorate("run").code == 0
-    place.register(1, migrating=False)
+    quorum.register(1, migrating=False)
 
     assert quorate("rollback", "--yes", "--no-wait").code == 0
     _until(quorate, "ROLLBACK_WAIT_FOR_BROKERS")
@@ -476,7 +476,7 @@ def test_a_rehearsal_without_the_secret_is_blocked():
 
 
 def test_rehearsal_accepts_the_deletions_that_plan_predicts(tmp_path):
-    """A topic that somebody wanted deleted is deleted: by whoever is the controller."""
+    """A pending deletion is carried out by whichever node is the controller."""
     tree = healthy_and({"/admin/delete_topics/orders": None})
     file = tmp_path / "tree.jsonl"
     file.write_text("".join(f"{line}\n" for line in dump_lines(tree)))

@@ -32,8 +32,8 @@ from quorate.metadata.protocol.migration import (
     SteerMigrationRequest,
 )
 
-_LOOK_AGAIN_S: Final = 0.2
-_PATIENCE_S: Final = 120.0
+_POLL_INTERVAL_S: Final = 0.2
+_LEADER_TIMEOUT_S: Final = 120.0
 """How long a command waits without a leader. The request stays in the log."""
 
 Status = Mapping[str, Any]
@@ -51,7 +51,7 @@ async def status(session: Session) -> None:
     Also shows what it waits for, since when, and the last error.
     """
     found = await _steer(session, STATUS)
-    session.printer.show(found, *_for_people(found))
+    session.printer.show(found, *_as_text(found))
 
 
 @cluster_command
@@ -71,19 +71,19 @@ async def run(
     then nothing is copied.
     """
     claim = claim_named(replace)
-    found = await _foreseen(session, RUN)
+    found = await _status_with_estimate(session, RUN)
     if not dry_run:
         step, attempt = (RUN, ZERO_UUID) if claim is None else (REPLACE, claim)
         found = await _steer(session, step, forced=force, attempt=attempt)
     if not (no_wait or dry_run):
         found = await _follow(session, found, lambda now: now["state"] == "DUAL_WRITE" or _is_blocked(now))
-    session.printer.show(found, *_for_people(found))
-    in_the_way = _in_the_way(found, claim)
-    if in_the_way is not None:
-        raise in_the_way
+    session.printer.show(found, *_as_text(found))
+    blocker = _blocker(found, claim)
+    if blocker is not None:
+        raise blocker
 
 
-def _in_the_way(found: Status, claim: uuid.UUID | None) -> Refused | None:
+def _blocker(found: Status, claim: uuid.UUID | None) -> Refused | None:
     if _is_blocked(found) and found["blockers"]:
         first = found["blockers"][0]
         return Refused(
@@ -114,17 +114,17 @@ async def finalize(session: Session, dry_run: DryRunOption = False, yes: YesOpti
     """
     before = await _steer(session, STATUS)
     if before["state"] != "FINISHED" and not (dry_run or yes):
-        confirm(_for_people(before), "Finalize the migration? Rollback is impossible afterwards.")
+        confirm(_as_text(before), "Finalize the migration? Rollback is impossible afterwards.")
     found = await _steer(session, FINALIZE, dry_run=True)
     if found["state"] != "FINISHED" and not dry_run:
-        _tell(
+        _print_progress(
             session,
             "Waiting until ZooKeeper has the whole log; then both sides are compared. Writes continue.",
         )
     while not dry_run and found["state"] != "FINISHED":
         found = await _steer(session, FINALIZE)
     ready = ("No blockers found without reading ZooKeeper.",) if dry_run else ()
-    session.printer.show(found, *(ready or _for_people(found)))
+    session.printer.show(found, *(ready or _as_text(found)))
 
 
 @cluster_command
@@ -144,15 +144,15 @@ async def rollback(
     """
     if withdraw:
         found = await _steer(session, WITHDRAW, dry_run=dry_run)
-        session.printer.show(found, *_for_people(found))
+        session.printer.show(found, *_as_text(found))
         return
-    before = await _foreseen(session, ROLL_BACK)
+    before = await _status_with_estimate(session, ROLL_BACK)
     if before["log"]["order"] not in ("ROLL_BACK", "HAND_BACK", "ROLLED_BACK") and not (dry_run or yes):
-        confirm(_for_people(before), "Roll the cluster back to ZooKeeper?")
+        confirm(_as_text(before), "Roll the cluster back to ZooKeeper?")
     found = await _steer(session, ROLL_BACK, forced=force, dry_run=dry_run)
     if not (no_wait or dry_run):
         found = await _follow(session, found, lambda now: now["state"] == "ROLLED_BACK")
-    lines = _for_people(found)
+    lines = _as_text(found)
     if dry_run:
         lines += [
             f"It would wait for broker {one['id']}, which runs in KRaft mode."
@@ -160,11 +160,11 @@ async def rollback(
             if one["mode"] == "kraft" and not one["fenced"] and not force
         ]
     if found["state"] == "ROLLED_BACK":
-        lines += _left_to_do([str(one["id"]) for one in found["brokers"] if one["mode"] == "kraft"])
+        lines += _next_steps([str(one["id"]) for one in found["brokers"] if one["mode"] == "kraft"])
     session.printer.show(found, *lines)
 
 
-# --- asking
+# --- requests
 
 
 async def _steer(
@@ -174,17 +174,20 @@ async def _steer(
     forced: bool = False,
     dry_run: bool = False,
     attempt: uuid.UUID = ZERO_UUID,
-    patient: bool = False,
+    wait_for_leader: bool = False,
 ) -> dict[str, Any]:
-    """Steps can be repeated: every leader knows the requests. `patient`: also retries while there is no leader."""
+    """Steps can be repeated: every leader knows the requests. `wait_for_leader`: retries without one too."""
     request = SteerMigrationRequest(step=step, forced=forced, validate_only=dry_run, attempt=attempt)
-    until = trio.current_time() + _PATIENCE_S
+    until = trio.current_time() + _LEADER_TIMEOUT_S
     shown = ""
     while True:
         try:
             response = await session.write(request)
-        except NoResponse as silence:
-            if not (patient or isinstance(silence, OutcomeUnknown)) or trio.current_time() > until:
+        except NoResponse as no_response:
+            if (
+                not (wait_for_leader or isinstance(no_response, OutcomeUnknown))
+                or trio.current_time() > until
+            ):
                 raise
             continue
         except RequestRejected as error:
@@ -194,10 +197,10 @@ async def _steer(
         if step == FINALIZE and response.error_code is ErrorCode.request_timed_out:
             if response.error_message and response.error_message != shown:
                 shown = response.error_message
-                _tell(session, shown)
-            until = trio.current_time() + _PATIENCE_S
+                _print_progress(session, shown)
+            until = trio.current_time() + _LEADER_TIMEOUT_S
             continue
-        check_response(_REFUSED[step], response.error_code, response.error_message)
+        check_response(_FAILED[step], response.error_code, response.error_message)
         document: dict[str, Any] = json.loads(response.status)
         return document
 
@@ -205,34 +208,34 @@ async def _steer(
 def _migration_api_missing(session: Session) -> Refused:
     """Brokers in ZooKeeper mode, and controllers without the flag, do not support this request."""
     return Refused(
-        "These nodes take no part in a migration.",
+        "These nodes are not configured for a migration.",
         where=", ".join(map(str, session.servers)),
-        why="only controllers with zookeeper.metadata.migration.enable=true migrate",
+        why="only controllers with zookeeper.metadata.migration.enable=true can migrate",
         remedy="name one of them with --bootstrap; for their setup see docs/migration.md",
     )
 
 
-async def _foreseen(session: Session, step: str) -> dict[str, Any]:
+async def _status_with_estimate(session: Session, step: str) -> dict[str, Any]:
     """The status before a request, once it has the estimate of how long writes are blocked; prints that."""
     found = await _steer(session, step, dry_run=True)
     if "standstill" not in found:
         return found  # the leader is an earlier release
-    with trio.move_on_after(_PATIENCE_S):
+    with trio.move_on_after(_LEADER_TIMEOUT_S):
         while found["standstill"] is None and found["state"] in _BEFORE[step]:
-            await trio.sleep(_LOOK_AGAIN_S)
-            found = await _steer(session, STATUS, patient=True)
+            await trio.sleep(_POLL_INTERVAL_S)
+            found = await _steer(session, STATUS, wait_for_leader=True)
     if found["standstill"] is not None and found["state"] in _BEFORE[step]:
         seconds = found["standstill"]["copying" if step == RUN else "rolling_back"]
-        _tell(
+        _print_progress(
             session,
-            f"Unknown how long metadata writes will be blocked: {found['standstill']['why']}"
+            f"The time without metadata writes could not be estimated: {found['standstill']['why']}"
             if seconds is None
             else f"Metadata writes will be blocked for about {seconds:g} s.",
         )
     return found
 
 
-def _tell(session: Session, words: str) -> None:
+def _print_progress(session: Session, words: str) -> None:
     if session.printer.for_people:
         typer.echo(words, err=True)
 
@@ -243,7 +246,7 @@ _BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
 }
 """Step -> the states in which it has an effect."""
 
-_REFUSED: Final[Mapping[str, str]] = {
+_FAILED: Final[Mapping[str, str]] = {
     STATUS: "Could not get the migration's status.",
     RUN: "The migration was not started.",
     REPLACE: "Nothing was replaced.",
@@ -254,17 +257,17 @@ _REFUSED: Final[Mapping[str, str]] = {
 
 
 async def _follow(
-    session: Session, found: dict[str, Any], is_there: Callable[[Status], bool]
+    session: Session, found: dict[str, Any], is_reached: Callable[[Status], bool]
 ) -> dict[str, Any]:
     """Polls until a state is reached; prints the progress for people."""
     shown = ""
-    while not is_there(found):
+    while not is_reached(found):
         now = "\n  waits for: ".join((_headline(found), *found["waiting_for"]))
         if now != shown:
-            _tell(session, now)
+            _print_progress(session, now)
         shown = now
-        await trio.sleep(_LOOK_AGAIN_S)
-        found = await _steer(session, STATUS, patient=True)
+        await trio.sleep(_POLL_INTERVAL_S)
+        found = await _steer(session, STATUS, wait_for_leader=True)
     return found
 
 
@@ -272,10 +275,10 @@ def _is_blocked(found: Status) -> bool:
     return found["state"] == "CLAIM_LOST" or (bool(found["blockers"]) and found["log"]["order"] == "WAIT")
 
 
-# --- telling
+# --- output
 
 
-def _left_to_do(moved: list[str]) -> list[str]:
+def _next_steps(moved: list[str]) -> list[str]:
     """After a rollback; `moved`: the brokers that ran in KRaft mode last, as far as the quorum knows."""
     if not moved:
         return ["No broker has to be restarted. Remove the migration keys from their configurations later."]
@@ -291,7 +294,7 @@ def _headline(found: Status) -> str:
     return f"{found['state']}: {found['why']}" if found["why"] else str(found["state"])
 
 
-def _for_people(found: Status) -> list[str | Table]:
+def _as_text(found: Status) -> list[str | Table]:
     parts: list[str | Table] = [f"{_headline(found)} (for {found['for_seconds']} s)"]
     parts += [f"  waits for: {line}" for line in found["waiting_for"]]
     parts.append(f"Next step: {found['what_to_do']}")

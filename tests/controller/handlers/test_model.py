@@ -1,7 +1,7 @@
-"""Any sequence of operations, losses of leadership included, against a model made of dicts.
+"""Any sequence of operations, including losses of leadership, against a model made of dicts.
 
-The model changes when an answer says that something was done. So whenever nothing is under way, what clients were
-told and what the quorum has committed must be the same thing; and every image keeps the laws of the metadata.
+The model changes when a response reports success. So whenever no request is pending, the model must equal the committed
+image, and every image must keep the invariants of the metadata.
 """
 
 from typing import Any
@@ -53,8 +53,8 @@ class Controller(RuleBasedStateMachine):
         self.standby_seen = 0
         self.epoch = 1
         self.lives: dict[int, int] = {}
-        self.under_way: dict[int, tuple[Any, ...]] = {}
-        """token -> what it asks for."""
+        self.pending: dict[int, tuple[Any, ...]] = {}
+        """The pending requests, by token."""
         self.topics: dict[str, int] = {}
         self.configs: dict[str, dict[str, str]] = {}
 
@@ -72,19 +72,19 @@ class Controller(RuleBasedStateMachine):
     @rule(name=TOPICS, partitions=st.integers(1, 4), factor=st.integers(1, 3))
     def create_topic(self, name: str, partitions: int, factor: int) -> None:
         token = self.node.submit(create(name, partitions=partitions, factor=factor))
-        self.under_way[token] = ("create", name, partitions)
+        self.pending[token] = ("create", name, partitions)
 
     @rule(name=TOPICS)
     def delete_topic(self, name: str) -> None:
         states = (DeleteTopicState(name=name),)
         token = self.node.submit(DeleteTopicsRequest(topics=states, timeout_ms=60_000))
-        self.under_way[token] = ("delete", name)
+        self.pending[token] = ("delete", name)
 
     @rule(name=TOPICS, count=st.integers(1, 6))
     def grow_topic(self, name: str, count: int) -> None:
         wanted = (CreatePartitionsTopic(name=name, count=count),)
         token = self.node.submit(CreatePartitionsRequest(topics=wanted, timeout_ms=60_000))
-        self.under_way[token] = ("grow", name, count)
+        self.pending[token] = ("grow", name, count)
 
     @rule(name=TOPICS, key=KEYS, value=st.sampled_from(["1", "2", "true", "nonsense", None]))
     def change_config(self, name: str, key: str, value: str | None) -> None:
@@ -92,7 +92,7 @@ class Controller(RuleBasedStateMachine):
         change = IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
         resource = IncrementalAlterConfigsResource(resource_type=2, resource_name=name, configs=(change,))
         token = self.node.submit(IncrementalAlterConfigsRequest(resources=(resource,)))
-        self.under_way[token] = ("config", name, key, value)
+        self.pending[token] = ("config", name, key, value)
 
     # --- what brokers do
 
@@ -100,22 +100,22 @@ class Controller(RuleBasedStateMachine):
     def register(self, broker_id: int, new_process: bool) -> None:
         self.lives[broker_id] = self.lives.get(broker_id, 0) + new_process
         token = self.node.submit(registration(broker_id, self.lives[broker_id]))
-        self.under_way[token] = ("broker",)
+        self.pending[token] = ("broker",)
 
     @rule(broker_id=BROKERS, want_fence=st.booleans(), want_shut_down=st.booleans())
     def heartbeat(self, broker_id: int, want_fence: bool, want_shut_down: bool) -> None:
         beat = self.node.heartbeat(broker_id, want_fence=want_fence, want_shut_down=want_shut_down)
         token = self.node.submit(beat)
-        self.under_way[token] = ("broker",)
+        self.pending[token] = ("broker",)
 
     @rule(broker_id=BROKERS)
     def live(self, broker_id: int) -> None:
-        self.under_way[self.node.submit(self.node.heartbeat(broker_id))] = ("broker",)
+        self.pending[self.node.submit(self.node.heartbeat(broker_id))] = ("broker",)
 
     @rule(broker_id=BROKERS)
     def unregister(self, broker_id: int) -> None:
         token = self.node.submit(UnregisterBrokerRequest(broker_id=broker_id))
-        self.under_way[token] = ("broker",)
+        self.pending[token] = ("broker",)
 
     # --- what the quorum does
 
@@ -143,20 +143,20 @@ class Controller(RuleBasedStateMachine):
         self.epoch += 1
         self.node.lead(self.epoch)
 
-    # --- the laws
+    # --- invariants
 
     @invariant()
-    def what_was_told_is_what_was_committed(self) -> None:
-        for token in sorted(self.node.responses.keys() & self.under_way.keys()):
-            self._believe(self.under_way.pop(token), self.node.responses[token])
-        if self.under_way:
+    def acknowledged_changes_are_committed(self) -> None:
+        for token in sorted(self.node.responses.keys() & self.pending.keys()):
+            self._update_model(self.pending.pop(token), self.node.responses[token])
+        if self.pending:
             return
         image = self.node.controller.committed_image
         assert {topic.name: topic.partition_count for topic in image.topics} == self.topics
         for name in self.topics:
             assert dict(image.configs.of(2, name)) == self.configs.get(name, {})
 
-    def _believe(self, asked: tuple[Any, ...], response: Any) -> None:
+    def _update_model(self, asked: tuple[Any, ...], response: Any) -> None:
         match asked:
             case ("create", name, partitions) if response.topics[0].error_code is ErrorCode.none:
                 self.topics[name] = partitions
@@ -208,24 +208,24 @@ class Controller(RuleBasedStateMachine):
         assert delta.apply(image.provenance) == image
 
     @invariant()
-    def nobody_met_a_bug(self) -> None:
+    def no_faults(self) -> None:
         assert self.node.controller.counters.faults == 0
 
     def teardown(self) -> None:
-        """In the end everything is answered, and every partition is led by an active broker or by none."""
+        """In the end every request has a response, and every partition is led by an active broker or by none."""
         if self.node.controller.active_epoch is None:
             return
         while self.node.controller.queue_length:
             self.node.turn()
         self.node.commit()
-        self.what_was_told_is_what_was_committed()
-        assert not self.under_way
+        self.acknowledged_changes_are_committed()
+        assert not self.pending
         self.node.pass_time(500)
         self._check_partitions(leaders_too=True)
 
 
 class SlicedController(Controller):
-    """The same where an operation looks at two partitions of a broker, and the rest follows turn by turn."""
+    """The same, but an operation checks two partitions of a broker, and the others follow in later turns."""
 
     slices = 2
 
