@@ -281,7 +281,7 @@ def test_a_record_that_cannot_be_read_ends_the_process() -> None:
         epoch=good.epoch,
         append_time_ms=0,
     )
-    with pytest.raises(InvariantViolated, match="upgrade it"):
+    with pytest.raises(InvariantViolated, match="Upgrade the node"):
         MetadataLoader().take([good, bad], Offset(2))
 
 
