@@ -130,7 +130,6 @@ async def _run(
     )
     machine.node = parts.node
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
-    # A foreign record among them fails when it is replayed.
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
     snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)

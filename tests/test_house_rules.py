@@ -254,6 +254,7 @@ def test_folders_have_at_most_30_modules() -> None:
         "clock",
         "errors",
         "ids",
+        "memo",
         "slices",
         "values",
     ]
