@@ -21,8 +21,8 @@ from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.packed import FORM, pack_image
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.steps import at_once
-from quorate.metadata.raft.core.core import LogState
 from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
+from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
