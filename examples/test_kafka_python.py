@@ -11,7 +11,7 @@ from quorate.testing import LocalCluster
 ORDERS = {"orders": {"num_partitions": 6, "replication_factor": 3}}
 
 
-def test_a_topic_survives_the_leader(quorate_cluster: LocalCluster) -> None:
+def test_a_topic_survives_a_failover(quorate_cluster: LocalCluster) -> None:
     with closing(KafkaAdminClient(bootstrap_servers=quorate_cluster.bootstrap_servers)) as admin:
         admin.create_topics(ORDERS)
 

@@ -1,4 +1,4 @@
-"""Runs the real `quorate` command in a process of its own, and compares what it says with golden files."""
+"""Runs the real `quorate` command in its own process, and compares its output with golden files."""
 
 import contextlib
 import json
@@ -18,13 +18,13 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"
-"""Set to 1, the golden files are written again; the difference is what is reviewed."""
+"""If it is 1, the golden files are rewritten. Review the diff."""
 _TIMEOUT_S = 60
 
 
 @attrs.frozen
 class Ran:
-    """How a command ended."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -33,7 +33,7 @@ class Ran:
 
 @contextlib.contextmanager
 def dev_cluster(directory: pathlib.Path, spec: ClusterSpec) -> Iterator[dict[str, Any]]:
-    """The ready line of `quorate dev`, all nodes in its process, until the block ends; then it must have ended well."""
+    """Runs `quorate dev --in-process` during the block, and yields its ready line. It must then exit with 0."""
     with HeldPorts() as ports:
         lay_out(directory, ports, random.Random(), spec)
     words = ["dev", "--dir", str(directory), "--in-process", "--output", "json"]
@@ -73,13 +73,13 @@ def quorate(
 
 
 def environment() -> dict[str, str]:
-    """Ours, without what would colour, wrap or redirect the command."""
+    """This environment, without the variables that colour, wrap or redirect the command."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("QUORATE_", "_TYPER"))}
     return kept | {"COLUMNS": "80", "TERMINAL_WIDTH": "80", "NO_COLOR": "1"}
 
 
 def check_golden(name: str, text: str, replaced: Mapping[str, str] | None = None) -> None:
-    """The text is what golden/<name>.txt says; `replaced` are what differs between runs, such as paths."""
+    """Compares the text with golden/<name>.txt. `replaced` maps varying parts, such as paths, to placeholders."""
     for found, shown in (replaced or {}).items():
         text = text.replace(found, shown)
     path = GOLDEN / f"{name}.txt"

@@ -1,4 +1,4 @@
-"""A running cluster for the tests of commands that ask one, and ways to ask it."""
+"""A running cluster for the tests of commands, and fixtures that run commands against it."""
 
 import json
 import os
@@ -16,7 +16,7 @@ _WITHIN_S = 60
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """The ready line of a running cluster, which has an authorizer and lets everybody do everything."""
+    """The ready line of a running cluster, which has an authorizer and allows every request."""
     directory = tmp_path_factory.mktemp("dev") / "cluster"
     guarded = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
     patient = {"broker.session.timeout.ms": "120000"}  # a stalled machine must not fence a broker
@@ -46,7 +46,7 @@ def run(capsys, monkeypatch):
 
 @pytest.fixture
 def ask(run, bootstrap):
-    """Runs a command against the cluster; gives (exit code, its JSON document)."""
+    """Runs a command against the cluster; returns (exit code, its JSON document)."""
 
     def ask_one(line, *more):
         ran = run(*line.split(), *more, "--bootstrap", bootstrap, "--output", "json")
@@ -58,7 +58,7 @@ def ask(run, bootstrap):
 
 @pytest.fixture
 def settled(ask):
-    """Asks until the document is as expected; gives it, and fails on what is last seen otherwise."""
+    """Repeats a command until its document is as expected, and returns it. Fails with the last one otherwise."""
 
     def ask_until(line, expected):
         deadline = time.monotonic() + _WITHIN_S
@@ -75,13 +75,3 @@ def settled(ask):
 def topic(request):
     """A name that no other test uses."""
     return request.node.name.replace("[", "-").replace("]", "")
-
-
-def test_the_ready_line_has_its_documented_shape(cluster):
-    assert cluster.keys() == {"cluster_id", "bootstrap", "bootstrap_controllers", "controllers", "brokers"}
-    assert [node["id"] for node in cluster["controllers"]] == [1, 2, 3]
-    assert [node["id"] for node in cluster["brokers"]] == [101, 102]
-    for node in (*cluster["controllers"], *cluster["brokers"]):
-        assert node.keys() == {"id", "address", "pid", "config"}
-        assert os.path.exists(node["config"])
-    assert cluster["bootstrap"] == ",".join(node["address"] for node in cluster["brokers"])

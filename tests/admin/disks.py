@@ -1,4 +1,4 @@
-"""Metadata directories made by hand, for the tests of commands that look at them: `Disk` and its relatives."""
+"""Hand-made metadata directories for the tests of offline commands."""
 
 import random
 import shutil
@@ -26,7 +26,7 @@ BATCHES = (
     (topic("c"),),
 )
 ENDS = (2, 4, 5, 6)
-"""Behind each batch; offset 0 is the leader's own."""
+"""The end offset of each batch. Offset 0 has the LeaderChange record."""
 
 
 class Disk:
@@ -51,14 +51,14 @@ class Disk:
 
     @classmethod
     def twin(cls, other, path):
-        """A copy of the directory, to go on in its own way."""
+        """A copy of the directory, which can then diverge."""
         made = cls.__new__(cls)
         shutil.copytree(other.path, path)
         made.path, made.epoch = path, other.epoch
         return made
 
     def lead(self, epoch):
-        """The node is elected: it knows, and opens its epoch."""
+        """Makes the node the leader of an epoch: writes its election state and a LeaderChange record."""
         self.epoch = Epoch(epoch)
         opened = open_directory(self.path, node_id=NodeId(1), is_controller=True)
         opened.elections.write(ElectionState(self.epoch, leader_id=NodeId(1)))

@@ -1,4 +1,4 @@
-"""Where the command ends however it ends: Ctrl-C too, and a second one."""
+"""The entry point: the version, and Ctrl-C pressed once or twice."""
 
 import pytest
 
@@ -12,22 +12,26 @@ def interrupt(*_: object) -> int:
 
 
 @pytest.mark.parametrize("word", ["--version", "version"])
-def test_the_version_is_there_by_both_words(word: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_version_is_printed_by_option_and_by_command(
+    word: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert entry.main([word]) == 0
     assert capsys.readouterr().out.startswith("quorate ")
 
 
-def test_ctrl_c_says_nothing(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_ctrl_c_exits_with_130_and_prints_nothing(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setattr(app, "run", interrupt)
 
     assert entry.main(["topics", "list"]) == INTERRUPTED
     assert capsys.readouterr() == ("", "")
 
 
-def test_a_second_ctrl_c_shows_no_stack_either(
+def test_a_second_ctrl_c_prints_no_stack_trace(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """It comes while the words for the first failure are looked for."""
+    """It arrives while the first error is being translated."""
 
     def fail(*_: object) -> int:
         raise BaseExceptionGroup("both", [KeyboardInterrupt()])

@@ -1,4 +1,4 @@
-"""What a command imports before it does anything: that is most of the time that it takes, and can be counted."""
+"""The imports of a command. They take most of its start-up time, and can be counted."""
 
 import json
 import socket
@@ -23,9 +23,9 @@ _PARSER: Final = {
     "annotated_doc", "annotated_types", "attr", "attrs", "pydantic", "pydantic_core", "shellingham", "typer",
     "typing_extensions", "typing_inspection",
 }  # fmt: skip
-"""typer, and what it brings."""
+"""typer and its dependencies."""
 _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontainers", "trio"}
-"""trio and Kafka's definitions; no rich without a terminal, no structlog, and SCRAM only for who logs in."""
+"""trio and Kafka's definitions; no rich without a terminal, no structlog, and SCRAM only for a login."""
 
 
 @pytest.mark.parametrize(
@@ -39,10 +39,10 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )
-def test_a_command_imports_what_it_needs(
+def test_a_command_imports_only_the_modules_that_it_needs(
     words: Sequence[str], code: int, packages: set[str], ours: int
 ) -> None:
-    """If it needs more, say so here; if it does not, see what brought it with `python -X importtime`."""
+    """Raise the numbers if it needs more. Otherwise find the import with `python -X importtime`."""
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))  # and does not listen
         address = ["{}:{}".format(*nobody.getsockname())] if words[-1] == "--bootstrap" else []
@@ -62,7 +62,7 @@ def test_a_command_imports_what_it_needs(
     assert len([name for name in modules if name.startswith("kio.schema.")]) < 50
 
 
-def test_garbage_is_collected_less_often() -> None:
+def test_the_command_raises_the_garbage_collection_threshold() -> None:
     child = """
 import gc
 from quorate.admin.entry import main

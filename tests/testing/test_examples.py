@@ -1,4 +1,4 @@
-"""examples/ runs as its readers run it: in a pytest of its own."""
+"""Runs examples/ as its readers do: in a separate pytest process."""
 
 import pathlib
 import subprocess

@@ -22,7 +22,7 @@ def listens(running: LocalCluster, node: int) -> bool:
         return probe.connect_ex((host, int(port))) == 0
 
 
-def test_a_lost_majority_is_reported_and_can_return() -> None:
+def test_leader_fails_without_a_majority_and_works_after_a_restart() -> None:
     with cluster(brokers=0) as running:
         first, second = running.kill_leader(), running.kill_leader()
         assert {node for node in running.controllers if not listens(running, node)} == {first, second}
@@ -55,7 +55,7 @@ def test_a_paused_leader_is_replaced() -> None:
         assert "stopped" in (running.directory / f"controller-{paused}.log").read_text()
 
 
-def test_a_failing_test_keeps_its_error_and_leaves_nothing() -> None:
+def test_a_failing_block_raises_its_own_error_and_removes_the_cluster() -> None:
     with pytest.raises(ZeroDivisionError), cluster(controllers=1, brokers=0) as running:
         raise ZeroDivisionError
 
@@ -79,7 +79,7 @@ def test_each_cluster_and_the_program_have_their_own_log() -> None:
     assert ["who=broker-101" in log for log in logs] == [False, True]
 
 
-async def test_calls_work_from_trio_and_wrong_ones_say_why() -> None:
+async def test_calls_work_from_trio_and_invalid_calls_raise_explanatory_errors() -> None:
     with cluster(controllers=1, brokers=0) as running:
         assert running.leader() == 1
         with pytest.raises(ValueError, match=r"the ids are \[1\]"):
@@ -100,7 +100,9 @@ async def test_calls_work_from_trio_and_wrong_ones_say_why() -> None:
         ({"timeout": 0}, ClusterError, "not ready within 0 s"),
     ],
 )
-def test_wrong_options_say_why(options: dict[str, Any], error: type[Exception], text: str) -> None:
+def test_invalid_options_raise_explanatory_errors(
+    options: dict[str, Any], error: type[Exception], text: str
+) -> None:
     with pytest.raises(error, match=text), cluster(**options):
         pass
 

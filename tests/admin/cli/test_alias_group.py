@@ -1,6 +1,6 @@
-"""Command lines from other tools, other orders and web pages: which command they are, or what is answered.
+"""Command lines from other tools, in other orders and from web pages: their command, or their usage error.
 
-Lines are parsed by the whole command's parser; nothing is run.
+The real parser reads the lines; no command is run.
 """
 
 import json
@@ -14,7 +14,7 @@ from quorate.admin.cli.explain import translate
 from quorate.admin.entry import main
 
 
-def understood(line):
+def parsed(line):
     """(the command, the options that were given)"""
     command, context, name, words = app.root(), None, "quorate", shlex.split(line)
     while True:
@@ -79,13 +79,13 @@ def no_cluster(monkeypatch):
         ("describe topic a", "topics describe --topic a"),
         ("describe broker 101", "brokers describe --id 101"),
         ("--endpoints h:1 member list -w json", "quorum describe --bootstrap h:1 --output json"),
-        # nothing is asked there, so the answer is not needed
+        # these commands need no confirmation, so --yes is ignored
         ("topics delete --yes --topic a", "topics delete --topic a"),
         ("topics delete a -y", "topics delete --topic a"),
     ],
 )
-def test_what_is_taken(line, same_as):
-    found, expected = understood(line), understood(same_as)
+def test_command_lines_of_other_tools_parse_like_ours(line, same_as):
+    found, expected = parsed(line), parsed(same_as)
 
     assert found[0] == expected[0]
     assert _joined(found[1]) == _joined(expected[1])
@@ -105,8 +105,8 @@ def _joined(given):
         ("topics create --topic get --config list=–1", {"topic": ["get"], "config": ["list=–1"]}),
     ],
 )
-def test_the_value_of_an_option_is_never_touched(line, given):
-    assert understood(line)[1] == given
+def test_option_values_are_never_rewritten(line, given):
+    assert parsed(line)[1] == given
 
 
 @pytest.mark.parametrize(
@@ -129,9 +129,9 @@ def test_the_value_of_an_option_is_never_touched(line, given):
         ),
     ],
 )
-def test_what_is_answered(line, what_to_type):
+def test_unsupported_command_lines_get_a_usage_error_with_a_remedy(line, what_to_type):
     with pytest.raises(Exception) as caught:
-        understood(line)
+        parsed(line)
 
     ending = translate(caught.value)
     assert ending.exit_code == 2
@@ -147,7 +147,7 @@ def test_what_is_answered(line, what_to_type):
         "topics --output json --zookeeper z:1 --list",
     ],
 )
-def test_a_line_that_cannot_be_parsed_gets_its_document(line, capsys):
+def test_parser_errors_are_printed_as_json_with_output_json(line, capsys):
     assert main(line.split()) == 2
 
     error = json.loads(capsys.readouterr().out)["error"]
@@ -156,12 +156,12 @@ def test_a_line_that_cannot_be_parsed_gets_its_document(line, capsys):
 
 
 @pytest.mark.parametrize("line", ["help topics create", "topics help create", "topics create --help"])
-def test_help_is_asked_for_in_any_place(line, capsys):
+def test_the_word_help_prints_the_help_in_any_position(line, capsys):
     assert main(line.split()) == 0
     assert capsys.readouterr().out.startswith("Usage: quorate topics create")
 
 
-def test_questions_are_answered_in_one_way():
+def test_every_yes_option_has_the_short_form_y():
     def walk(command):
         for param in command.params:
             if "--yes" in param.opts:
@@ -174,7 +174,7 @@ def test_questions_are_answered_in_one_way():
     assert {"remove", "recover", "finalize"} <= found
 
 
-def test_the_options_that_may_stand_first_are_those_that_all_commands_share():
+def test_options_accepted_before_the_command_are_the_common_options():
     """`brokers list` has no other."""
     group = next(entry for entry in app.GROUPS if entry.name == "brokers").load()
 

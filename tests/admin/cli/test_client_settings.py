@@ -1,4 +1,4 @@
-"""`--command-config`: files of Kafka's own clients, as people have them."""
+"""`--command-config` with the files of Kafka's own clients."""
 
 import pathlib
 
@@ -45,7 +45,9 @@ def load(directory: pathlib.Path, content: str, name: str = "client.properties")
         ),
     ],
 )
-def test_what_a_file_says(tmp_path: pathlib.Path, content: str, settings: ClientSettings) -> None:
+def test_command_config_gives_servers_timeout_and_client_id(
+    tmp_path: pathlib.Path, content: str, settings: ClientSettings
+) -> None:
     assert load(tmp_path, content) == settings
     assert load(tmp_path, content, "client.conf") == settings
 
@@ -64,12 +66,12 @@ def test_what_a_file_says(tmp_path: pathlib.Path, content: str, settings: Client
         ("ssl.key.pasword=secret", "[hidden]", "Did you mean ssl.key.password?"),
     ],
 )
-def test_what_is_wrong_is_reported_with_its_line(
+def test_invalid_command_config_is_reported_with_its_line(
     tmp_path: pathlib.Path, line: str, shown: str, why: str
 ) -> None:
-    with pytest.raises(InvalidSettings) as refusal:
+    with pytest.raises(InvalidSettings) as caught:
         load(tmp_path, f"# ours\n{line}\n")
 
-    (problem,) = refusal.value.problems
+    (problem,) = caught.value.problems
     assert (problem.origin, problem.value) == (f"{tmp_path}/client.properties:2", shown)
     assert why in problem.why

@@ -1,4 +1,4 @@
-"""Tab: what a shell is offered, asked in the way in which bash asks."""
+"""Shell completion, requested as bash does."""
 
 import pytest
 
@@ -25,5 +25,5 @@ def _offered(line):
         ("quorate log dump --type TOPIC", ["TOPIC_RECORD"]),
     ],
 )
-def test_what_is_offered(line, offered):
+def test_bash_completes_commands_options_and_values(line, offered):
     assert _offered(line) == offered

@@ -1,4 +1,4 @@
-"""A question on a terminal: what is about to happen is shown first, and anything but yes leaves all as it is."""
+"""Confirmation on a terminal: the plan is shown first, and only yes changes anything."""
 
 import os
 import pty
@@ -14,7 +14,7 @@ _CLOSED_PORT = 9  # discard: nobody listens on it here
 
 
 @pytest.mark.parametrize(("answer", "code", "asides"), [("n", 1, 0), ("y", 0, 1)])
-def test_a_recovery_asks_on_a_terminal(tmp_path, answer, code, asides):
+def test_recover_on_a_terminal_changes_nothing_unless_confirmed(tmp_path, answer, code, asides):
     Disk(tmp_path / "one", port=_CLOSED_PORT)
     ours, theirs = pty.openpty()
     try:

@@ -1,8 +1,8 @@
-"""Bad input, as a new user would bring it: each ends with its exit code and its reviewed text, without a stack trace.
+"""Invalid input of a new user: each gets its exit code and its reviewed text, without a stack trace.
 
-Nodes are started as processes of their own, as are some other commands, one for each exit code at least; the rest
-calls `entry.main` here, which is all that such a process does. Golden files hold the command line, the exit code and
-what was said; what differs from run to run (directories, ports, process ids) is replaced.
+Nodes run in their own processes, as does at least one command for each exit code. The other commands call `entry.main`
+here. A golden file has the command line, the exit code and the output, with placeholders for directories, ports and
+process ids.
 """
 
 import contextlib
@@ -25,7 +25,7 @@ from tests.admin.command import Ran, check_golden, quorate
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 _SILENT_PORT = 1
-"""Nobody listens there: it is a privileged port that no service uses."""
+"""A privileged port that no service uses."""
 
 
 def _controller(path, **changed):
@@ -61,7 +61,7 @@ def run(capsys, monkeypatch):
 
 @pytest.fixture
 def check(run):
-    """Runs it, compares it with its golden file, and demands what holds for every error."""
+    """Runs it, compares it with its golden file, and checks the rules for all errors."""
 
     def check_one(name, *words, replaced=None, shown=None):
         ran = run(*words)
@@ -166,7 +166,7 @@ def check(run):
         ("unknown-record-type", "log dump . --type topics_record"),
     ],
 )
-def test_wrong_words(check, name, line):
+def test_invalid_command_lines_print_their_golden_error(check, name, line):
     check(name, *line.split())
 
 
@@ -179,14 +179,14 @@ def test_wrong_words(check, name, line):
     ],
 )
 def test_a_value_of_the_wrong_type_is_reported_with_its_option(run, option, line):
-    """The words are the parser's own."""
+    """The parser writes this message."""
     ran = run(*line.split())
 
     assert ran.code == 2
     assert f"Invalid value for '{option}'" in ran.err
 
 
-def test_the_command_without_words_is_its_help():
+def test_quorate_without_arguments_prints_the_help():
     ran = quorate()
 
     assert ran.code == 2
@@ -214,7 +214,7 @@ def test_the_command_without_words_is_its_help():
         ("format-kraft-version-0", f"--cluster-id {_CLUSTER} --standalone --feature kraft.version=0"),
     ],
 )
-def test_formatting_that_is_refused_changes_nothing(check, name, options, tmp_path):
+def test_format_with_invalid_options_creates_no_directory(check, name, options, tmp_path):
     config = _controller(tmp_path)
 
     check(name, "storage", "format", config, *options.split(), replaced={str(tmp_path): "DIR"})
@@ -222,7 +222,7 @@ def test_formatting_that_is_refused_changes_nothing(check, name, options, tmp_pa
     assert not (tmp_path / "data").exists()
 
 
-def test_formatting_again(check, run, tmp_path):
+def test_format_refuses_a_formatted_directory_and_leaves_it_unchanged(check, run, tmp_path):
     config = _controller(tmp_path)
     words = ["storage", "format", config, "--cluster-id", _CLUSTER, "--standalone"]
     assert run(*words).code == 0
@@ -241,46 +241,46 @@ def _formatted(tmp_path, **changed):
     return config
 
 
-def test_starting_without_a_file(check, tmp_path):
+def test_start_refuses_a_missing_configuration_file(check, tmp_path):
     check("start-no-file", "controller", "start", str(tmp_path / "no.toml"), replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_with_misspelt_keys(check, tmp_path):
+def test_start_refuses_misspelt_keys(check, tmp_path):
     config = _controller(tmp_path, **{"node_id": None, "nod.id": "1", "metadata_log_dri": "x"})
 
     check("start-misspelt-keys", "controller", "start", config, replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_with_the_other_roles_file(check, tmp_path):
+def test_broker_start_refuses_a_controllers_configuration(check, tmp_path):
     check("start-other-role", "broker", "start", _controller(tmp_path), replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_unformatted(check, tmp_path):
+def test_start_refuses_an_unformatted_directory(check, tmp_path):
     check("start-unformatted", "controller", "start", _controller(tmp_path), replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_half_formatted(check, tmp_path):
+def test_start_refuses_a_partly_formatted_directory(check, tmp_path):
     config = _formatted(tmp_path)
     (tmp_path / "data" / "meta.properties").unlink()
 
     check("start-half-formatted", "controller", "start", config, replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_on_another_nodes_directory(check, tmp_path):
+def test_start_refuses_another_nodes_directory(check, tmp_path):
     _formatted(tmp_path)
     config = _controller(tmp_path, node_id="2")
 
     check("start-other-node", "controller", "start", config, replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_on_kafkas_directory(check, tmp_path):
+def test_start_refuses_a_directory_of_apache_kafka(check, tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "meta.properties").write_text("version=1\ncluster.id=abc\nnode.id=1\n")
 
     check("start-kafka", "controller", "start", _controller(tmp_path), replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_twice_on_one_directory(check, tmp_path):
+def test_start_refuses_a_locked_directory(check, tmp_path):
     config = _formatted(tmp_path)
     lock = DirectoryLock.take(RealFiles(), tmp_path / "data")
     try:
@@ -296,7 +296,7 @@ def test_starting_twice_on_one_directory(check, tmp_path):
         lock.release()
 
 
-def test_starting_on_an_occupied_port(check, tmp_path):
+def test_start_fails_if_the_listener_port_is_in_use(check, tmp_path):
     with socket.create_server((LOOPBACK, 0)) as other:
         port = other.getsockname()[1]
         config = _formatted(tmp_path, listeners=f"CONTROLLER://127.0.0.1:{port}")
@@ -310,7 +310,7 @@ def test_starting_on_an_occupied_port(check, tmp_path):
         )
 
 
-def test_starting_with_an_occupied_port_for_metrics(check, tmp_path):
+def test_start_fails_if_the_metrics_port_is_in_use(check, tmp_path):
     with socket.create_server((LOOPBACK, 0)) as other:
         port = other.getsockname()[1]
         config = _formatted(tmp_path, **{"quorate.metrics.listener": f"{LOOPBACK}:{port}"})
@@ -324,7 +324,7 @@ def test_starting_with_an_occupied_port_for_metrics(check, tmp_path):
         )
 
 
-def test_starting_with_a_damaged_vote(check, tmp_path):
+def test_start_refuses_a_damaged_quorum_state_file(check, tmp_path):
     config = _formatted(tmp_path)
     state = tmp_path / "data" / "quorum-state"
     content = bytearray(state.read_bytes())
@@ -334,7 +334,7 @@ def test_starting_with_a_damaged_vote(check, tmp_path):
     check("start-damaged-vote", "controller", "start", config, replaced={str(tmp_path): "DIR"})
 
 
-def test_starting_with_a_damaged_snapshot(tmp_path):
+def test_start_and_log_verify_report_a_damaged_snapshot(tmp_path):
     config = _formatted(tmp_path)
     snapshot = tmp_path / "data" / "00000000000000000000-0000000000.checkpoint"
     content = bytearray(snapshot.read_bytes())
@@ -345,9 +345,9 @@ def test_starting_with_a_damaged_snapshot(tmp_path):
     verified = quorate("log", "verify", str(tmp_path / "data"))
 
     assert (ran.code, verified.code) == (1, 1)
-    for said in (ran.err, verified.err):
-        assert "Snapshot 0@0 is damaged" in said
-        assert "Traceback" not in said
+    for output in (ran.err, verified.err):
+        assert "Snapshot 0@0 is damaged" in output
+        assert "Traceback" not in output
 
 
 @pytest.mark.parametrize(
@@ -361,7 +361,7 @@ def test_starting_with_a_damaged_snapshot(tmp_path):
         ("image-no-offset", ["image", "ls", "--offset", "7", "--directory", "DIR/data"]),
     ],
 )
-def test_looking_at_what_is_not_there(check, name, words, tmp_path):
+def test_log_and_image_commands_report_a_missing_log_path_or_offset(check, name, words, tmp_path):
     _formatted(tmp_path)
     (tmp_path / "other").mkdir()
     (tmp_path / "other" / "notes.txt").touch()
@@ -374,7 +374,7 @@ def test_looking_at_what_is_not_there(check, name, words, tmp_path):
     )
 
 
-def test_a_command_config_that_cannot_be_used(check, tmp_path):
+def test_invalid_command_config_lists_all_its_errors(check, tmp_path):
     file = tmp_path / "client.properties"
     file.write_text("bootstrap.server=a:1\nsasl.mechanism=PLAIN\ndefault.api.timeout.ms=soon\n")
 
@@ -392,10 +392,10 @@ def test_a_command_config_that_cannot_be_used(check, tmp_path):
         ("add-config-file-letters", "users alter --user a", b"# x\nSCRAM-SHA-256=[password=\xfc]\n"),
     ],
 )
-def test_an_add_config_file_that_cannot_be_used(check, tmp_path, name, words, content):
+def test_invalid_add_config_file_is_reported_with_its_line(check, tmp_path, name, words, content):
     file = tmp_path / "new.conf"
     file.write_bytes(content)
-    with socket.socket() as own:  # nobody listens there
+    with socket.socket() as own:  # bound, but not listening
         own.bind(("127.0.0.1", 0))
         port = own.getsockname()[1]
         check(
@@ -406,8 +406,8 @@ def test_an_add_config_file_that_cannot_be_used(check, tmp_path, name, words, co
 
 
 @contextlib.contextmanager
-def _server(answer):
-    """Something that is no Kafka node: answers every connection with these bytes, or with silence."""
+def _server(response):
+    """A server that is not a Kafka node: it sends these bytes, or nothing, on every connection."""
     with socket.create_server((LOOPBACK, 0)) as listener:
 
         def serve():
@@ -420,8 +420,8 @@ def _server(answer):
                         one.close()
                     return
                 held.append(peer)
-                if answer:
-                    peer.sendall(answer)
+                if response:
+                    peer.sendall(response)
 
         thread = threading.Thread(target=serve, daemon=True)
         thread.start()
@@ -431,11 +431,11 @@ def _server(answer):
 
 
 @pytest.mark.parametrize(
-    ("name", "answer"),
+    ("name", "response"),
     [("not-kafka", b"HTTP/1.1 400 Bad Request\r\n\r\n"), ("silent-server", b"")],
 )
-def test_something_else_listens_there(check, name, answer):
-    with _server(answer) as port:
+def test_a_server_that_does_not_speak_kafka_is_reported(check, name, response):
+    with _server(response) as port:
         check(
             name,
             "topics",
@@ -450,39 +450,39 @@ def test_something_else_listens_there(check, name, answer):
 
 @pytest.fixture
 def cluster_directory(tmp_path):
-    """A cluster that was made, and does not run."""
+    """A cluster that was laid out and is not running."""
     directory = tmp_path / "dev"
     with HeldPorts() as ports:
         return lay_out(directory, ports, random.Random(7), ClusterSpec(controllers=1, brokers=1))
 
 
-def test_dev_in_a_directory_that_is_in_use(check, tmp_path):
+def test_dev_refuses_a_directory_with_other_files(check, tmp_path):
     (tmp_path / "thesis.tex").touch()
 
     check("dev-in-use", "dev", "--dir", str(tmp_path), replaced={str(tmp_path): "DIR"})
 
 
-def test_dev_with_another_number_of_controllers(check, cluster_directory):
+def test_dev_refuses_to_change_the_number_of_controllers(check, cluster_directory):
     directory = str(cluster_directory.directory)
 
     check("dev-controllers", "dev", "--dir", directory, "--controllers", "3", replaced={directory: "DIR"})
 
 
-def test_dev_beside_a_running_one(check, cluster_directory):
+def test_dev_refuses_a_cluster_that_is_already_running(check, cluster_directory):
     directory = str(cluster_directory.directory)
     port = cluster_directory.controllers[0].port
     with socket.create_server((LOOPBACK, port)):
         check("dev-running", "dev", "--dir", directory, replaced={directory: "DIR", f":{port}": ":PORT"})
 
 
-def test_debug_shows_the_stack_wherever_it_stands():
+def test_debug_option_shows_the_stack_trace_in_any_position():
     for words in (["--debug", "topics", "list"], ["topics", "list", "--debug"]):
         ran = quorate(*words)
         assert ran.code == 2
         assert "Traceback" in ran.err
 
 
-def test_output_that_nobody_reads_any_more_is_no_error_text(tmp_path):
+def test_a_closed_stdout_exits_with_1_and_prints_no_error(tmp_path):
     _formatted(tmp_path)
     snapshot = tmp_path / "data" / "00000000000000000000-0000000000.checkpoint"
     read, write = os.pipe()
@@ -499,7 +499,7 @@ def test_output_that_nobody_reads_any_more_is_no_error_text(tmp_path):
     assert ran.returncode == 1
 
 
-def test_a_process_ends_with_the_code_that_main_gives():
+def test_the_process_exits_with_the_code_that_main_returns():
     assert quorate("storage", "random-uuid").code == 0
     assert quorate("log", "dump", "/nowhere").code == 1
     assert quorate("topics", "list").code == 2

@@ -1,4 +1,4 @@
-"""Every exception ends as an exit code and a text for people."""
+"""Every exception is translated to an exit code and a text."""
 
 import errno
 import pkgutil
@@ -36,7 +36,7 @@ _SILENT = NoResponse(
         (ZeroDivisionError("x"), 1, "this is a bug in quorate"),
     ],
 )
-def test_each_kind_has_its_exit_code_and_says_what_matters(error, code, words):
+def test_translate_gives_each_exception_its_exit_code_and_text(error, code, words):
     ending = translate(error)
 
     assert ending.exit_code == code
@@ -45,33 +45,33 @@ def test_each_kind_has_its_exit_code_and_says_what_matters(error, code, words):
 
 
 @pytest.mark.parametrize("name", [name for name in TRANSLATIONS if name.startswith("quorate.")])
-def test_there_is_such_an_exception(name):
-    """They are known by name alone: a class that moved would be called our fault."""
+def test_every_name_in_the_translation_table_is_an_existing_exception(name):
+    """The table has only names, so a class that moved would be reported as a bug."""
     module, _, kind = name.rpartition(".")
 
     assert issubclass(pkgutil.resolve_name(f"{module}:{kind}"), Exception)
     assert pkgutil.resolve_name(f"{module}:{kind}").__module__ == module
 
 
-def test_a_group_says_what_its_cause_says():
+def test_an_exception_group_is_translated_as_its_first_cause():
     group = BaseExceptionGroup("g", [ExceptionGroup("h", [errors.TimedOut("Silence.")]), ValueError("x")])
 
     assert translate(group).what == "Silence."
 
 
-def test_ctrl_c_outranks_what_it_broke():
+def test_ctrl_c_takes_precedence_in_an_exception_group():
     group = BaseExceptionGroup("g", [ValueError("x"), BaseExceptionGroup("h", [KeyboardInterrupt()])])
 
     assert translate(group).exit_code == errors.INTERRUPTED
 
 
-def test_a_part_with_several_lines_stays_inside_its_part():
+def test_continuation_lines_of_an_error_are_indented():
     text = errors.Refused("What.", where="here", why="one\ntwo").text()
 
     assert text == "What.\n  where: here\n  why: one\n    two"
 
 
-def test_programs_get_the_parts_apart():
+def test_the_error_document_has_a_member_for_each_part():
     assert errors.Refused("What.", where="here", why="why", remedy="do").document() == {
         "kind": "refused",
         "what": "What.",

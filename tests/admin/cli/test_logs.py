@@ -32,7 +32,7 @@ def logged():
 @pytest.mark.parametrize(
     "value", ["x" * 10**6, "🙂" * 10**5, list(range(10**5))], ids=["ascii", "wide", "list"]
 )
-def test_long_values_are_shortened(logged, form, value):
+def test_long_values_in_a_log_entry_are_shortened(logged, form, value):
     text = logged(form, why=value, node=7)
 
     assert 4 * 1024 < len(text.encode()) <= 32 * 1024 + 1
@@ -42,7 +42,7 @@ def test_long_values_are_shortened(logged, form, value):
 
 
 @pytest.mark.parametrize("form", LogForm)
-def test_values_that_cannot_be_rendered_are_replaced(logged, form):
+def test_log_values_that_cannot_be_rendered_are_replaced(logged, form):
     text = logged(form, odd=Unprintable(), keys={(1, 2): 3})
 
     assert "<Unprintable>" in text

@@ -17,7 +17,7 @@ def test_columns_are_as_wide_as_their_widest_cell_and_nothing_is_cut():
     ]
 
 
-def test_json_is_the_document_alone(monkeypatch):
+def test_json_output_prints_only_the_document(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
     printer = Printer(Form.JSON)
 
@@ -27,7 +27,7 @@ def test_json_is_the_document_alone(monkeypatch):
     assert printer.printed
 
 
-def test_people_get_the_parts_and_no_document(monkeypatch):
+def test_table_output_prints_only_text_and_tables(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
 
     Printer(Form.TABLE).show({"n": 1}, "first", Table(("A",), []), Table(("B",), [("[x]",)]))
@@ -35,7 +35,7 @@ def test_people_get_the_parts_and_no_document(monkeypatch):
     assert out.getvalue() == "first\nB\n[x]\n"
 
 
-def test_lines_are_one_document_each(monkeypatch):
+def test_json_line_output_prints_one_document_per_line(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
     printer = Printer(Form.JSON)
 
@@ -48,12 +48,12 @@ def test_lines_are_one_document_each(monkeypatch):
 def test_progress_is_silent_in_a_pipe(monkeypatch):
     monkeypatch.setattr(sys, "stderr", err := io.StringIO())
 
-    with Printer(Form.TABLE).progress("Reading", 10) as told:
-        told(5)
+    with Printer(Form.TABLE).progress("Reading", 10) as result:
+        result(5)
 
     assert err.getvalue() == ""
 
 
-def test_counts_are_written_as_people_do():
+def test_plural_formats_the_count_and_the_noun():
     assert [plural(n, "topic") for n in (0, 1, 2000)] == ["0 topics", "1 topic", "2,000 topics"]
     assert plural(2, "entry", "entries") == "2 entries"

@@ -19,7 +19,7 @@ from quorate.admin.cli.errors import WrongUsage
         (["a=x[y"], {"a": "x[y"}),
     ],
 )
-def test_one_pair_in_each_text(texts, expected):
+def test_one_pair_each_keeps_commas_in_the_value(texts, expected):
     assert parsing.one_pair_each("--config", texts) == expected
 
 
@@ -46,7 +46,7 @@ def test_one_pair_in_each_text(texts, expected):
         ("a=it's", {"a": "it's"}),
     ],
 )
-def test_many_pairs_in_one_text(text, expected):
+def test_many_pairs_splits_at_commas_outside_brackets_and_quotes(text, expected):
     assert parsing.many_pairs("--add-config", [text]) == expected
 
 
@@ -63,7 +63,7 @@ def test_many_pairs_in_one_text(text, expected):
         (["a=x]y[,b=2"], "brackets in 'a=x]y[,b=2' do not match", "repeat --add-config for each key"),
     ],
 )
-def test_what_has_two_readings_or_none_is_refused(texts, why, what_to_type):
+def test_ambiguous_or_malformed_pairs_are_usage_errors(texts, why, what_to_type):
     with pytest.raises(WrongUsage) as caught:
         parsing.many_pairs("--add-config", texts)
 
@@ -72,7 +72,7 @@ def test_what_has_two_readings_or_none_is_refused(texts, why, what_to_type):
 
 
 @given(st.dictionaries(st.text("abc.", min_size=1), st.text("xy=,. "), min_size=1, max_size=4))
-def test_every_value_without_brackets_can_be_written(configs):
+def test_any_bracketed_value_is_parsed_unchanged(configs):
     text = ",".join(f"{key}=[{value}]" for key, value in configs.items())
 
     assert parsing.many_pairs("--x", [text]) == configs
@@ -88,18 +88,18 @@ def test_every_value_without_brackets_can_be_written(configs):
         ([], []),
     ],
 )
-def test_names_come_with_commas_or_repeated_and_only_once(texts, expected):
+def test_names_are_split_at_commas_and_deduplicated(texts, expected):
     assert parsing.names(texts) == expected
 
 
-def test_ids_of_brokers_are_numbers():
+def test_broker_ids_accepts_only_decimal_numbers():
     assert parsing.broker_ids("--id", ["101, 102", "103"]) == [101, 102, 103]
     for text in ("x", "-1", "101-103", "²"):
         with pytest.raises(WrongUsage, match="is not a broker id"):
             parsing.broker_ids("--id", [text])
 
 
-def test_a_principal_keeps_all_behind_its_type():
+def test_principal_keeps_commas_and_colons_in_the_name():
     assert parsing.principal("--x", "User:CN=a,OU=b:c") == ("User", "CN=a,OU=b:c")
     with pytest.raises(WrongUsage, match="write --x 'User:CN=a,OU=b'"):
         parsing.principal("--x", "CN=a,OU=b")
@@ -114,13 +114,13 @@ def test_an_assignment_lists_the_brokers_of_each_partition():
 
 
 @pytest.mark.parametrize("text", ["1:x", "1,,2", "", "-1", "1:1", "1:²"])
-def test_an_impossible_assignment_is_refused(text):
+def test_a_malformed_replica_assignment_is_a_usage_error(text):
     with pytest.raises(WrongUsage, match="--replica-assignment"):
         parsing.replica_assignment("--replica-assignment", text)
 
 
 @given(st.lists(st.lists(st.integers(0, 9999), min_size=1, max_size=4, unique=True), min_size=1, max_size=5))
-def test_every_assignment_can_be_written(partitions):
+def test_any_valid_replica_assignment_is_parsed_unchanged(partitions):
     text = ",".join(":".join(map(str, brokers)) for brokers in partitions)
 
     assert parsing.replica_assignment("--x", text) == [tuple(brokers) for brokers in partitions]

@@ -1,4 +1,4 @@
-"""The JSON files of Kafka's tools: what is understood, and what is refused with its reason."""
+"""The JSON files of Kafka's tools: valid ones are read, and invalid ones get a reason."""
 
 import json
 
@@ -18,7 +18,7 @@ def write(tmp_path):
     return write_one
 
 
-def test_what_is_written_is_read_again(write):
+def test_a_written_assignment_file_is_read_back_unchanged(write):
     assignments = {("a", 0): (1, 2), ("a", 10): (3,), ("b", 2): (2, 1)}
     document = assignments_document(assignments)
 
@@ -26,7 +26,7 @@ def test_what_is_written_is_read_again(write):
     assert read_assignments(write(document)) == assignments
 
 
-def test_topics_and_places_each_once(write):
+def test_repeated_topics_and_partitions_are_read_once(write):
     assert read_topics(write({"version": 1, "topics": [{"topic": "b"}, {"topic": "a"}, {"topic": "b"}]})) == [
         "b",
         "a",
@@ -57,7 +57,7 @@ THEN = json.dumps({"version": 1, "partitions": [{**ONE, "replicas": [2, 3]}]})
     ],
     ids=["mark", "generate", "generate-json", "execute", "execute-json"],
 )
-def test_what_the_tool_printed_is_taken_whole(write, text, replicas):
+def test_the_whole_output_of_generate_and_execute_is_accepted(write, text, replicas):
     assert read_assignments(write(text)) == {("t", 0): replicas}
 
 
@@ -85,12 +85,12 @@ def test_what_the_tool_printed_is_taken_whole(write, text, replicas):
         ({"version": 1, "partitions": [{**ONE, "partition": 2**31}]}, 'no "topic" and "partition"'),
     ],
 )
-def test_files_that_cannot_be_used(write, document, why):
-    with pytest.raises(WrongUsage) as refusal:
+def test_a_malformed_assignment_file_is_a_usage_error_with_a_reason(write, document, why):
+    with pytest.raises(WrongUsage) as caught:
         read_assignments(write(document))
-    assert why in refusal.value.why
+    assert why in caught.value.why
 
 
-def test_no_file(tmp_path):
+def test_a_missing_json_file_is_a_usage_error(tmp_path):
     with pytest.raises(WrongUsage, match="No such file"):
         read_topics(tmp_path / "none.json")

@@ -1,4 +1,4 @@
-"""Ports that are held for nodes, with real sockets: the kernel's rules are what is tested."""
+"""Reserved ports, with real sockets: the tests depend on the kernel's rules."""
 
 import random
 import socket
@@ -18,7 +18,7 @@ def _listen(port):
     return server
 
 
-def test_a_node_can_listen_on_a_held_port_again_and_again():
+def test_a_node_can_listen_on_a_reserved_port_repeatedly():
     with HeldPorts() as ports:
         port = ports.reserve(random.Random(1))
         for _ in range(3):
@@ -28,14 +28,14 @@ def test_a_node_can_listen_on_a_held_port_again_and_again():
                 assert client.recv(1) == b""
 
 
-def test_while_the_node_is_down_its_port_refuses():
+def test_a_reserved_port_refuses_connections_while_its_node_is_down():
     with HeldPorts() as ports:
         port = ports.reserve(random.Random(2))
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((LOOPBACK, port), timeout=5)
 
 
-def test_two_launchers_with_the_same_luck_get_different_ports():
+def test_two_launchers_with_the_same_seed_get_different_ports():
     with HeldPorts() as one, HeldPorts() as other:
         first = [one.reserve(random.Random(3)) for _ in range(5)]
         second = [other.reserve(random.Random(3)) for _ in range(5)]
@@ -43,14 +43,14 @@ def test_two_launchers_with_the_same_luck_get_different_ports():
     assert len({*first, *second}) == 10
 
 
-def test_a_port_in_use_is_refused_with_the_nodes_name():
+def test_holding_a_port_in_use_fails_with_the_nodes_name():
     with HeldPorts() as ports, HeldPorts() as others:
         port = others.reserve(random.Random(4))
         with _listen(port), pytest.raises(Refused, match="The port of controller-1 is in use"):
             ports.hold(port, "controller-1")
 
 
-def test_a_closed_holder_lets_go():
+def test_close_releases_the_reserved_ports():
     with HeldPorts() as ports:
         port = ports.reserve(random.Random(5))
     with socket.socket() as anybody:

@@ -1,4 +1,4 @@
-"""What the leader's word and the voters' silence amount to."""
+"""The quorum's status, derived from the leader's report and the voters' responses."""
 
 import uuid
 
@@ -66,7 +66,7 @@ def _view(replicas, leader=2):
     )
 
 
-def test_lags_and_times_are_measured_by_the_leader_alone():
+def test_lags_and_times_are_relative_to_the_leaders_log_and_clock():
     partition = _partition(
         _state(3, 97, _NOW - 40, _NOW - 5), _state(2, 101, _NOW), observers=(_state(101, 100, _NOW - 10),)
     )
@@ -93,7 +93,7 @@ def test_a_replica_that_never_fetched_has_no_lag_and_is_a_problem():
     assert view.problems() == ["voter 1 has not caught up since this leader was elected"]
 
 
-def test_a_quorum_in_step_is_healthy():
+def test_a_quorum_whose_voters_are_in_sync_is_healthy():
     view = _view(
         replicas_of(_partition(_state(1, 10, _NOW - 400), _state(2, 10, _NOW)), {}, {1: None, 2: None})
     )
@@ -102,14 +102,14 @@ def test_a_quorum_in_step_is_healthy():
     assert view.document()["healthy"] is True
 
 
-def test_a_voter_behind_for_long_is_a_problem_and_an_observer_is_not():
+def test_a_lagging_voter_is_a_problem_and_a_lagging_observer_is_not():
     late = _NOW - LAGGING_MS - 100
     partition = _partition(_state(1, 4, late), _state(2, 10, _NOW), observers=(_state(101, 1, late),))
 
     assert _view(replicas_of(partition, {}, {})).problems() == ["voter 1 lags by 6 records, for 5.1 s"]
 
 
-def test_every_node_that_was_asked_is_listed_with_its_error():
+def test_status_lists_every_node_with_its_error():
     partition = _partition(_state(1, 10, _NOW), _state(2, 10, _NOW))
     view = _view(replicas_of(partition, {}, {1: "nothing listens there"}))
 
@@ -119,7 +119,7 @@ def test_every_node_that_was_asked_is_listed_with_its_error():
     assert view.problems() == ["voter 1 does not respond: nothing listens there"]
 
 
-def test_without_a_leader_the_quorum_is_not_healthy_and_yet_answered():
+def test_a_quorum_without_a_leader_is_reachable_but_unhealthy():
     asked = [
         Replica(id=None, role="asked", address="h:1"),
         Replica(id=None, role="asked", address="h:2", error="refused"),
@@ -146,7 +146,7 @@ def test_without_a_leader_the_quorum_is_not_healthy_and_yet_answered():
         ("silent", "observer", [], [_state(3, 40, -1, _NOW - LAGGING_MS - 1)], {}),
     ],
 )
-def test_each_state_has_its_word(word, role, voters, observers, unreachable):
+def test_replica_state_follows_from_fetch_times_and_errors(word, role, voters, observers, unreachable):
     partition = _partition(_state(2, 100, _NOW), *voters, observers=observers)
 
     (third,) = [one for one in replicas_of(partition, {}, unreachable) if one.id == 3]
@@ -155,7 +155,7 @@ def test_each_state_has_its_word(word, role, voters, observers, unreachable):
     assert third.document()["state"] == word
 
 
-def test_where_nobody_leads_each_address_speaks_for_itself():
+def test_without_a_leader_a_node_is_only_reachable_or_unreachable():
     states = [
         Replica(id=None, role="asked", address="h:1", leaderless=True, error=error).state
         for error in (None, "refused")
@@ -176,15 +176,15 @@ def test_where_nobody_leads_each_address_speaks_for_itself():
         (FailureKind.UNREACHABLE, True),
     ],
 )
-def test_who_does_not_let_us_in_is_judged_by_the_leaders_word(kind, healthy):
-    answer = Failure(kind=kind, written=False, text="why")
+def test_a_voter_that_rejects_this_client_gets_the_state_that_the_leader_reports(kind, healthy):
+    response = Failure(kind=kind, written=False, text="why")
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
 
-    leader, third = replicas_of(partition, {}, {3: unreachable_reason(answer, has_leader=True)})
-    replica = with_flushes(third, answer)
+    leader, third = replicas_of(partition, {}, {3: unreachable_reason(response, has_leader=True)})
+    replica = with_flushes(third, response)
 
     assert (_view([leader, replica]).problems() == []) == healthy
-    assert (unreachable_reason(answer, has_leader=False) is None) == (
+    assert (unreachable_reason(response, has_leader=False) is None) == (
         healthy and kind is not FailureKind.UNREACHABLE
     )
     assert (replica.state, replica.not_asked, replica.error) == (
@@ -210,7 +210,7 @@ def _leaderless(*unreachable):
     )
 
 
-def test_without_a_leader_the_voters_are_named_and_how_many_are_needed():
+def test_without_a_leader_status_names_the_voters_and_the_needed_majority():
     lost, voting = _leaderless(2, 3), _leaderless(3)
 
     assert lost.problems() == [
@@ -224,7 +224,7 @@ def test_without_a_leader_the_voters_are_named_and_how_many_are_needed():
     assert voting.remedy is None
 
 
-def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
+def test_servers_of_two_healthy_quorums_are_a_problem():
     alone = [
         ReportedQuorum(leads=True, leader_id=id, epoch=1, voters=frozenset({ReplicaKey(NodeId(id))}))
         for id in (1, 2)
@@ -240,7 +240,7 @@ def test_servers_of_two_quorums_are_a_problem_though_each_is_well():
     assert [one["servers"] for one in view.document()["quorums"]] == [["h:1"], ["h:2"]]
 
 
-def test_what_servers_find_wrong_is_reported_once():
+def test_a_problem_that_several_servers_report_is_listed_once():
     unreachable = Failure(kind=FailureKind.UNREACHABLE, written=False, text="why")
     response = DescribeQuorumResponse(
         remarks="Broker 2 has the node.id of voter 2.\nTwo processes are voter 3."
@@ -274,12 +274,12 @@ def _flush_times_response(**values):
         ("340", None, []),
     ],
 )
-def test_a_slow_disk_is_named_with_its_numbers(taken, slow, problems):
+def test_a_slow_disk_is_reported_with_its_flush_time(taken, slow, problems):
     partition = _partition(_state(2, 100, _NOW), _state(3, 100, _NOW))
     leader, third = replicas_of(partition, {}, {})
-    answer = _flush_times_response(**{OBSERVED_FLUSH: taken, SLOW_FLUSH: slow})
+    response = _flush_times_response(**{OBSERVED_FLUSH: taken, SLOW_FLUSH: slow})
 
-    replica = with_flushes(third, answer)
+    replica = with_flushes(third, response)
 
     assert _view([leader, replica]).problems() == problems
     assert replica.document()["flush_median_ms"] == (int(taken) if taken else None)

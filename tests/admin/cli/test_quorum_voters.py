@@ -1,4 +1,4 @@
-"""Plans of the commands that change who votes: what they would do and what they refuse, from one look."""
+"""The steps that the commands plan for a change of voters, and the changes that they refuse."""
 
 import random
 
@@ -36,15 +36,15 @@ def to_replace(seen: voters.VoterReport, node_id: int, **options: object) -> tup
 
 
 def _run(plan, seen, node_id, directory_id=None, address=HERE):
-    """With an address given, nobody has to be asked."""
+    """With an address, the plan needs no request."""
     return trio.run(plan, None, seen, node_id, directory_id, address)
 
 
-def test_an_observer_becomes_a_voter() -> None:
+def test_add_plans_one_step_for_an_observer() -> None:
     assert to_add(report(KEYS[4]), 4) == (voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE),)
 
 
-def test_a_voter_is_asked_for_again_so_that_its_commit_is_certain() -> None:
+def test_add_repeats_the_request_for_a_voter_to_confirm_the_commit() -> None:
     (step,) = to_add(report(), 3)
     assert (step.already, step.key) == (True, KEYS[3])
 
@@ -57,18 +57,20 @@ def test_a_voter_is_asked_for_again_so_that_its_commit_is_certain() -> None:
         (report(), 3, {"directory_id": NEW_3.directory_id}, "with another directory id"),
     ],
 )
-def test_what_is_not_added(seen, node_id, options, message) -> None:
+def test_add_refuses_a_missing_or_ambiguous_observer_and_a_second_directory(
+    seen, node_id, options, message
+) -> None:
     with pytest.raises(Refused, match=message):
         to_add(seen, node_id, **options)
 
 
-def test_which_of_several_disks_can_be_said() -> None:
+def test_add_selects_among_observers_by_directory_id() -> None:
     other = ReplicaKey(NodeId(4), NEW_3.directory_id)
     (step,) = to_add(report(KEYS[4], other), 4, directory_id=other.directory_id)
     assert step.key == other
 
 
-def test_a_voter_goes_with_the_disk_that_votes() -> None:
+def test_remove_plans_a_step_only_for_a_voter() -> None:
     assert voters.plan_to_remove(report(), 3, None) == (voters.Step(adds=False, key=KEYS[3]),)
     assert voters.plan_to_remove(report(), 4, None) == ()
 
@@ -80,34 +82,34 @@ def test_a_voter_goes_with_the_disk_that_votes() -> None:
         (report(among=(3,)), None, "only voter"),
     ],
 )
-def test_who_is_not_removed(seen, directory_id, message) -> None:
+def test_remove_refuses_another_directory_id_and_the_only_voter(seen, directory_id, message) -> None:
     with pytest.raises(Refused, match=message):
         voters.plan_to_remove(seen, 3, directory_id)
 
 
-def test_a_lost_disk_is_removed_before_the_new_one_is_added() -> None:
+def test_replace_removes_the_old_directory_before_it_adds_the_new_one() -> None:
     steps = to_replace(report(NEW_3), 3)
     assert [(step.adds, step.key) for step in steps] == [(False, KEYS[3]), (True, NEW_3)]
 
 
-def test_a_replacement_that_was_interrupted_goes_on_where_it_was() -> None:
+def test_an_interrupted_replace_plans_only_the_remaining_step() -> None:
     steps = to_replace(report(NEW_3, among=(1, 2)), 3)
     assert [(step.adds, step.key) for step in steps] == [(True, NEW_3)]
 
 
-def test_the_voters_as_they_would_be() -> None:
+def test_after_returns_the_voters_that_the_steps_leave() -> None:
     assert voters.after(report(), voters.plan_to_remove(report(), 3, None)) == {n: KEYS[n] for n in (1, 2)}
     assert voters.after(report(KEYS[4]), to_add(report(KEYS[4]), 4)) == KEYS
     assert voters.after(report(NEW_3), to_replace(report(NEW_3), 3)) == {1: KEYS[1], 2: KEYS[2], 3: NEW_3}
     assert voters.after(report(), ()) == report().voters
 
 
-def test_nothing_is_replaced_by_nothing() -> None:
+def test_replace_refuses_a_node_without_a_new_directory() -> None:
     with pytest.raises(Refused, match="knows no new directory"):
         to_replace(report(), 3)
 
 
-def test_a_step_knows_when_it_is_done_and_how_to_ask_for_it() -> None:
+def test_a_step_builds_its_request_and_detects_its_completion() -> None:
     add = voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE)
     remove = voters.Step(adds=False, key=KEYS[3])
     assert (add.done_in(report()), remove.done_in(report())) == (False, False)

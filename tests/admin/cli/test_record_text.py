@@ -1,4 +1,4 @@
-"""Records as people and programs see them."""
+"""Records as text and as JSON."""
 
 import uuid
 
@@ -23,7 +23,7 @@ from quorate.metadata.records.batch import RecordBatch
 _ID = uuid.UUID(int=12345)
 
 
-def test_types_have_kafkas_names():
+def test_record_types_are_printed_with_kafkas_names():
     assert type_name(TopicRecord) == "TOPIC_RECORD"
     assert type_name(KRaftVersionRecord) == "KRAFT_VERSION_RECORD"
     names = {type_name(kind) for kind in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())}
@@ -31,7 +31,7 @@ def test_types_have_kafkas_names():
     assert all(name.endswith("_RECORD") and name == name.upper() for name in names)
 
 
-def test_fields_have_kafkas_names_and_ids_their_text_form():
+def test_fields_are_printed_with_kafkas_names_and_ids_as_text():
     assert record_document(TopicRecord(name="orders", topic_id=_ID)) == {
         "type": "TOPIC_RECORD",
         "version": 0,
@@ -39,7 +39,7 @@ def test_fields_have_kafkas_names_and_ids_their_text_form():
     }
 
 
-def test_what_a_change_leaves_alone_is_left_out():
+def test_unchanged_fields_of_a_change_record_are_omitted():
     change = PartitionChangeRecord(partition_id=3, topic_id=_ID, leader=7)
 
     assert record_document(change)["data"] == {
@@ -49,7 +49,7 @@ def test_what_a_change_leaves_alone_is_left_out():
     }
 
 
-def test_nested_values_are_plain_too():
+def test_nested_structures_are_printed_as_json_objects():
     record = RegisterBrokerRecord(
         broker_id=101,
         incarnation_id=_ID,
@@ -64,7 +64,7 @@ def test_nested_values_are_plain_too():
     assert data["endPoints"] == [{"name": "PLAINTEXT", "host": "h", "port": 1, "securityProtocol": 0}]
 
 
-def test_secrets_are_not_shown():
+def test_secrets_in_records_are_redacted():
     credential = UserScramCredentialRecord(
         name="alice", mechanism=1, salt=b"s", stored_key=b"k", server_key=b"v", iterations=4096
     )
@@ -85,14 +85,14 @@ def test_secrets_are_not_shown():
     assert record_document(plain)["data"]["value"] == "5"
 
 
-def test_a_line_says_offset_type_version_and_fields():
+def test_a_record_line_has_offset_type_version_and_fields():
     assert record_line(7, TopicRecord(name="orders", topic_id=_ID)) == (
         "         7  TOPIC_RECORD v0  name=orders topicId=AAAAAAAAAAAAAAAAAAAwOQ"
     )
     assert record_line(8, NoOpRecord()) == "         8  NO_OP_RECORD v0"
 
 
-def test_a_batch_says_what_stands_in_its_head():
+def test_a_batch_document_has_the_header_fields():
     batch = RecordBatch.seal(
         [NoOpRecord(), NoOpRecord()], base_offset=Offset(5), epoch=Epoch(3), append_time_ms=1_700_000_000_123
     )

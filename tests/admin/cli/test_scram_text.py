@@ -1,4 +1,4 @@
-"""SCRAM credentials as options write them."""
+"""Parsing of SCRAM credentials in options."""
 
 import base64
 
@@ -33,7 +33,7 @@ HASH = base64.b64encode(b"h" * 32).decode()
         ),
     ],
 )
-def test_what_is_understood(text, expected):
+def test_valid_credentials_are_parsed(text, expected):
     assert scram_text("--x", text) == expected
 
 
@@ -58,7 +58,7 @@ def test_what_is_understood(text, expected):
         "SCRAM-SHA-1=[password=hidden]",
     ],
 )
-def test_what_is_not_and_no_error_repeats_the_password(text):
+def test_invalid_credentials_get_an_error_without_the_password(text):
     with pytest.raises(WrongUsage) as caught:
         scram_text("--x", text)
 
@@ -104,7 +104,7 @@ def test_a_line_of_a_file_has_one_password_with_or_without_brackets(password):
         assert user_credential("--x", text, in_file=True).password == password
 
 
-def test_what_users_have_besides_a_password():
+def test_iterations_salt_and_salted_password_are_parsed():
     (one,) = user_credentials("--x", f"SCRAM-SHA-256=[saltedpassword={HASH},iterations=5000,salt=c2FsdA==]")
 
     assert (one.iterations, one.salt, one.salted_password) == (5000, b"salt", b"h" * 32)
@@ -123,7 +123,7 @@ def test_what_users_have_besides_a_password():
         ("SHA-256=[password=hidden]", "use one of SCRAM-SHA-256, SCRAM-SHA-512"),
     ],
 )
-def test_what_has_two_readings_is_refused_with_what_to_type(text, what_to_type):
+def test_ambiguous_credentials_get_an_error_with_a_remedy(text, what_to_type):
     with pytest.raises(WrongUsage) as caught:
         user_credentials("--x", text)
 

@@ -26,7 +26,7 @@ def login(mechanism, password):
     )
 
 
-def test_a_placeholder_in_a_command_config_is_warned_of(tmp_path, capsys):
+def test_a_placeholder_in_a_command_config_gets_a_warning(tmp_path, capsys):
     file = written(tmp_path, *login("PLAIN", "${env:HUSH}"), "group.id=${ignored}")
 
     load_client_settings(file)
@@ -36,15 +36,15 @@ def test_a_placeholder_in_a_command_config_is_warned_of(tmp_path, capsys):
     assert "HUSH" not in line
 
 
-def test_the_refusal_of_a_hidden_value_mentions_its_placeholder(tmp_path):
+def test_the_error_for_a_hidden_value_mentions_its_placeholder(tmp_path):
     file = written(tmp_path, *login("PLAIN", "")[:2], "sasl.jaas.config=${env:HUSH}")
 
-    with pytest.raises(InvalidSettings, match="that no provider") as refusal:
+    with pytest.raises(InvalidSettings, match="that no provider") as caught:
         load_client_settings(file)
-    assert "HUSH" not in str(refusal.value)
+    assert "HUSH" not in str(caught.value)
 
 
-def test_a_placeholder_in_the_settings_for_zookeeper_is_warned_of(tmp_path, capsys):
+def test_a_placeholder_in_zookeeper_settings_gets_a_warning(tmp_path, capsys):
     load_zookeeper_settings("a:1", written(tmp_path, "quorate.zookeeper.digest=jo:${HUSH}", "other=${x}"))
 
     (line,) = capsys.readouterr().err.splitlines()
@@ -52,7 +52,7 @@ def test_a_placeholder_in_the_settings_for_zookeeper_is_warned_of(tmp_path, caps
     assert "HUSH" not in line
 
 
-def test_a_placeholder_in_an_option_is_warned_of():
+def test_a_placeholder_in_an_option_gets_a_warning():
     (warning,) = value_warnings.for_value("password", "${HUSH}")
 
     assert "sent as plain text" in warning
@@ -69,7 +69,7 @@ def test_a_placeholder_in_an_option_is_warned_of():
         ("PLAIN", "hush²", False),
     ],
 )
-def test_a_login_with_a_password_that_saslprep_changes_is_warned_of(
+def test_a_client_password_that_saslprep_changes_gets_a_warning(
     tmp_path, capsys, mechanism, password, warned
 ):
     load_client_settings(written(tmp_path, *login(mechanism, password)))
@@ -78,7 +78,7 @@ def test_a_login_with_a_password_that_saslprep_changes_is_warned_of(
     assert ("SASLprep" in printed, "hush" in printed) == (warned, False)
 
 
-def test_a_brokers_password_that_saslprep_changes_is_warned_of():
+def test_a_brokers_password_that_saslprep_changes_gets_a_warning():
     settings = {
         "process.roles": "broker",
         "node.id": "1",
@@ -97,7 +97,7 @@ def test_a_brokers_password_that_saslprep_changes_is_warned_of():
 
 
 @pytest.mark.parametrize(("days", "warned"), [((-5, -1), True), ((-1, 5), False)])
-def test_an_expired_client_certificate_is_warned_of(tmp_path, capsys, days, warned):
+def test_an_expired_client_certificate_gets_a_warning(tmp_path, capsys, days, warned):
     (tmp_path / "jo.pem").write_text(issue("jo", authority("ca"), days=days).keystore())
     lines = ("security.protocol=SSL", "ssl.keystore.type=PEM", f"ssl.keystore.location={tmp_path}/jo.pem")
 

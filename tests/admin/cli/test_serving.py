@@ -1,4 +1,4 @@
-"""A node's process is told to stop: once in order, twice at once."""
+"""Stopping a node's process: a controlled shutdown at the first signal, an immediate exit at the second."""
 
 import io
 import os
@@ -17,16 +17,16 @@ from quorate.metadata.errors import InvariantViolated
 @pytest.fixture
 def log(monkeypatch):
     """What goes to the node's own log."""
-    said = io.StringIO()
+    output = io.StringIO()
     logger = structlog.wrap_logger(
-        structlog.WriteLogger(said), processors=[structlog.dev.ConsoleRenderer(colors=False)]
+        structlog.WriteLogger(output), processors=[structlog.dev.ConsoleRenderer(colors=False)]
     )
     monkeypatch.setattr("quorate.admin.cli.serving._log", logger)
-    return said
+    return output
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_the_first_signal_asks_for_an_orderly_end(number):
+def test_the_first_signal_starts_a_controlled_shutdown(number):
     steps = []
 
     async def run(stop):
@@ -39,7 +39,7 @@ def test_the_first_signal_asks_for_an_orderly_end(number):
     assert steps == ["handed over"]
 
 
-def test_the_second_signal_ends_it_at_once():
+def test_the_second_signal_stops_the_node_at_once():
     async def run(stop):
         os.kill(os.getpid(), signal.SIGTERM)
         await stop.wait()
@@ -52,7 +52,7 @@ def test_the_second_signal_ends_it_at_once():
     assert translate(ended.value).exit_code == INTERRUPTED
 
 
-def test_the_end_of_the_launcher_asks_for_an_orderly_end(monkeypatch):
+def test_eof_on_stdin_starts_a_controlled_shutdown(monkeypatch):
     read, write = os.pipe()
     monkeypatch.setattr("quorate.admin.cli.serving._STDIN", read)
     steps = []
@@ -69,14 +69,14 @@ def test_the_end_of_the_launcher_asks_for_an_orderly_end(monkeypatch):
     assert steps == ["handed over"]
 
 
-def test_a_node_that_ends_by_itself_ends_the_process():
+def test_serve_returns_when_the_node_returns():
     async def run(stop):
         await trio.lowlevel.checkpoint()
 
     serve(run, stop_at_eof=False)
 
 
-def test_what_nobody_foresaw_goes_to_the_log_with_its_stack(log):
+def test_an_unexpected_error_is_logged_with_its_stack_trace(log):
     async def run(stop):
         await trio.lowlevel.checkpoint()
         raise ZeroDivisionError("oops")
@@ -88,7 +88,7 @@ def test_what_nobody_foresaw_goes_to_the_log_with_its_stack(log):
     assert "oops" in log.getvalue()
 
 
-def test_what_was_foreseen_does_not(log):
+def test_an_expected_error_is_not_logged(log):
     async def run(stop):
         await trio.lowlevel.checkpoint()
         raise InvariantViolated("the disk is damaged")

@@ -1,4 +1,4 @@
-"""Valid values that match nothing: what is warned of, with what was probably meant; and what is not."""
+"""Warnings about valid values that match nothing. `suggestion` None: there is no warning."""
 
 import pytest
 
@@ -24,7 +24,7 @@ LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED
         ("User:bob@example.org", None),
     ],
 )
-def test_principals(text, suggestion):
+def test_a_principal_that_matches_no_client_gets_a_warning(text, suggestion):
     _check(value_warnings.for_principal("--p", text), suggestion)
 
 
@@ -43,7 +43,7 @@ def test_principals(text, suggestion):
         ("0:0:0:0:0:0:0:1", None),
     ],
 )
-def test_hosts(text, suggestion):
+def test_a_host_that_is_not_an_address_or_network_gets_a_warning(text, suggestion):
     _check(value_warnings.for_host("--h", text), suggestion)
 
 
@@ -64,11 +64,11 @@ def test_hosts(text, suggestion):
         (Resource.TRANSACTIONAL_ID, "a/b", LITERAL, None),
     ],
 )
-def test_resources(resource, name, pattern, suggestion):
+def test_a_resource_name_with_misused_wildcards_gets_a_warning(resource, name, pattern, suggestion):
     _check(value_warnings.for_resource(resource, name, pattern), suggestion)
 
 
-def test_operations():
+def test_an_operation_that_does_not_apply_to_the_resource_gets_a_warning():
     _check(value_warnings.for_operation(Resource.CLUSTER, Operation.READ), "operations are Create, Alter")
     _check(
         value_warnings.for_operation(Resource.TOPIC, Operation.IDEMPOTENT_WRITE), "operations are Read, Write"
@@ -89,16 +89,16 @@ def test_operations():
         ("CN=app, OU=x/y @z%40", None),
     ],
 )
-def test_users(name, suggestion):
+def test_a_user_name_with_a_type_pattern_or_comma_gets_a_warning(name, suggestion):
     _check(value_warnings.for_user("--user", name, defaults=True), suggestion)
 
 
-def test_client_ids_may_have_commas():
+def test_a_client_id_gets_a_warning_for_a_wildcard_but_not_for_a_comma():
     _check(value_warnings.for_user("--client", "a,b", defaults=True), None)
     _check(value_warnings.for_user("--client", "*", defaults=True), "--client-defaults")
 
 
-def test_quotation_marks_that_the_shell_left():
+def test_quotation_marks_around_a_value_get_a_warning():
     _check(value_warnings.for_value("password", '"secret"'), "part of the value of password")
     _check(value_warnings.for_value("password", 'se"cret"'), None)
     assert "secret" not in "".join(value_warnings.for_value("password", '"secret"'))

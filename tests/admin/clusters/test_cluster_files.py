@@ -1,4 +1,4 @@
-"""The directory of a cluster on loopback: made once, found again, never made again over what has run."""
+"""The directory of a local cluster is created once and reused. It is never created again after a node has run."""
 
 import json
 import random
@@ -14,7 +14,7 @@ from quorate.metadata.raft.log.directory import describe_directory
 
 @pytest.fixture
 def make(tmp_path):
-    """Lays out a cluster in a directory, with ports that are let go at once."""
+    """Lays out a cluster in a directory, and releases its ports at once."""
 
     def lay(seed=1, name="c", **wanted):
         with HeldPorts() as ports:
@@ -37,7 +37,7 @@ def test_a_new_cluster_is_formatted_with_one_quorum(make):
     assert len({node.port for node in files.nodes}) == 5
 
 
-def test_a_node_reads_its_file_as_it_was_meant(make):
+def test_a_written_controller_configuration_loads_without_warnings(make):
     files = make(controller_settings={"quorate.log.level": "debug"})
 
     for node in files.controllers:
@@ -48,13 +48,13 @@ def test_a_node_reads_its_file_as_it_was_meant(make):
         assert warnings == ()
 
 
-def test_the_same_directory_is_the_same_cluster(make):
+def test_lay_out_returns_the_existing_cluster_of_a_directory(make):
     first = make(seed=1)
 
     assert make(seed=2) == first
 
 
-def test_brokers_can_be_added_and_left_out(make):
+def test_lay_out_adds_missing_brokers_and_omits_surplus_ones(make):
     first = make(brokers=1)
 
     more = make(seed=2, brokers=3)
@@ -68,7 +68,7 @@ def test_brokers_can_be_added_and_left_out(make):
     assert as_before.brokers == more.brokers
 
 
-def test_controllers_cannot_be_added(make):
+def test_lay_out_refuses_another_number_of_controllers(make):
     first = make(controllers=1)
 
     with pytest.raises(Refused, match="1 controller, not 3"):
@@ -76,7 +76,7 @@ def test_controllers_cannot_be_added(make):
     assert make(controllers=1) == first
 
 
-def test_an_unfinished_beginning_is_done_again(make, tmp_path):
+def test_an_unfinished_layout_is_created_again(make, tmp_path):
     files = make()
     identity = describe_directory(files.controllers[0].data).meta.directory_id
     (tmp_path / "c" / "cluster.json").rename(tmp_path / "c" / "cluster.json.unfinished")
@@ -92,7 +92,7 @@ def test_an_unfinished_beginning_is_done_again(make, tmp_path):
     ]
 
 
-def test_what_is_not_ours_is_never_swept(make, tmp_path):
+def test_lay_out_never_removes_other_files(make, tmp_path):
     directory = tmp_path / "c"
     directory.mkdir()
     (directory / "cluster.json.unfinished").touch()
@@ -115,7 +115,7 @@ def test_a_wiped_voter_is_not_recreated(make):
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{}", "not json"])
-def test_a_damaged_summary_is_refused(make, tmp_path, content):
+def test_lay_out_refuses_a_damaged_cluster_json(make, tmp_path, content):
     make()
     (tmp_path / "c" / "cluster.json").write_text(content)
 
@@ -123,14 +123,14 @@ def test_a_damaged_summary_is_refused(make, tmp_path, content):
         make()
 
 
-def test_a_file_is_no_place(make, tmp_path):
+def test_lay_out_refuses_a_path_that_is_a_file(make, tmp_path):
     (tmp_path / "c").write_text("")
 
     with pytest.raises(Refused, match="cannot be created"):
         make()
 
 
-def test_the_summary_names_the_cluster(make, tmp_path):
+def test_cluster_json_has_the_cluster_id(make, tmp_path):
     files = make()
 
     assert json.loads((tmp_path / "c" / "cluster.json").read_text()) == {"cluster_id": files.cluster_id}

@@ -1,4 +1,4 @@
-"""Where Kafka's classes come from, and what is said when they do not; Maven's part is played by a script."""
+"""Locating Kafka's classes, and the errors if that fails. A script stands in for Maven."""
 
 import os
 import pathlib
@@ -12,7 +12,7 @@ from quorate.admin.clusters import kafka_distribution
 
 @pytest.fixture
 def path(tmp_path, monkeypatch):
-    """An empty search path, and a cache of one's own."""
+    """An empty search path, and an empty cache."""
     programs = tmp_path / "bin"
     programs.mkdir()
     monkeypatch.setenv("PATH", str(programs))
@@ -27,15 +27,15 @@ def program(path: pathlib.Path, text: str) -> pathlib.Path:
     return path
 
 
-def test_java_is_missed_kindly(path):
-    with pytest.raises(Refused) as refusal:
+def test_missing_java_is_reported_with_a_remedy(path):
+    with pytest.raises(Refused) as caught:
         kafka_distribution.java()
-    assert "need Java, and it was not found" in refusal.value.text()
-    assert "install a JRE of version 17" in refusal.value.text()
-    assert "quorate dev" in refusal.value.text()
+    assert "need Java, and it was not found" in caught.value.text()
+    assert "install a JRE of version 17" in caught.value.text()
+    assert "quorate dev" in caught.value.text()
 
 
-def test_the_java_that_is_named_comes_first(path, tmp_path, monkeypatch):
+def test_java_home_takes_precedence_over_path(path, tmp_path, monkeypatch):
     on_path = program(path / "java", "exit 0")
     assert kafka_distribution.java() == str(on_path)
     (tmp_path / "jdk" / "bin").mkdir(parents=True)
@@ -46,7 +46,7 @@ def test_the_java_that_is_named_comes_first(path, tmp_path, monkeypatch):
     assert kafka_distribution.java() == str(on_path)
 
 
-def test_an_unpacked_distribution(tmp_path):
+def test_from_home_returns_the_class_path_of_a_distribution_only(tmp_path):
     with pytest.raises(Refused, match="not a distribution of Apache Kafka"):
         kafka_distribution.from_home(tmp_path)
     (tmp_path / "libs").mkdir()
@@ -54,13 +54,13 @@ def test_an_unpacked_distribution(tmp_path):
     assert kafka_distribution.from_home(tmp_path) == str(tmp_path / "libs" / "*")
 
 
-def test_without_maven_there_is_another_way(path):
-    with pytest.raises(Refused) as refusal:
+def test_missing_maven_suggests_kafka_home(path):
+    with pytest.raises(Refused) as caught:
         kafka_distribution.from_maven("4.3.1")
-    assert "--kafka-home DIR" in refusal.value.text()
+    assert "--kafka-home DIR" in caught.value.text()
 
 
-def test_maven_is_asked_once(path, tmp_path):
+def test_the_class_path_from_maven_is_cached_while_its_files_exist(path, tmp_path):
     jar = tmp_path / "kafka.jar"
     jar.touch()
     said = tmp_path / "asked"
@@ -73,18 +73,18 @@ def test_maven_is_asked_once(path, tmp_path):
     assert kafka_distribution.from_maven("4.3.1") == str(jar)
     (asked,) = said.read_text().splitlines()
     assert "-Dkafka=4.3.1" in asked
-    assert "http" not in asked  # where from is the business of the user's settings
+    assert "http" not in asked  # the user's settings name the repository
 
-    jar.unlink()  # the local repository was swept: it is asked again
+    jar.unlink()  # the local repository was cleaned, so Maven runs again
     jar2 = tmp_path / "kafka.jar"
     assert kafka_distribution.from_maven("4.3.1") == str(jar2)
     assert len(said.read_text().splitlines()) == 2
 
 
-def test_what_maven_says_is_reported(path):
+def test_a_maven_failure_is_reported_with_its_output(path):
     program(path / "mvn", 'echo "[ERROR] no such release"; exit 1')
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(Refused) as caught:
         kafka_distribution.from_maven("99")
-    assert "could not download Apache Kafka 99" in refusal.value.text()
-    assert "no such release" in refusal.value.text()
+    assert "could not download Apache Kafka 99" in caught.value.text()
+    assert "no such release" in caught.value.text()
     assert not any(name.endswith(".classpath") for name in os.listdir(kafka_distribution._cache()))

@@ -1,4 +1,4 @@
-"""One of Kafka's own brokers as a process; Java's part is played by a script."""
+"""One of Kafka's own brokers as a process. A script stands in for Java."""
 
 import random
 
@@ -22,7 +22,7 @@ def files(tmp_path):
 
 @pytest.fixture
 def broker(files, tmp_path):
-    """Says what is in the file `says`, then how it was started, and ends."""
+    """Prints the file `says` and its arguments, and exits."""
     java = tmp_path / "java"
     java.write_text(f'#!/bin/sh\ncat "{tmp_path}/says"\nprintf "%s\\n" "$@"\n')
     java.chmod(0o755)
@@ -30,7 +30,7 @@ def broker(files, tmp_path):
     return KafkaProcess(files, java=str(java), class_path="libs/*")
 
 
-async def test_it_is_configured_to_log_to_the_console(broker, files):
+async def test_a_kafka_broker_is_configured_to_log_to_the_console(broker, files):
     await broker.start()
     await broker.wait()
     home = files.directory.as_uri()
@@ -41,7 +41,7 @@ async def test_it_is_configured_to_log_to_the_console(broker, files):
     assert "org.apache.log4j.ConsoleAppender" in files.reload4j.read_text()
 
 
-async def test_how_it_logs_is_its_users_to_change(broker, files):
+async def test_start_keeps_an_existing_logging_configuration(broker, files):
     files.log4j_2.write_text("rootLogger.level=DEBUG\n")
     await broker.start()
     await broker.wait()

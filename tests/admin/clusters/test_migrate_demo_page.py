@@ -6,18 +6,18 @@ from quorate.admin.clusters.migrate_demo_page import Row, Story, table
 
 
 def story():
-    told = Story()
-    told.chapter("There")
-    told.scene("Begin & <wait>", 0.5)
-    told.say("  The driver: WAIT_FOR_ORDER. Give `quorate migrate run`; /controller is free.")
-    told.sides([Row("topics", "3", "3", "equal c459f3e0"), Row("acls", "1", "-", "")])
-    told.scene("End", 2.5)
-    told.chapter("Back")
-    told.scene("Rollback", 6.5)
-    return told
+    result = Story()
+    result.chapter("There")
+    result.scene("Begin & <wait>", 0.5)
+    result.say("  The driver: WAIT_FOR_ORDER. Give `quorate migrate run`; /controller is free.")
+    result.sides([Row("topics", "3", "3", "equal c459f3e0"), Row("acls", "1", "-", "")])
+    result.scene("End", 2.5)
+    result.chapter("Back")
+    result.scene("Rollback", 6.5)
+    return result
 
 
-def test_both_sides_stand_next_to_each_other_on_the_terminal():
+def test_the_table_shows_zookeeper_and_the_quorum_side_by_side():
     assert list(table([Row("topics", "3", "3", "equal"), Row("acls", "1", "-", "")]).lines()) == [
         "        ZOOKEEPER  QUORUM",
         "topics  3          3       equal",
@@ -25,7 +25,7 @@ def test_both_sides_stand_next_to_each_other_on_the_terminal():
     ]
 
 
-def test_the_page_tells_everything_in_order():
+def test_the_page_shows_all_steps_in_order_and_escaped():
     page = story().html(10.4)
 
     assert re.findall(r"<h[123]>(.*?)</h", page)[1:] == [
@@ -40,11 +40,11 @@ def test_the_page_tells_everything_in_order():
         assert f"<code>{marked}</code>" in page
 
 
-def test_nothing_is_fetched_from_anywhere():
+def test_the_page_loads_no_external_resources():
     assert not re.search(r"https?:|\bsrc=|<script|<link|@import|url\(", story().html(1))
 
 
-def test_the_bar_of_a_chapter_shows_how_long_each_scene_took():
+def test_the_bar_of_a_chapter_shows_the_duration_of_each_step():
     page = story().html(10.5)
     assert re.findall(r'href="#(.*?)" style="flex-grow:(.*?)"', page) == [
         ("s1-0", "2.0"), ("s1-1", "4.0"), ("s2-0", "4.0"),

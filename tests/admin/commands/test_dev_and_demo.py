@@ -1,4 +1,4 @@
-"""`quorate dev` and `quorate demo` with real processes: what they promise to scripts and to people."""
+"""`quorate dev` and `quorate demo` with real processes."""
 
 import json
 import os
@@ -54,7 +54,7 @@ class Dev:
         return self._process.stderr.readline()
 
     def end(self, number):
-        """Sends a signal, and gives how it ended."""
+        """Sends a signal, and returns the exit code and output."""
         self._process.send_signal(number)
         out, err = self._process.communicate(timeout=_STOP_WITHIN_S)
         return Ran(self._process.returncode, out, err)
@@ -69,7 +69,7 @@ def _runs(pid):
 
 
 def _gone(pids):
-    """Waits for processes that were told to end; they are not ours to wait for."""
+    """Waits for the exit of processes that are not children of this one."""
     for pid in pids:
         subprocess.run(["tail", f"--pid={pid}", "-f", "/dev/null"], timeout=_STOP_WITHIN_S, check=True)
     return True
@@ -80,7 +80,7 @@ def _status(ready):
     return ran.code, json.loads(ran.out)
 
 
-def test_one_line_when_ready_and_nothing_left_after_sigterm(tmp_path):
+def test_dev_prints_one_ready_line_and_stops_all_nodes_on_sigterm(tmp_path):
     with Dev("--dir", str(tmp_path / "c")) as dev:
         pids = dev.pids
         assert len(set(pids)) == 5
@@ -91,7 +91,7 @@ def test_one_line_when_ready_and_nothing_left_after_sigterm(tmp_path):
     assert not any(map(_runs, pids))
 
 
-def test_in_zookeeper_mode_the_same_directory_starts_the_same_cluster(tmp_path):
+def test_dev_in_zookeeper_mode_restarts_the_cluster_of_its_directory(tmp_path):
     words = ("--zookeeper", "--dir", str(tmp_path / "c"), "--brokers", "2")
     with Dev(*words) as dev:
         first = dev.ready
@@ -112,14 +112,14 @@ def test_in_zookeeper_mode_the_same_directory_starts_the_same_cluster(tmp_path):
 
 
 @pytest.mark.parametrize("option", ["--controllers=3", "--in-process", "--secure"])
-def test_zookeeper_mode_has_no_controllers_and_no_single_process(tmp_path, option):
+def test_dev_in_zookeeper_mode_refuses_the_options_of_a_quorum(tmp_path, option):
     ran = quorate("dev", "--zookeeper", "--dir", str(tmp_path / "c"), option)
 
     assert ran.code == 2
     assert "exclude each other" in ran.err
 
 
-def test_a_quorums_directory_is_not_started_in_zookeeper_mode(tmp_path):
+def test_dev_in_zookeeper_mode_refuses_the_directory_of_a_quorum(tmp_path):
     (tmp_path / "cluster.json").write_text('{"cluster_id": "x"}')
     ran = quorate("dev", "--zookeeper", "--dir", str(tmp_path))
 
@@ -127,7 +127,7 @@ def test_a_quorums_directory_is_not_started_in_zookeeper_mode(tmp_path):
     assert "This directory has a cluster with a quorum." in ran.err
 
 
-def test_the_same_directory_starts_the_same_cluster(tmp_path):
+def test_dev_restarts_the_cluster_of_its_directory(tmp_path):
     with Dev("--dir", str(tmp_path / "c"), "--controllers", "1", "--brokers", "1", "--in-process") as dev:
         first = dev.ready
         made = quorate("topics", "create", "--topic", "kept", "--bootstrap", first["bootstrap"])
@@ -182,7 +182,7 @@ def test_a_killed_node_is_reported_and_can_be_started_by_hand(tmp_path):
     assert f"controller-{leader['id']} was killed by SIGKILL." in ended.err
 
 
-def test_a_clean_stop_is_no_failure_and_a_plain_cluster_stays_plain(tmp_path, run):
+def test_dev_reports_a_clean_shutdown_and_refuses_to_secure_an_existing_cluster(tmp_path, run):
     with Dev("--dir", str(tmp_path), "--controllers", "1", "--brokers", "0") as dev:
         os.kill(dev.pids[0], signal.SIGTERM)
         assert dev.next_notice().startswith("controller-1 has shut down cleanly. To restart it: quorate ")
@@ -223,7 +223,7 @@ def test_no_node_outlives_its_launcher(tmp_path):
     assert _gone(pids)
 
 
-def test_what_was_acknowledged_is_on_every_disk_and_the_disks_are_whole(tmp_path, run):
+def test_after_dev_stops_every_directory_verifies_and_has_the_acknowledged_write(tmp_path, run):
     with Dev("--dir", str(tmp_path / "c"), "--brokers", "0", "--in-process") as dev:
         defaults = ("configs", "alter", "--broker-defaults", "--bootstrap", dev.ready["bootstrap"])
         assert run(*defaults, "--add-config", "log.cleaner.threads=3").code == 0
@@ -244,14 +244,14 @@ def test_what_was_acknowledged_is_on_every_disk_and_the_disks_are_whole(tmp_path
     "failure",
     [TimedOut("Silence."), ValueError("x"), trio.TooSlowError(), ExceptionGroup("g", [OSError(5, "I/O")])],
 )
-def test_a_demo_that_goes_wrong_ends_with_exit_code_1(failure):
-    told = demo_failure(failure)
+def test_any_failure_of_the_demo_has_exit_code_1(failure):
+    result = demo_failure(failure)
 
-    assert told.exit_code == 1
-    assert told.text().startswith(("The demo failed.", "The demo timed out."))
+    assert result.exit_code == 1
+    assert result.text().startswith(("The demo failed.", "The demo timed out."))
 
 
-def test_the_demo_ends_well_and_leaves_nothing_behind(tmp_path):
+def test_the_demo_succeeds_and_removes_its_processes_and_files(tmp_path):
     ran = quorate("demo", env={"TMPDIR": str(tmp_path), **NEW_INTERPRETER})
 
     assert ran.code == 0, ran.out + ran.err
@@ -263,7 +263,7 @@ def test_the_demo_ends_well_and_leaves_nothing_behind(tmp_path):
     assert not any(map(_runs, map(int, re.findall(r"process (\d+)", ran.out))))
 
 
-def test_an_interrupted_demo_leaves_nothing_behind(tmp_path):
+def test_an_interrupted_demo_removes_its_processes_and_files(tmp_path):
     with subprocess.Popen(
         [sys.executable, "-P", "-m", "quorate.admin", "demo"],
         stdout=subprocess.PIPE,
@@ -271,15 +271,15 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path):
         text=True,
         env=environment() | {"TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"},
     ) as demo:
-        told = ""
-        while "Write to it" not in told:
+        result = ""
+        while "Write to it" not in result:
             line = demo.stdout.readline()
-            assert line, f"it ended before:\n{told}{demo.stderr.read()}"
-            told += line
+            assert line, f"it ended before:\n{result}{demo.stderr.read()}"
+            result += line
         demo.send_signal(signal.SIGINT)
         assert demo.wait(timeout=_STOP_WITHIN_S) == 130
 
-    pids = re.findall(r"process (\d+)", told)
+    pids = re.findall(r"process (\d+)", result)
     assert len(pids) == 5
     assert not any(map(_runs, map(int, pids)))
     assert list(tmp_path.iterdir()) == []

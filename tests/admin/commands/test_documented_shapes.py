@@ -1,4 +1,4 @@
-"""docs/json.md shows what each command prints as JSON: the same members, all the way down."""
+"""The JSON of each command has the members that docs/json.md shows, at every depth."""
 
 import json
 import re
@@ -54,19 +54,19 @@ _ELSEWHERE = {
 
 _TRIES = 100
 _FREE = (".configs.", ".data.", ".quotas[].quotas.")
-"""Below these stand names that users and records bring."""
+"""The member names below these come from users and records."""
 
 
 def _fixed(members):
     return {one for one in members if not any(free in one for free in _FREE)}
 
 
-def test_every_example_is_checked():
+def test_every_documented_json_example_has_a_test():
     assert EXAMPLES.keys() == _LINES.keys() | _ELSEWHERE
 
 
 @pytest.mark.parametrize("command", _LINES)
-def test_a_command_prints_what_the_page_shows(command, run, cluster):
+def test_json_output_has_the_documented_members(command, run, cluster):
     there = ["--bootstrap", cluster["bootstrap_controllers"], "--output", "json"]
     run("topics", "create", "--topic", "shapes", "--if-not-exists", "--config", "retention.ms=1000", *there)
     run(
@@ -76,7 +76,7 @@ def test_a_command_prints_what_the_page_shows(command, run, cluster):
     run("quotas", "alter", "--user", "shapes", "--add-config", "producer_byte_rate=1000", *there)
     run("users", "alter", "--user", "shapes", "--add-config", "SCRAM-SHA-256=[password=x]", *there)
     example = _fixed(members(json.loads(EXAMPLES[command])))
-    for _ in range(_TRIES):  # a controller that has not heard of the topic yet shows less
+    for _ in range(_TRIES):  # a controller that does not have the topic yet shows less
         shown = _fixed(members(json.loads(run(*_LINES[command].split(), *there).out)))
         if shown == example:
             break

@@ -1,4 +1,4 @@
-"""A refused feature upgrade names the way around the node that blocks it."""
+"""A rejected feature upgrade suggests how to remove the node that blocks it."""
 
 import pytest
 
@@ -13,11 +13,11 @@ from quorate.admin.commands.features import _remedy
         ("Broker 7 does not support this feature.", "`quorate brokers unregister --id 7`"),
     ],
 )
-def test_the_remedy_removes_the_blocking_node(message, last_command):
+def test_a_blocked_upgrade_suggests_removing_the_blocking_node(message, last_command):
     assert _remedy(f"Invalid update version 33 for feature metadata.version. {message}").endswith(
         last_command
     )
 
 
-def test_a_level_that_the_active_controller_lacks_removes_no_node():
+def test_a_level_that_the_active_controller_lacks_suggests_no_removal():
     assert _remedy("Local controller 1 only supports versions 21-33") is None

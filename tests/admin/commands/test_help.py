@@ -1,4 +1,4 @@
-"""What every command says of itself: reviewed texts, and rules that hold for all of them."""
+"""The help of every command: golden texts, and rules for all of them."""
 
 import os
 
@@ -23,7 +23,7 @@ def _texts(name, command, parent):
 
 
 def _child(group, context, name):
-    """The command as it is when it is called; where it lives elsewhere, the list says the same of it."""
+    """The loaded command. Its summary must equal that of its lazy placeholder."""
     _, child, _ = group.resolve_command(context, [name])
     assert child.get_short_help_str(100) == group.commands[name].get_short_help_str(100)
     return child
@@ -38,14 +38,14 @@ def eighty_columns(monkeypatch):
 
 
 @pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
-def test_help_reads_as_reviewed(group):
+def test_help_of_each_group_matches_its_golden_text(group):
     texts = list(_texts(group.name, group.load(), _root_context()))
 
     assert not any("..." in text.partition("\nCommands:")[2] for _, text in texts), "a summary is cut off"
     check_golden(f"help-{group.name}", "\n\n".join(f"$ {path} --help\n{text}" for path, text in texts) + "\n")
 
 
-def test_the_whole_command_reads_as_reviewed():
+def test_top_level_help_matches_its_golden_text():
     context = _root_context()
     text = context.command.get_help(context)
 
@@ -54,7 +54,7 @@ def test_the_whole_command_reads_as_reviewed():
 
 
 @pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
-def test_every_command_and_option_is_explained(group):
+def test_every_command_and_option_has_a_help_text(group):
     def walk(command, parent, name):
         context = command.make_context(name, [], parent=parent, resilient_parsing=True)
         path = context.command_path

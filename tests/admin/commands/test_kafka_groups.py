@@ -1,4 +1,4 @@
-"""What `quorate kafka up` says of groups that its brokers could serve."""
+"""The warning of `quorate kafka up` about kinds of groups that are supported but not enabled."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from quorate.admin.commands.kafka import missing_groups
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey
 
 
-def answer(supported, finalized):
+def response(supported, finalized):
     return ApiVersionsResponse(
         supported_features=tuple(
             SupportedFeatureKey(name=name, min_version=0, max_version=level)
@@ -22,8 +22,8 @@ def answer(supported, finalized):
 OF_4_3 = {"metadata.version": 30, "group.version": 1, "share.version": 1, "streams.version": 1}
 
 
-def test_the_command_that_brings_them_is_reported():
-    (line,) = missing_groups(answer(OF_4_3, {"metadata.version": 21}), "127.0.0.1:9092")
+def test_disabled_group_features_are_reported_with_the_upgrade_command():
+    (line,) = missing_groups(response(OF_4_3, {"metadata.version": 21}), "127.0.0.1:9092")
     assert line == (
         "clients cannot use the new consumer protocol (group.version is 0), share groups (share.version is 0), "
         "streams groups (streams.version is 0); to enable, run: quorate features upgrade --bootstrap 127.0.0.1:9092 "
@@ -36,5 +36,5 @@ def test_the_command_that_brings_them_is_reported():
     [(OF_4_3, OF_4_3), ({"metadata.version": 21}, {"metadata.version": 21})],
     ids=["all there", "brokers of 3.9 have none"],
 )
-def test_nothing_is_reported_where_nothing_can_be_done(supported, finalized):
-    assert missing_groups(answer(supported, finalized), "127.0.0.1:9092") == []
+def test_enabled_or_unsupported_group_features_are_not_reported(supported, finalized):
+    assert missing_groups(response(supported, finalized), "127.0.0.1:9092") == []

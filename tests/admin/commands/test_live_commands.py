@@ -1,11 +1,12 @@
-"""The commands that ask a cluster, against a real one: what people and programs are told, and the exit codes.
+"""Commands against a real cluster: their text, their JSON and their exit codes.
 
-One cluster for all tests of this file (`quorate dev --in-process`, in a process of its own); each test uses topics of
-its own. The commands themselves run in this process. A node that is asked may not have heard of a change that
-another one has just acknowledged, so what is read after a change is read until it is there.
+All tests share one cluster (`quorate dev --in-process`, in its own process), and each uses its own topics. The commands
+run in this process. A node may not yet have a change that another one has acknowledged, so a read after a change is
+repeated until it shows the change.
 """
 
 import json
+import os
 
 import pytest
 
@@ -18,7 +19,17 @@ def _names(document):
     return [one["name"] for one in document["topics"]]
 
 
-def test_a_topic_from_beginning_to_end(ask, settled, topic):
+def test_the_ready_line_has_its_documented_shape(cluster):
+    assert cluster.keys() == {"cluster_id", "bootstrap", "bootstrap_controllers", "controllers", "brokers"}
+    assert [node["id"] for node in cluster["controllers"]] == [1, 2, 3]
+    assert [node["id"] for node in cluster["brokers"]] == [101, 102]
+    for node in (*cluster["controllers"], *cluster["brokers"]):
+        assert node.keys() == {"id", "address", "pid", "config"}
+        assert os.path.exists(node["config"])
+    assert cluster["bootstrap"] == ",".join(node["address"] for node in cluster["brokers"])
+
+
+def test_a_topic_is_created_altered_described_and_deleted(ask, settled, topic):
     code, made = ask(
         f"topics create --topic {topic} --partitions 3 --replication-factor 2 --config retention.ms=1234"
     )
@@ -53,7 +64,7 @@ def test_a_topic_from_beginning_to_end(ask, settled, topic):
     settled("topics list", lambda document: topic not in _names(document))
 
 
-def test_a_topic_by_its_id_and_in_the_list(ask, settled, topic):
+def test_a_topic_is_listed_and_can_be_described_by_id(ask, settled, topic):
     _, made = ask(f"topics create --topic {topic}")
     id = made["topics"][0]["id"]
     entry = {"name": topic, "id": id, "partitions": 1, "internal": False}
@@ -63,7 +74,7 @@ def test_a_topic_by_its_id_and_in_the_list(ask, settled, topic):
     assert ask("topics describe --topic-id MkU3OEVBNTcwNTJENDM2Qg")[0] == 1
 
 
-def test_several_topics_and_one_that_is_refused(ask, topic):
+def test_creating_several_topics_reports_an_error_only_for_the_existing_one(ask, topic):
     assert ask(f"topics create --topic {topic}")[0] == 0
 
     code, again = ask(f"topics create --topic {topic},{topic}-2")
@@ -73,7 +84,7 @@ def test_several_topics_and_one_that_is_refused(ask, topic):
     assert errors == {topic: "TOPIC_ALREADY_EXISTS", f"{topic}-2": None}
 
 
-def test_existing_and_absent_topics_can_be_no_errors(ask, settled, topic):
+def test_if_exists_and_if_not_exists_turn_errors_into_success(ask, settled, topic):
     assert ask(f"topics create --topic {topic}")[0] == 0
 
     code, again = ask(f"topics create --topic {topic} --if-not-exists")
@@ -89,14 +100,14 @@ def test_existing_and_absent_topics_can_be_no_errors(ask, settled, topic):
     assert ask(f"topics describe --topic {topic}")[0] == 1
 
 
-def test_validating_only_changes_nothing(ask, topic):
+def test_validate_only_creates_no_topic(ask, topic):
     code, made = ask(f"topics create --topic {topic} --partitions 2 --validate-only")
     assert (code, made["validate_only"]) == (0, True)
 
     assert ask(f"topics create --topic {topic} --partitions 2 --validate-only")[0] == 0
 
 
-def test_replicas_where_one_wants_them(ask, settled, topic):
+def test_replica_assignment_places_the_replicas_as_given(ask, settled, topic):
     assert ask(f"topics create --topic {topic} --replica-assignment 102:101,101")[0] == 1
     assert ask(f"topics create --topic {topic} --replica-assignment 102:101,101:102")[0] == 0
 
@@ -104,7 +115,7 @@ def test_replicas_where_one_wants_them(ask, settled, topic):
     assert [one["replicas"] for one in described["topics"][0]["partitions"]] == [[102, 101], [101, 102]]
 
 
-def test_filters_keep_what_fits(ask, settled, topic):
+def test_describe_filters_show_only_matching_topics(ask, settled, topic):
     assert ask(f"topics create --topic {topic} --replication-factor 1 --config min.insync.replicas=1")[0] == 0
 
     def shown(option, expected):
@@ -116,7 +127,7 @@ def test_filters_keep_what_fits(ask, settled, topic):
         shown(option, [])
 
 
-def test_configs_of_a_topic(ask, settled, topic):
+def test_topic_configs_are_set_deleted_and_described(ask, settled, topic):
     assert ask(f"topics create --topic {topic}")[0] == 0
 
     code, altered = ask(
@@ -138,7 +149,7 @@ def test_configs_of_a_topic(ask, settled, topic):
     assert config["synonyms"][0]["source"] == "DYNAMIC_TOPIC_CONFIG"
 
 
-def test_all_configs_and_what_they_mean(ask, settled, topic):
+def test_describe_all_shows_defaults_and_documentation(ask, settled, topic):
     assert ask(f"topics create --topic {topic}")[0] == 0
 
     described = settled(f"configs describe --topic {topic} --all --documentation", lambda document: document)
@@ -148,7 +159,7 @@ def test_all_configs_and_what_they_mean(ask, settled, topic):
     assert configs["retention.ms"]["documentation"]
 
 
-def test_a_misspelt_config_key_is_refused_with_a_suggestion(run, bootstrap, topic):
+def test_a_misspelt_config_key_is_rejected_with_a_suggestion(run, bootstrap, topic):
     assert run("topics", "create", "--topic", topic, "--bootstrap", bootstrap).code == 0
 
     ran = run("configs", "alter", "--topic", topic, "--add-config", "retenton.ms=1", "--bootstrap", bootstrap)
@@ -159,7 +170,7 @@ def test_a_misspelt_config_key_is_refused_with_a_suggestion(run, bootstrap, topi
     assert "retention.ms" in ran.err
 
 
-def test_the_defaults_of_all_brokers(ask, settled):
+def test_broker_defaults_are_set_inherited_and_deleted(ask, settled):
     key = "log.cleaner.threads"
 
     def shows(line, *expected):
@@ -176,7 +187,7 @@ def test_the_defaults_of_all_brokers(ask, settled):
     shows("configs describe --broker-defaults")
 
 
-def test_a_dynamic_keystore_is_said_to_need_a_restart(run, cluster):
+def test_a_dynamic_keystore_config_gets_a_warning_about_a_restart(run, cluster):
     change = "listener.name.plaintext.ssl.keystore.location=/new.pem"
     words = ("configs", "alter", "--broker", "101", "--add-config", change, "--validate-only")
 
@@ -185,7 +196,7 @@ def test_a_dynamic_keystore_is_said_to_need_a_restart(run, cluster):
     assert (ran.code, "restart the node" in ran.err) == (0, True)
 
 
-def test_brokers(ask, cluster):
+def test_brokers_are_listed_and_an_unknown_id_is_not_registered(ask, cluster):
     _, listed = ask("brokers list")
     code, described = ask("brokers describe --id 102,7")
 
@@ -200,14 +211,14 @@ def test_brokers(ask, cluster):
     assert (code, unknown["brokers"][0]["error"]["code"]) == (1, "BROKER_ID_NOT_REGISTERED")
 
 
-def test_a_running_broker_cannot_be_unregistered_for_good(run, settled, bootstrap):
+def test_unregistering_a_running_broker_warns_and_the_broker_registers_again(run, settled, bootstrap):
     ran = run("brokers", "unregister", "--id", "102", "--bootstrap", bootstrap)
     assert ran.code == 0
     assert "warning: broker 102 is running and will register again" in ran.err
     settled("brokers list", lambda document: [one["id"] for one in document["brokers"]] == [101, 102])
 
 
-def test_a_restore_beside_a_running_quorum_is_warned_of(run, cluster, tmp_path):
+def test_restore_warns_of_a_running_quorum(run, cluster, tmp_path):
     backup, config = tmp_path / "backup", tmp_path / "c9.properties"
     assert run("snapshot", "save", str(backup), "--bootstrap", cluster["bootstrap"]).code == 0
     config.write_text(
@@ -221,7 +232,7 @@ def test_a_restore_beside_a_running_quorum_is_warned_of(run, cluster, tmp_path):
     assert ran.err.count("responds: a quorum of this cluster is running") == 3
 
 
-def test_features(ask):
+def test_features_describe_shows_finalized_and_supported_levels(ask):
     code, described = ask("features describe")
 
     features = {one["name"]: one for one in described["features"]}
@@ -235,7 +246,7 @@ def test_features(ask):
     assert features["kraft.version"]["finalized_level"] == 1
 
 
-def test_the_quorum(ask, cluster):
+def test_quorum_status_and_describe_report_the_leader_voters_and_observers(ask, cluster):
     code, status = ask("quorum status")
     _, described = ask("quorum describe")
 
@@ -251,7 +262,7 @@ def test_the_quorum(ask, cluster):
     assert described["replicas"][0]["endpoints"][0].startswith("CONTROLLER://")
 
 
-def test_watching_the_quorum(run, bootstrap):
+def test_quorum_watch_stops_after_its_count_or_when_healthy(run, bootstrap):
     words = ["quorum", "watch", "--interval", "0.01", "--bootstrap", bootstrap]
     ran = run(*words, "--count", "3", "--output", "json")
     looks = [json.loads(line) for line in ran.out.splitlines()]
@@ -264,7 +275,7 @@ def test_watching_the_quorum(run, bootstrap):
     assert healthy.out.rstrip().endswith("healthy")
 
 
-def test_the_live_log_and_the_image_made_of_it(run, bootstrap, topic):
+def test_log_tail_and_image_read_a_running_cluster(run, bootstrap, topic):
     def documents(line):
         ran = run(*line.split(), "--bootstrap", bootstrap, "--output", "json")
         assert ran.code == 0, ran.err
@@ -291,7 +302,7 @@ def test_the_live_log_and_the_image_made_of_it(run, bootstrap, topic):
     assert len(documents("log tail -n 3")) == 3
 
 
-def test_tables_are_for_people(run, bootstrap, topic):
+def test_the_default_output_is_text_and_tables(run, bootstrap, topic):
     create = run("topics", "create", "--topic", topic, "--partitions", "1", "--bootstrap", bootstrap)
     for _ in range(_TRIES):
         describe = run("topics", "describe", "--topic", topic, "--bootstrap", bootstrap)
@@ -318,7 +329,7 @@ def _file(tmp_path, document):
     return path
 
 
-def test_partitions_move_where_a_file_says_and_the_answer_leads_back(ask, settled, topic, tmp_path):
+def test_reassign_execute_moves_replicas_and_prints_a_rollback_plan(ask, settled, topic, tmp_path):
     ask(f"topics create --topic {topic} --replica-assignment 101:102")
     there = {"topic": topic, "partition": 0, "replicas": [102], "log_dirs": ["any"]}
     back = {**there, "replicas": [101, 102], "log_dirs": ["any", "any"]}
@@ -342,7 +353,7 @@ def test_partitions_move_where_a_file_says_and_the_answer_leads_back(ask, settle
     assert (code, elected["partitions"][0]["error"]) == (0, None)
 
 
-def test_an_assignment_is_proposed(ask, topic, tmp_path):
+def test_reassign_generate_proposes_only_the_given_brokers(ask, topic, tmp_path):
     ask(f"topics create --topic {topic} --partitions 2 --replication-factor 1")
     file = _file(tmp_path, {"version": 1, "topics": [{"topic": topic}]})
 
@@ -382,7 +393,7 @@ def _acls(document):
     )
 
 
-def test_acls_from_beginning_to_end(ask, settled, topic):
+def test_acls_are_added_listed_and_removed(ask, settled, topic):
     line = (
         f"acls add --topic {topic} --allow-principal User:alice --operation Read --operation describe-configs"
     )
@@ -405,7 +416,7 @@ def test_acls_from_beginning_to_end(ask, settled, topic):
     settled(f"acls list --topic {topic}", lambda document: document == {"acls": []})
 
 
-def test_what_producers_and_consumers_need(ask, topic):
+def test_producer_and_consumer_options_add_kafkas_operations(ask, topic):
     code, producer = ask(
         f"acls add --producer --idempotent --topic {topic} --transactional-id {topic} --allow-principal User:p"
     )
@@ -427,7 +438,7 @@ def test_what_producers_and_consumers_need(ask, topic):
     ]
 
 
-def test_names_as_prefixes_and_what_applies_to_a_name(ask, settled, topic):
+def test_a_prefixed_acl_is_listed_for_matching_names_and_removed(ask, settled, topic):
     there = f"--topic {topic} --resource-pattern-type prefixed --deny-principal User:eve --deny-host 10.0.0.1"
     code, added = ask(f"acls add {there}")
     assert code == 0
@@ -443,7 +454,7 @@ def test_names_as_prefixes_and_what_applies_to_a_name(ask, settled, topic):
     assert is_there(ask(f"acls remove {there} --yes")[1])
 
 
-def test_hosts_of_acls_that_match_no_client_are_named(ask, settled, run, bootstrap, topic):
+def test_acls_list_warns_of_hosts_that_match_no_client(ask, settled, run, bootstrap, topic):
     assert ask(f"acls add --topic {topic} --allow-principal User:eve --allow-host example.com")[0] == 0
     settled(f"acls list --topic {topic}", lambda document: len(document["acls"]) == 1)
 
@@ -453,7 +464,7 @@ def test_hosts_of_acls_that_match_no_client_are_named(ask, settled, run, bootstr
     assert ask(f"acls remove --topic {topic} --yes")[0] == 0
 
 
-def test_the_cluster_has_acls_of_its_own(ask):
+def test_cluster_acls_are_added_and_removed_by_exact_operation(ask):
     code, added = ask("acls add --cluster --allow-principal User:ops --operation Alter")
     assert (code, added["acls"][0]["resource_name"]) == (0, "kafka-cluster")
     assert ask("acls remove --cluster --allow-principal User:ops --yes")[1] == {
@@ -468,7 +479,7 @@ def test_the_cluster_has_acls_of_its_own(ask):
     ("type", "config"),
     [("groups", "consumer.session.timeout.ms=50000"), ("client-metrics", "interval.ms=2000")],
 )
-def test_what_has_configs_is_found_without_a_name(ask, settled, type, config):
+def test_configs_describe_without_a_name_lists_all_entities_of_the_type(ask, settled, type, config):
     name = f"found-{type}"
     assert ask(f"configs alter --entity-type {type} --entity-name {name} --add-config {config}")[0] == 0
 
@@ -481,7 +492,7 @@ def test_what_has_configs_is_found_without_a_name(ask, settled, type, config):
     )
 
 
-def test_a_misspelt_key_to_delete_is_one_and_nothing_is_changed(ask, topic):
+def test_delete_config_with_a_misspelt_key_is_a_usage_error(ask, topic):
     assert ask(f"topics create --topic {topic} --config retention.ms=5")[0] == 0
 
     code, refused = ask(f"configs alter --topic {topic} --delete-config retention.msx,retention.ms")
@@ -490,7 +501,7 @@ def test_a_misspelt_key_to_delete_is_one_and_nothing_is_changed(ask, topic):
     assert ask(f"configs alter --topic {topic} --delete-config segment.ms")[0] == 0  # known, and not set
 
 
-def test_patterns_show_topics_and_never_change_them(ask, settled, topic):
+def test_topic_patterns_work_for_list_and_describe_but_not_for_delete(ask, settled, topic):
     one, two = f"{topic}.one", f"{topic}.two"
     assert ask(f"topics create --topic {one},{two}")[0] == 0
     settled("topics list", lambda document: {one, two} <= set(_names(document)))
@@ -512,7 +523,7 @@ def test_patterns_show_topics_and_never_change_them(ask, settled, topic):
 # --- quotas
 
 
-def test_quotas_from_beginning_to_end(ask, settled, topic):
+def test_quotas_are_set_described_and_deleted(ask, settled, topic):
     user, pair = ["--user", topic], ["--user", topic, "--client", "a,b"]
     assert ask("quotas alter --add-config producer_byte_rate=1024,request_percentage=12.5", *user)[0] == 0
     assert ask("quotas alter --add-config consumer_byte_rate=7", *pair)[0] == 0
@@ -540,7 +551,7 @@ def test_quotas_from_beginning_to_end(ask, settled, topic):
     settled(f"quotas describe --user {topic}", lambda document: document == {"quotas": []})
 
 
-def test_quotas_of_addresses_and_defaults(ask, settled):
+def test_ip_quotas_accept_only_the_connection_creation_rate(ask, settled):
     code, altered = ask("quotas alter --ip 10.1.2.3 --ip-defaults --add-config connection_creation_rate=5")
     assert (code, [one["entity"][0]["name"] for one in altered["quotas"]]) == (0, ["10.1.2.3", None])
     settled(
@@ -558,7 +569,7 @@ def test_quotas_of_addresses_and_defaults(ask, settled):
 # --- users
 
 
-def test_users_from_beginning_to_end(ask, settled, topic, tmp_path):
+def test_scram_credentials_are_set_described_and_deleted(ask, settled, topic, tmp_path):
     file = tmp_path / "passwords"
     file.write_text("# for a test\nSCRAM-SHA-512=[password=b,c]\n")
     sha_256 = "SCRAM-SHA-256=[iterations=8192,password=a]"
@@ -587,7 +598,7 @@ def test_a_password_that_saslprep_changes_is_set_with_a_warning(run, cluster, to
     assert (ran.code, line.startswith("warning: SASLprep"), "hush" in line) == (0, True, False)
 
 
-def test_a_user_is_created_once(ask, settled, topic):
+def test_users_create_refuses_an_existing_user_and_delete_removes_it(ask, settled, topic):
     create = ("users create", "--user", topic, "--password", "x],[y")
     assert ask(*create) == (0, {"users": [{"name": topic, "error": None}]})
     listed = settled("users list", lambda document: topic in [one["name"] for one in document["users"]])
@@ -607,7 +618,7 @@ def test_a_user_is_created_once(ask, settled, topic):
 # --- feature levels
 
 
-def test_feature_levels_go_up_and_down(ask, settled):
+def test_a_feature_is_upgraded_and_downgraded(ask, settled):
     def level(document):
         return {one["name"]: one["finalized_level"] for one in document["features"]}["metadata.version"]
 
@@ -621,7 +632,7 @@ def test_feature_levels_go_up_and_down(ask, settled):
     settled("features describe", lambda document: level(document) == 21)
 
 
-def test_feature_levels_that_are_refused(ask):
+def test_invalid_feature_updates_are_rejected(ask):
     for line in (
         "features upgrade --feature nonsense.version=1",
         "features downgrade --metadata 3.8",
@@ -640,7 +651,7 @@ def test_feature_levels_that_are_refused(ask):
         ("disable --feature share.version --dry-run", "share.version is already disabled.\n"),
     ],
 )
-def test_the_present_level_is_not_called_a_change(run, bootstrap, line, shown):
+def test_updating_to_the_current_level_reports_no_change(run, bootstrap, line, shown):
     ran = run("features", *line.split(), "--bootstrap", bootstrap)
     assert (ran.code, ran.out) == (0, shown), ran.err
 

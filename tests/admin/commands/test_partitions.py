@@ -43,7 +43,7 @@ def test_a_warning_for_each_dead_broker_names_its_partitions():
 
 
 @pytest.mark.e2e
-def test_the_document_is_whole_beside_the_warning(run, tmp_path):
+def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(run, tmp_path):
     quick = {"broker.session.timeout.ms": "4000"}
     with started(tmp_path, ClusterSpec(controllers=1, brokers=3, controller_settings=quick)) as cluster:
         where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")

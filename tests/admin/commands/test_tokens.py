@@ -1,6 +1,6 @@
-"""Delegation tokens from beginning to end: made by a user who logged in with a password, used, renewed, ended.
+"""Delegation tokens: created by a user who logged in with a password, then used, renewed and expired.
 
-A cluster of its own, whose listeners ask who is there.
+The tests have their own cluster, whose listeners require authentication.
 """
 
 import base64
@@ -31,7 +31,7 @@ def safe_cluster(tmp_path_factory):
 
 @pytest.fixture(params=["bootstrap", "bootstrap_controllers"])
 def ask_as(request, safe_cluster, run, tmp_path):
-    """Runs a command as a user; gives (exit code, its JSON document)."""
+    """Runs a command as a user; returns (exit code, its JSON document)."""
     ready, tls = safe_cluster
 
     def ask(mechanism, entry, line):
@@ -61,7 +61,7 @@ def by_token(ask_as):
 
 
 def _until(look, expected):
-    """A node may not have heard of it yet, so it is asked until it has."""
+    """Repeats a read, since a node may not have the change yet."""
     for _ in range(_TRIES):
         found = look()
         if expected(found):
@@ -69,7 +69,7 @@ def _until(look, expected):
     raise AssertionError(found)
 
 
-def test_from_beginning_to_end(as_alice, by_token):
+def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     code, made = as_alice("tokens create --renewer-principal User:bob --max-life-time-period 3600000")
     token = made["token"]
     assert code == 0
@@ -105,7 +105,7 @@ def test_from_beginning_to_end(as_alice, by_token):
     _until(lambda: by_token(token, "features describe")[0], lambda code: code == 1)
 
 
-def test_for_others_a_right_is_needed_and_an_unknown_one_is_not_found(as_alice):
+def test_creating_for_another_owner_and_renewing_an_unknown_token_are_rejected(as_alice):
     code, refused = as_alice("tokens create --owner-principal User:bob")
     assert (code, refused["error"]["why"]) == (1, "DELEGATION_TOKEN_AUTHORIZATION_FAILED")
 

@@ -19,13 +19,13 @@ from tests.admin.console.logs import Log, config
         {"action": "elect", "topic": "a", "election-type": "unclean"},
     ],
 )
-def test_a_form_that_could_do_more_than_it_says_is_refused(form):
-    with pytest.raises(CommandError) as refusal:
+def test_an_invalid_or_unsafe_form_is_rejected(form):
+    with pytest.raises(CommandError) as caught:
         plan(form)
-    assert "hunter2" not in refusal.value.text()
+    assert "hunter2" not in caught.value.text()
 
 
-def test_a_list_is_one_value_and_an_empty_value_removes():
+def test_the_config_form_brackets_a_list_and_deletes_an_empty_value():
     form = {"action": "config", "key": "log.cleanup.policy"}
     assert plan(form).words[2:] == ["--broker-defaults", "--delete-config=log.cleanup.policy"]
     assert (
@@ -35,7 +35,7 @@ def test_a_list_is_one_value_and_an_empty_value_removes():
 
 
 @pytest.mark.parametrize("action", ["delete", "elect"])
-async def test_what_may_lose_messages_needs_the_topics_name(action):
+async def test_deletion_and_unclean_election_need_the_topic_name_as_confirmation(action):
     form = {"action": action, "topic": "orders", "partition": 0, "election-type": "unclean"}
     with pytest.raises(Refused, match="type orders to confirm"):
         await Actions(["--help"]).apply(form | {"confirmation": "yes"})

@@ -38,7 +38,7 @@ def log():
     return made
 
 
-def test_every_state_is_that_of_a_replay_from_the_start(log):
+def test_every_state_of_the_history_equals_a_replay_from_the_start(log):
     rng = random.Random(7)
     log.create("wide", 70)
     for _ in range(200):
@@ -92,7 +92,7 @@ def test_only_a_finished_transaction_is_shown(log):
     assert summaries(log, kind="config") == ["config topic orders-retry changed"]
 
 
-def test_a_topics_history_has_all_that_affects_it_also_after_its_deletion(log):
+def test_a_deleted_topics_history_includes_its_acls_brokers_and_default_configs(log):
     log.acl("ord", "User:shop", Permission.DENY)
     log.acl("pay", "User:shop", Permission.DENY)
     log.write(config("", MIN_ISR, "2", BROKER))
@@ -112,12 +112,12 @@ def test_a_topics_history_has_all_that_affects_it_also_after_its_deletion(log):
     assert len(summaries(log, broker=101, kind="partition")) == 2
 
 
-def test_the_pages_of_the_history_leave_nothing_out(log):
+def test_paging_through_the_history_returns_every_step(log):
     written = [log.write(config("orders", "retention.ms", str(value))) for value in range(70)]
     seen, until = [], ""
     while until is not None:
-        answer = ask(history_views.history, log, kind="config", until=until)
-        seen, until = seen + [step["last"] for step in answer["steps"]], answer["older"]
+        response = ask(history_views.history, log, kind="config", until=until)
+        seen, until = seen + [step["last"] for step in response["steps"]], response["older"]
     assert seen == written[::-1]
 
 
@@ -133,7 +133,7 @@ def test_a_short_outage_is_on_the_timeline_with_its_worst_partition_first(log):
     assert [line["label"] for line in changes(log, at=broken)[0]["lines"]] == ["orders-4", "orders-0"]
 
 
-def test_a_comparison_does_not_blame_a_harmless_config(log):
+def test_compare_attributes_a_health_change_to_the_partition_and_not_to_a_config(log):
     before = log.end - 1
     log.write(config("orders", "retention.ms", "1"))
     log.write(log.change("orders", 0, leader=-1))
@@ -141,7 +141,7 @@ def test_a_comparison_does_not_blame_a_harmless_config(log):
     assert [(one["tone"], one["health"]) for one in found] == [("", None), ("bad", Health(leaderless=1))]
 
 
-def test_a_config_names_its_source(log):
+def test_the_topic_view_shows_the_source_of_each_config(log):
     log.write(config("", MIN_ISR, "2", BROKER), config("orders", MIN_ISR, "3"))
     own, inherited = (
         next(one for one in ask(state_views.topic, log, topic=name)["configs"] if one["key"] == MIN_ISR)
@@ -188,7 +188,7 @@ def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log):
     assert len(summaries(log, kind="config")) == 4
 
 
-def test_memory_stays_near_the_budget_and_the_start_moves(log):
+def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
     log.create("wide", 128)
     for step in range(600):
         log.write(log.change("wide", step % 128, leader=101))
@@ -203,6 +203,6 @@ def test_memory_stays_near_the_budget_and_the_start_moves(log):
 
 
 @pytest.mark.parametrize("wrong", [{"at": "nine"}, {"at": 10**30}, {"at": -5}, {"at": "t"}, {"broker": "²"}])
-def test_a_wrong_parameter_is_explained(log, wrong):
+def test_an_invalid_query_parameter_gets_a_command_error(log, wrong):
     with pytest.raises(CommandError):
         ask(history_views.history, log, **wrong)

@@ -135,7 +135,7 @@ def test_scripts_stay_text_and_no_response_has_a_secret(page, stopped):
     assert page.request.post(f"{stopped.url}api/apply", headers=headers, data={}).status == 404
 
 
-def test_kafkas_directory_opens_beside_ours_on_a_telephone(page, stopped):
+def test_quorate_and_kafka_directories_open_on_a_narrow_screen(page, stopped):
     page.set_viewport_size({"width": 380, "height": 800})
     page.goto(stopped.entry_url("view=quorum"))
     expect(page.locator(".leads")).to_have_text(["epoch 1", "epoch 2", "epoch 3"])
@@ -250,7 +250,7 @@ def test_a_missing_acl_is_named_with_the_command_that_adds_it(page, tmp_path):
             expect(page.get_by_role("alert")).to_have_count(0)
 
 
-def test_a_wrong_directory_ends_the_command(tmp_path):
+def test_console_refuses_a_directory_without_a_log(tmp_path):
     ran = quorate("console", "-d", str(tmp_path), "--no-browser")
     assert (ran.code, ran.out) == (1, "")
     assert "There is no metadata log" in ran.err

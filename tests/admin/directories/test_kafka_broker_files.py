@@ -30,7 +30,7 @@ def plan(tmp_path):
     )
 
 
-def test_a_broker_finds_all_it_needs(plan):
+def test_lay_out_broker_writes_the_configuration_and_meta_properties(plan):
     files = lay_out_broker(plan, random.Random(1))
     values = read_properties(files.config)
     assert (values["node.id"], values["process.roles"]) == ("201", "broker")
@@ -46,7 +46,7 @@ def test_a_broker_finds_all_it_needs(plan):
     assert metas[0]["directory.id"] != metas[1]["directory.id"]
 
 
-def test_what_is_there_is_not_touched(plan):
+def test_lay_out_broker_leaves_an_existing_directory_unchanged(plan):
     first = lay_out_broker(plan, random.Random(1))
     text = first.config.read_text() + "log.retention.hours=1\n"
     first.config.write_text(text)
@@ -55,10 +55,10 @@ def test_what_is_there_is_not_touched(plan):
     assert again.config.read_text() == text
 
 
-def test_a_new_broker_has_no_id_of_a_controller(plan):
-    with pytest.raises(Refused, match=r"node\.id of a controller") as refusal:
+def test_lay_out_broker_refuses_the_id_of_a_controller(plan):
+    with pytest.raises(Refused, match=r"node\.id of a controller") as caught:
         lay_out_broker(attrs.evolve(plan, voters=frozenset({201, 202})), random.Random(1))
-    assert "--first-id 203" in refusal.value.text()
+    assert "--first-id 203" in caught.value.text()
     assert not plan.directory.exists()
 
 
@@ -68,21 +68,21 @@ def test_a_broker_of_another_cluster_is_refused(plan):
         find_broker(plan.directory, "IcRMzbN5rduY1wqmhU07KQ")
 
 
-def test_what_cannot_be_read_is_reported(plan):
+def test_an_unreadable_broker_configuration_is_reported(plan):
     files = lay_out_broker(plan, random.Random(1))
     files.config.write_text("node.id=x\n")
     with pytest.raises(Refused, match="cannot be read"):
         find_broker(plan.directory, CLUSTER)
 
 
-def test_settings_of_ones_own_come_last(plan):
+def test_additional_settings_override_the_written_ones(plan):
     files = lay_out_broker(attrs.evolve(plan, settings={"num.io.threads": "9", "x": "y"}), random.Random(1))
     values = read_properties(files.config)
     assert (values["num.io.threads"], values["x"]) == ("9", "y")
 
 
-def test_a_path_in_any_letters_is_read_by_java(plan):
-    """Which takes the bytes of a file of settings for Latin-1."""
+def test_a_non_ascii_path_is_escaped_for_java(plan):
+    """Java reads a .properties file as Latin-1."""
     directory = plan.directory.parent / "Köln 狐"
     files = lay_out_broker(attrs.evolve(plan, directory=directory), random.Random(1))
     assert files.config.read_bytes().isascii()
@@ -90,7 +90,7 @@ def test_a_path_in_any_letters_is_read_by_java(plan):
     assert find_broker(directory, CLUSTER) == files
 
 
-def test_a_path_with_a_comma_would_be_two(plan):
+def test_lay_out_broker_refuses_a_path_with_a_comma(plan):
     directory = plan.directory.parent / "a,b"
     with pytest.raises(Refused, match="must not contain a comma"):
         lay_out_broker(attrs.evolve(plan, directory=directory), random.Random(1))

@@ -1,4 +1,4 @@
-"""`storage format --kafka-broker`: what Kafka's own brokers find in their log directories."""
+"""`storage format --kafka-broker`: the log directories that it writes for Kafka's own brokers."""
 
 import json
 
@@ -28,7 +28,7 @@ def meta(directory):
     return dict(line.split("=", 1) for line in lines)
 
 
-def test_each_directory_gets_an_id_of_its_own(run, config, tmp_path):
+def test_each_log_directory_gets_its_own_directory_id(run, config, tmp_path):
     ran = run(*words(config), "--output", "json")
     assert ran.code == 0, ran.err
 
@@ -39,14 +39,14 @@ def test_each_directory_gets_an_id_of_its_own(run, config, tmp_path):
         uuid_from_text(found["directory.id"])
         assert not found["directory.id"].startswith("-")
     assert a["directory.id"] != b["directory.id"]
-    told = json.loads(ran.out)["directories"]
-    assert [(one["directory_id"], one["already_formatted"]) for one in told] == [
+    result = json.loads(ran.out)["directories"]
+    assert [(one["directory_id"], one["already_formatted"]) for one in result] == [
         (a["directory.id"], False),
         (b["directory.id"], False),
     ]
 
 
-def test_a_new_disk_is_added_and_the_others_stay(run, config, tmp_path):
+def test_ignore_formatted_formats_only_the_new_directory(run, config, tmp_path):
     run(*words(config))
     before = meta(tmp_path / "a")
     (tmp_path / "b" / "meta.properties").unlink()
@@ -57,7 +57,7 @@ def test_a_new_disk_is_added_and_the_others_stay(run, config, tmp_path):
     assert meta(tmp_path / "b")["node.id"] == "7"
 
 
-def test_what_belongs_to_somebody_else_is_left_alone(run, config, tmp_path):
+def test_format_refuses_a_log_directory_of_another_cluster(run, config, tmp_path):
     run(*words(config, _OTHER))
     before = meta(tmp_path / "a")
     ran = run(*words(config), "--ignore-formatted")
@@ -77,7 +77,7 @@ def test_what_belongs_to_somebody_else_is_left_alone(run, config, tmp_path):
         ("process.roles=broker\nnode.id=7\n", "has no log directory"),
     ],
 )
-def test_what_is_no_broker(run, tmp_path, text, what):
+def test_format_refuses_a_configuration_without_broker_role_id_or_directory(run, tmp_path, text, what):
     file = tmp_path / "server.properties"
     file.write_text(text)
     ran = run(*words(file))
@@ -85,14 +85,14 @@ def test_what_is_no_broker(run, tmp_path, text, what):
     assert what in ran.err
 
 
-def test_no_option_of_the_quorum_goes_with_it(run, config):
+def test_kafka_broker_option_excludes_the_quorum_options(run, config):
     ran = run(*words(config), "--standalone")
     assert ran.code == 2
     assert "excludes the quorum's options" in ran.err
 
 
 @pytest.mark.parametrize("name", sorted(path.name for path in EXAMPLES.glob("*.properties")))
-def test_the_examples_can_be_formatted(run, tmp_path, name):
+def test_the_example_configurations_of_kafka_brokers_can_be_formatted(run, tmp_path, name):
     text = (EXAMPLES / name).read_text()
     file = tmp_path / name
     file.write_text(text.replace("log.dirs=data/", f"log.dirs={tmp_path}/"))

@@ -54,7 +54,7 @@ def _write(path, batches, rest=b""):
 
 
 @pytest.mark.parametrize("release", ["3.9.2", "4.3.1"])
-def test_batches_are_where_kafkas_own_dump_has_them(run, release):
+def test_log_dump_shows_the_same_batch_positions_as_kafkas_dump(run, release):
     dumps = list((ARTEFACTS / f"log-{release}").glob("*.dump.txt"))
     assert len(dumps) == 3
     for dump in dumps:
@@ -78,7 +78,7 @@ def test_storage_info_finds_the_log(run, data, name):
     assert (info["voters"], info["election"]["leader_id"]) == (["3001", "3002", "3003"], 3001)
 
 
-def test_a_copy_of_the_partition_alone_is_read(run, data):
+def test_a_copy_without_meta_properties_can_be_read_but_not_verified(run, data):
     copy = str((data / PARTITION).rename(data.parent / "copy"))
     assert "3.9-IV0" in run("image", "cat", "/features", "-d", copy).out
     assert "copy the node's meta.properties" in run("log", "verify", copy).err
@@ -88,7 +88,7 @@ def test_a_snapshot_file_has_the_image_at_its_offset(data):
     assert LogFiles.at(data / SNAPSHOT).image() == LogFiles.at(data).image(254)
 
 
-def test_no_ops_can_be_hidden(run, data):
+def test_log_tail_with_changes_hides_no_op_records(run, data):
     lines = run("log", "tail", "-d", str(data), "--from", "0").out.splitlines()
     changes = run("log", "tail", "-d", str(data), "--changes").out.splitlines()
     assert changes == [line for line in lines if "NO_OP" not in line][-10:] != lines[-10:]
@@ -138,7 +138,7 @@ def test_a_record_of_a_later_release_is_not_a_torn_tail(run, data):
     assert re.search(f"(?s)offset {last.base_offset}: unknown record.*later release", ran.err)
 
 
-def test_a_damaged_quorum_state_is_found(run, data):
+def test_log_verify_reports_a_damaged_quorum_state_file(run, data):
     (data / PARTITION / "quorum-state").write_text("[]")
     assert "quorum-state file of this node of Apache Kafka is damaged" in run("log", "verify", str(data)).err
 
@@ -158,7 +158,7 @@ def test_a_running_node_is_named_and_its_unfinished_batch_is_ignored(run, data):
 
 
 @pytest.mark.parametrize("rolled", [False, True])
-def test_following_continues_after_the_last_batch(data, rolled):
+def test_following_a_log_continues_after_the_last_batch(data, rolled):
     batches = _batches(data / SEGMENT)
     last = list(LogFiles.at(data).pieces())[99]
     if rolled:
@@ -167,7 +167,7 @@ def test_following_continues_after_the_last_batch(data, rolled):
     assert [piece.batch for piece in LogFiles.at(data).pieces_after(last)] == batches[100:]
 
 
-def test_diff_compares_both_formats(run, data, tmp_path):
+def test_log_diff_compares_a_kafka_log_with_a_quorate_log(run, data, tmp_path):
     ours = imported(read_source([data]), tmp_path / "ours").directory
     assert "Equal from offset 255 to 305" in run("log", "diff", str(data), str(ours)).out
     *whole, last = _batches(data / SEGMENT)
@@ -206,7 +206,7 @@ def test_history_begins_at_the_oldest_state(data, tmp_path):
     assert _replayed(ours)[1] == digest(LogFiles.at(ours).image())
 
 
-def test_the_offset_index_is_used_only_if_it_is_right(data):
+def test_the_offset_index_is_used_only_if_it_points_to_a_matching_batch(data):
     pieces = list(LogFiles.at(data).pieces())
     indexed, start = pieces[100], pieces[110].batch.base_offset
     for position in (indexed.position, indexed.position + 1, pieces[120].position, 10**9):

@@ -20,7 +20,7 @@ from tests.e2e.conftest import WITHIN_S
 
 
 @pytest.mark.parametrize(("committed", "cut", "expected"), [(5, 0, 5), (10, 3, 9), (10, 30, 9)])
-def test_only_whole_committed_batches_of_kafkas_answer_count(committed, cut, expected):
+def test_only_whole_committed_batches_of_kafkas_fetch_response_are_read(committed, cut, expected):
     batches = tuple(LogFiles.at(ARTEFACTS / "log-3.9.2").batches())[:10]
     data = b"".join(batch.data for batch in batches)
     partition = wire.FetchPartitionData(

@@ -1,4 +1,4 @@
-"""Directories of a quorum made again, and copies that are thrown away: the power goes at every single operation."""
+"""Recovering, restoring and discarding a directory, with a power loss at every single file operation."""
 
 import random
 import uuid
@@ -124,7 +124,7 @@ def check_recovered(files: Disks) -> None:
     assert opened.meta.recovery_id == RECOVERY
 
 
-def test_a_recovery_that_the_power_interrupts_leaves_the_source_and_no_half_directory() -> None:
+def test_power_loss_during_recovery_leaves_the_source_intact_and_no_partial_directory() -> None:
     stop, finished = 1, 0
     while not finished:
         files = Disks()
@@ -148,7 +148,7 @@ def test_a_recovery_that_the_power_interrupts_leaves_the_source_and_no_half_dire
     assert finished > 30
 
 
-def test_all_of_a_recovery_is_durable() -> None:
+def test_a_finished_recovery_survives_power_loss() -> None:
     files = Disks()
     make_node(files, SOURCE)
     recover_directory(plan_to_recover(), files)
@@ -157,15 +157,15 @@ def test_all_of_a_recovery_is_durable() -> None:
     check_recovered(files)
 
 
-def test_a_source_that_is_not_what_was_looked_at_is_refused() -> None:
+def test_recovery_refuses_a_source_that_changed_after_the_comparison() -> None:
     files = Disks()
     make_node(files, SOURCE)
     with pytest.raises(SourceChanged, match="ends at 6@4 now, and ended at 4@4"):
         recover_directory(plan_to_recover(point(4, 4)), files)
 
 
-def test_a_copy_that_is_thrown_away_is_never_damage() -> None:
-    """Whatever the power leaves: a shorter log of before, or an empty one that knows for which recovery."""
+def test_power_loss_while_a_copy_is_discarded_leaves_a_usable_directory() -> None:
+    """The result is a prefix of the old log, or an empty log with the recovery id."""
     stop, finished, seen = 1, 0, set()
     while not finished:
         files = FaultyFiles()
@@ -181,7 +181,7 @@ def test_a_copy_that_is_thrown_away_is_never_damage() -> None:
         opened = open_directory(SOURCE, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
         summary = opened.log.summary()
         opened.close()
-        assert opened.election.epoch == 4, "what it has voted is not forgotten"
+        assert opened.election.epoch == 4, "the election state is kept"
         seen.add((summary.end.offset, opened.meta.recovery_id))
         assert opened.meta.recovery_id in (None, RECOVERY)
         if opened.meta.recovery_id == RECOVERY:
@@ -191,7 +191,7 @@ def test_a_copy_that_is_thrown_away_is_never_damage() -> None:
     assert finished > 10
 
 
-def test_a_restoration_that_the_power_interrupts_leaves_no_half_directory() -> None:
+def test_power_loss_during_restore_leaves_no_partial_directory() -> None:
     record = recovery(900, kind="restore", epoch=1004)
     plan = Restoration(
         target=TARGET,
@@ -221,7 +221,7 @@ def test_a_restoration_that_the_power_interrupts_leaves_no_half_directory() -> N
     assert finished > 10
 
 
-def test_directories_are_exchanged_and_nothing_is_written_over(tmp_path: Path) -> None:
+def test_exchange_renames_both_directories_and_overwrites_nothing(tmp_path: Path) -> None:
     for name in ("old", "new"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "what").write_text(name)
@@ -233,7 +233,7 @@ def test_directories_are_exchanged_and_nothing_is_written_over(tmp_path: Path) -
         exchange(tmp_path / "old", tmp_path / "new", tmp_path / "aside")
 
 
-def test_an_identity_keeps_its_recovery_id() -> None:
+def test_discarding_a_copy_stores_the_recovery_id_in_meta_properties() -> None:
     files = FaultyFiles()
     make_node(files, SOURCE)
     before = read_meta(files, SOURCE)

@@ -1,4 +1,4 @@
-"""Directories as they lie on a disk: what is read from them, at any offset, and what `log verify` finds."""
+"""Reading metadata directories at any offset, and the findings of `log verify`."""
 
 import contextlib
 import itertools
@@ -35,7 +35,7 @@ def _flip(path, position):
     path.write_bytes(content)
 
 
-def test_every_batch_is_found_with_its_place(disk):
+def test_every_batch_is_read_with_its_position(disk):
     pieces = list(LogFiles.at(disk.path).pieces())
 
     assert [piece.batch.base_offset for piece in pieces] == [0, 1, 2, 4, 5]
@@ -44,7 +44,7 @@ def test_every_batch_is_found_with_its_place(disk):
     assert all(earlier.position < later.position for earlier, later in itertools.pairwise(pieces))
 
 
-def test_the_state_at_every_offset(disk):
+def test_the_image_is_available_at_the_end_of_every_batch(disk):
     files = LogFiles.at(disk.path)
 
     assert _names(files.image()) == ["a", "b", "c"]
@@ -58,12 +58,12 @@ def test_the_state_at_every_offset(disk):
 
 
 @pytest.mark.parametrize("offset", [2, 6, 100])
-def test_there_is_no_state_inside_a_batch_or_behind_the_end(disk, offset):
+def test_there_is_no_image_inside_a_batch_or_after_the_log_end(disk, offset):
     with pytest.raises(Refused, match="has no image at that offset"):
         LogFiles.at(disk.path).image(Offset(offset))
 
 
-def test_a_snapshot_is_where_reading_begins(disk):
+def test_the_image_is_read_from_a_snapshot_after_the_log_prefix_is_deleted(disk):
     records = [*BATCHES[0], topic("a"), topic("b")]
     with disk.opened() as log:
         disk.snapshot(log, 4, records)
@@ -76,7 +76,7 @@ def test_a_snapshot_is_where_reading_begins(disk):
     assert _names(LogFiles.at(disk.path).image(Offset(3))) == ["a", "b"]
 
 
-def test_a_snapshot_file_is_read_by_its_name(disk):
+def test_the_path_of_a_snapshot_file_gives_its_batches(disk):
     with disk.opened() as log:
         disk.snapshot(log, 4, [*BATCHES[0], topic("a")])
     pieces = list(LogFiles.at(disk.path / "00000000000000000004-0000000001.checkpoint").pieces())
@@ -84,7 +84,7 @@ def test_a_snapshot_file_is_read_by_its_name(disk):
     assert [piece.batch.is_control for piece in pieces] == [True, False, True]
 
 
-def test_where_the_intact_batches_end_is_reported(disk):
+def test_the_end_of_the_intact_batches_is_reported_with_position_and_reason(disk):
     *_, last = [piece for piece in LogFiles.at(disk.path).pieces() if isinstance(piece, Piece)]
     _flip(disk.segment, last.position + 40)
 
@@ -96,7 +96,7 @@ def test_where_the_intact_batches_end_is_reported(disk):
     assert "crc" in end.why
 
 
-def test_verifying_a_good_directory(disk):
+def test_verify_accepts_an_intact_directory(disk):
     with disk.opened() as log:
         disk.snapshot(log, 4, [*BATCHES[0], topic("a"), topic("b")])
 
@@ -106,7 +106,7 @@ def test_verifying_a_good_directory(disk):
     assert (found.offset, found.info.log.end.offset) == (5, 6)
 
 
-def test_an_intact_snapshot_that_tells_another_story_is_found(disk):
+def test_verify_reports_an_intact_snapshot_that_differs_from_the_log(disk):
     with disk.opened() as log:
         disk.snapshot(log, 4, [*BATCHES[0], topic("a")])
 
@@ -114,7 +114,7 @@ def test_an_intact_snapshot_that_tells_another_story_is_found(disk):
         verify_directory(disk.path)
 
 
-def test_a_snapshot_whose_log_is_gone_cannot_be_compared(disk):
+def test_verify_accepts_a_snapshot_whose_log_was_deleted(disk):
     with disk.opened() as log:
         disk.snapshot(log, 6, [*BATCHES[0], *map(topic, "abc")])
         log.drop_prefix(Offset(6), [])
@@ -126,7 +126,7 @@ def test_a_snapshot_whose_log_is_gone_cannot_be_compared(disk):
     assert found.offset == 5
 
 
-def test_damage_below_what_was_flushed_is_not_verified(disk):
+def test_verify_reports_damage_below_the_flushed_offset(disk):
     pieces = list(LogFiles.at(disk.path).pieces())
     _flip(disk.segment, pieces[1].position + 40)
 
@@ -134,7 +134,7 @@ def test_damage_below_what_was_flushed_is_not_verified(disk):
         verify_directory(disk.path)
 
 
-def test_votes_that_are_older_than_the_log_are_found(disk):
+def test_verify_reports_a_quorum_state_older_than_the_log(disk):
     opened = open_directory(disk.path, node_id=NodeId(1), is_controller=True)
     opened.elections.write(ElectionState.primordial())
     opened.close()
@@ -148,7 +148,7 @@ def test_votes_that_are_older_than_the_log_are_found(disk):
 
 @pytest.fixture
 def half_written(disk):
-    """A node runs, and the last batch is not whole yet; gives what makes it so."""
+    """A running node whose last batch is incomplete. Yields a function that completes it."""
     with disk.opened():
         *_, last = LogFiles.at(disk.path).pieces()
         whole = disk.segment.read_bytes()
@@ -158,7 +158,7 @@ def half_written(disk):
         yield lambda: disk.segment.write_bytes(whole)
 
 
-def test_what_a_running_node_is_writing_is_no_torn_tail(disk, half_written):
+def test_an_unfinished_batch_of_a_running_node_is_not_a_torn_tail(disk, half_written):
     beside, info = verify_directory(disk.path), describe_directory(disk.path)
 
     assert info.process == beside.info.process == str(os.getpid())
@@ -166,7 +166,7 @@ def test_what_a_running_node_is_writing_is_no_torn_tail(disk, half_written):
     assert info.log.lines()[1:] == beside.info.log.lines()[1:] == ()
 
 
-def test_the_same_bytes_are_one_when_nobody_runs(disk):
+def test_an_unfinished_batch_of_a_stopped_node_is_a_torn_tail(disk):
     content = disk.segment.read_bytes()
     *_, last = LogFiles.at(disk.path).pieces()
     (disk.path / "flushed").write_bytes(b"")
@@ -178,7 +178,7 @@ def test_the_same_bytes_are_one_when_nobody_runs(disk):
     assert "torn tail truncated at offset 5" in info.log.lines()[1]
 
 
-def test_a_batch_that_is_whole_at_the_second_look_is_read(disk, half_written, monkeypatch):
+def test_a_batch_that_is_completed_during_the_read_is_returned(disk, half_written, monkeypatch):
     def running_on(_path):
         half_written()
         return "1"
@@ -197,7 +197,7 @@ def test_a_batch_that_is_whole_at_the_second_look_is_read(disk, half_written, mo
         (False, ["a"], 1),
     ],
 )
-def test_beside_a_running_node_only_what_is_wrong_twice_is_wrong(disk, runs, wrong, reads):
+def test_reading_a_running_nodes_directory_retries_until_an_error_repeats(disk, runs, wrong, reads):
     left, done = list(wrong), []
 
     def read():
@@ -216,7 +216,7 @@ def test_beside_a_running_node_only_what_is_wrong_twice_is_wrong(disk, runs, wro
     assert len(done) == reads
 
 
-def test_who_looks_at_the_lock_keeps_no_node_from_starting(disk, monkeypatch):
+def test_a_reader_that_probes_the_lock_does_not_block_a_nodes_start(disk, monkeypatch):
     looker = RealFiles().open(disk.path / LOCK, "read")
     assert looker.try_lock(shared=True)
     monkeypatch.setattr(identity.time, "sleep", lambda _seconds: looker.close())
@@ -225,7 +225,7 @@ def test_who_looks_at_the_lock_keeps_no_node_from_starting(disk, monkeypatch):
         assert offline_log.running_on(disk.segment) == str(os.getpid())
 
 
-def test_a_segment_that_is_let_go_after_it_was_listed_is_left_out(disk):
+def test_a_segment_deleted_after_it_was_listed_is_skipped(disk):
     """A node runs on the directory."""
     files = LogFiles.at(disk.path)
     (segment,) = files.segments

@@ -145,7 +145,7 @@ def test_a_volume_that_is_shared_through_its_group_stays_writable_for_it(home, t
     assert os.geteuid() != 0 or all(access(one)[2] & stat.S_IWGRP for one in made)
 
 
-def test_nothing_is_given_away_in_a_sticky_directory_or_through_a_link(home, tmp_path):
+def test_owners_are_not_changed_in_a_sticky_directory_or_through_a_link(home, tmp_path):
     foreign = tmp_path / "foreign"
     foreign.write_text("")
     before = access(foreign)

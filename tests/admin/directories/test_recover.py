@@ -1,4 +1,4 @@
-"""What is left of a quorum: which log is the longest, what a choice loses, and the directory that is made of it."""
+"""Recovery and restore: the choice of a log, the report of losses, and the new directory."""
 
 import json
 import pathlib
@@ -44,7 +44,7 @@ _CLOSED_PORT = 9  # discard: nobody listens on it here
 
 @pytest.fixture
 def disks(tmp_path):
-    """One log, and another that agrees with it up to offset 6 and goes on otherwise, longer, in a lower epoch."""
+    """One log, and another that agrees with it up to offset 6 and then diverges: longer, but in a lower epoch."""
     one = Disk(tmp_path / "one", port=_CLOSED_PORT)
     other = Disk.twin(one, tmp_path / "other")
     one.lead(3)
@@ -62,7 +62,7 @@ def _broker(disk, path):
     return made
 
 
-def test_logs_part_where_their_batches_differ(disks):
+def test_logs_diverge_at_the_first_different_batch(disks):
     one, other = disks
     found = compare(one.path, other.path)
 
@@ -83,7 +83,7 @@ def test_a_log_that_merely_ends_earlier_does_not_diverge(disks, tmp_path):
     assert compare(one.path, one.path).same
 
 
-def test_a_log_that_begins_behind_the_others_end_cannot_be_compared(disks, tmp_path):
+def test_logs_without_common_offsets_cannot_be_compared(disks, tmp_path):
     one, _ = disks
     short = Disk(tmp_path / "short", batches=(), port=_CLOSED_PORT)
     saved = restore.write_backup(tmp_path / "backup", CLUSTER, LogFiles.at(one.path).image(), None)
@@ -95,7 +95,7 @@ def test_a_log_that_begins_behind_the_others_end_cannot_be_compared(disks, tmp_p
     assert (found.left.first, found.left.end) == (restored.snapshot_id.offset, restored.snapshot_id.offset)
 
 
-def test_the_last_epoch_counts_more_than_the_length(disks):
+def test_recover_prefers_a_later_epoch_to_a_longer_log(disks):
     one, other = disks
     shown = recover.read_directories([other.path, one.path])
 
@@ -103,7 +103,7 @@ def test_the_last_epoch_counts_more_than_the_length(disks):
     assert recover.longest(shown).directory == one.path
 
 
-def test_what_a_choice_loses(disks, tmp_path):
+def test_choose_reports_the_lost_topics_and_a_new_epoch(disks, tmp_path):
     one, other = disks
     broker = _broker(other, tmp_path / "broker")
     shown = recover.read_directories([one.path, other.path, broker.path])
@@ -118,7 +118,7 @@ def test_what_a_choice_loses(disks, tmp_path):
     assert the_other.epoch == 3 + EPOCHS_SKIPPED, "no epoch that any log knows is used again"
 
 
-def test_a_brokers_log_is_evidence_and_no_choice(disks, tmp_path):
+def test_recover_refuses_a_brokers_log_as_its_source(disks, tmp_path):
     one, other = disks
     broker = _broker(other, tmp_path / "broker")
     with pytest.raises(Refused, match="cannot be chosen"):
@@ -141,7 +141,7 @@ def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     assert recover.longest(shown).directory == other.path
 
 
-def test_a_running_controller_is_a_refusal(disks):
+def test_recover_refuses_while_a_controller_is_running(disks):
     one, other = disks
     lock = DirectoryLock.take(RealFiles(), other.path)
     try:
@@ -158,7 +158,7 @@ def _recover(disk, *others, into=None):
     return choice, recover.recover(choice, into, random.Random(2))
 
 
-def test_the_recovered_directory_is_a_quorum_of_one(disks):
+def test_the_recovered_directory_is_a_single_voter_quorum(disks):
     one, other = disks
     before = {path.name: path.read_bytes() for path in one.path.iterdir() if path.name != ".lock"}
     image = LogFiles.at(one.path).image()
@@ -172,7 +172,7 @@ def test_the_recovered_directory_is_a_quorum_of_one(disks):
     assert voters.ids == (1,)
     assert voters.key(NodeId(1)).directory_id == info.meta.directory_id
     assert info.meta.directory_id != choice.info.meta.directory_id, (
-        "nobody takes an old copy for the new voter"
+        "an old copy must not pass for the new voter"
     )
     assert info.meta.recovery_id == done.record.recovery_id
     assert (info.election.epoch, info.election.leader_id) == (choice.epoch, 1)
@@ -184,7 +184,7 @@ def test_the_recovered_directory_is_a_quorum_of_one(disks):
     assert len(done.record.shown) == 2
 
 
-def test_into_leaves_the_chosen_directory_where_it_is(disks, tmp_path):
+def test_recover_into_a_new_directory_leaves_the_source_in_place(disks, tmp_path):
     one, _ = disks
     _, done = _recover(one, into=tmp_path / "new")
 
@@ -194,7 +194,7 @@ def test_into_leaves_the_chosen_directory_where_it_is(disks, tmp_path):
         _recover(one, into=tmp_path / "new")
 
 
-def test_a_mount_point_is_not_renamed_and_nothing_is_made(disks, monkeypatch):
+def test_recover_refuses_to_rename_a_mount_point(disks, monkeypatch):
     one, _ = disks
     before = sorted(one.path.parent.iterdir())
     monkeypatch.setattr(pathlib.Path, "is_mount", lambda path: path == one.path)
@@ -204,7 +204,7 @@ def test_a_mount_point_is_not_renamed_and_nothing_is_made(disks, monkeypatch):
     assert sorted(one.path.parent.iterdir()) == before
 
 
-def test_a_transaction_that_nobody_will_end_does_not_hide_the_audit_record(disks):
+def test_recover_aborts_an_open_transaction_before_the_audit_record(disks):
     one, _ = disks
     one.write([BeginTransactionRecord(name="half")])
     one.write([topic("never")])
@@ -215,7 +215,7 @@ def test_a_transaction_that_nobody_will_end_does_not_hide_the_audit_record(disks
     assert "never" not in set(image.topics.names())
 
 
-def test_a_second_recovery_names_the_first(disks):
+def test_a_second_recovery_records_the_id_of_the_first(disks):
     one, _ = disks
     _, first = _recover(one)
     again = recover.choose(recover.read_directories([one.path]), None, 0)
@@ -225,7 +225,7 @@ def test_a_second_recovery_names_the_first(disks):
     assert second.record.epoch == first.record.epoch + EPOCHS_SKIPPED
 
 
-def test_an_observer_throws_its_copy_away(disks):
+def test_discard_copy_empties_the_log_and_keeps_the_election_state(disks):
     one, _ = disks
     with one.opened() as log:
         one.snapshot(log, 6, [topic("a")])
@@ -237,10 +237,10 @@ def test_an_observer_throws_its_copy_away(disks):
 
     assert opened.meta.recovery_id == recovery_id
     assert (summary.end.offset, summary.snapshots, summary.control) == (0, (), ())
-    assert opened.election.epoch == 3, "what it has voted is not forgotten"
+    assert opened.election.epoch == 3, "the election state is kept"
 
 
-def test_an_export_is_whole(disks):
+def test_an_export_has_every_record_and_ends_with_the_digest(disks):
     one, _ = disks
     lines = list(exported(one.path, describe_directory(one.path)))
 
@@ -282,7 +282,7 @@ def _restore(found, directory, node_id=1, **wanted):
     return restore.restore(found, directory=directory, node_id=NodeId(node_id), **(given | wanted))
 
 
-def test_a_backup_holds_what_the_cluster_held(backup, disks):
+def test_a_backup_has_the_same_metadata_and_is_never_overwritten(backup, disks):
     path, saved = backup
 
     assert restore.read_backup(path) == saved
@@ -292,7 +292,7 @@ def test_a_backup_holds_what_the_cluster_held(backup, disks):
 
 
 @pytest.mark.parametrize("place", [-1, -200, 30, 300])
-def test_a_changed_byte_in_a_backup_is_found(backup, place):
+def test_a_backup_with_a_changed_byte_is_invalid(backup, place):
     path, _ = backup
     content = bytearray(path.read_bytes())
     content[place] ^= 0x01
@@ -301,14 +301,14 @@ def test_a_changed_byte_in_a_backup_is_found(backup, place):
         restore.read_backup(path)
 
 
-def test_a_backup_that_was_cut_off_is_found(backup):
+def test_a_truncated_backup_is_invalid(backup):
     path, _ = backup
     path.write_bytes(path.read_bytes()[:-10])
     with pytest.raises(Refused, match="SHA-256"):
         restore.read_backup(path)
 
 
-def test_a_restored_directory_starts_far_behind_the_backup(backup, tmp_path):
+def test_a_restored_log_starts_far_above_the_backups_offset_and_epoch(backup, tmp_path):
     _, saved = backup
     done = _restore(saved, tmp_path / "restored", epoch_above=40)
     verify_directory(done.directory)
@@ -351,11 +351,11 @@ def _formatted(tmp_path, count):
         yield path
 
 
-# --- what the commands say
+# --- the output of the commands
 
 
 @pytest.fixture
-def said(tmp_path, monkeypatch):
+def output_of(tmp_path, monkeypatch):
     def run(*words):
         ran = quorate(*words, cwd=tmp_path)
         text = f"exit code {ran.code}\n{ran.out}{ran.err}".replace(str(tmp_path), "DIR")
@@ -365,41 +365,43 @@ def said(tmp_path, monkeypatch):
     return run
 
 
-def test_the_report_of_a_recovery(disks, said, tmp_path):
+def test_recover_dry_run_prints_its_golden_report(disks, output_of, tmp_path):
     _broker(disks[1], tmp_path / "broker")
-    check_golden("recover-report", said("storage", "recover", "one", "other", "broker", "--dry-run"))
+    check_golden("recover-report", output_of("storage", "recover", "one", "other", "broker", "--dry-run"))
 
 
-def test_a_recovery_and_what_comes_next(disks, said):
-    check_golden("recover-done", said("storage", "recover", "one", "--yes"))
+def test_recover_prints_the_result_and_the_next_steps(disks, output_of):
+    check_golden("recover-done", output_of("storage", "recover", "one", "--yes"))
 
 
-def test_a_recovery_is_not_made_unasked(disks, said, tmp_path):
-    check_golden("error-recover-unasked", said("storage", "recover", "one"))
+def test_recover_without_confirmation_changes_nothing(disks, output_of, tmp_path):
+    check_golden("error-recover-unasked", output_of("storage", "recover", "one"))
     assert [path.name for path in tmp_path.iterdir() if "before" in path.name] == []
 
 
-def test_a_recovery_of_what_is_none(said, tmp_path, disks):
+def test_recover_refuses_an_empty_directory_and_a_source_that_was_not_given(output_of, tmp_path, disks):
     shutil.rmtree(tmp_path / "other")
     (tmp_path / "empty").mkdir()
-    check_golden("error-recover-nothing", said("storage", "recover", "empty"))
-    check_golden("error-recover-not-shown", said("storage", "recover", "one", "--from", "empty", "--yes"))
+    check_golden("error-recover-nothing", output_of("storage", "recover", "empty"))
+    check_golden(
+        "error-recover-not-shown", output_of("storage", "recover", "one", "--from", "empty", "--yes")
+    )
 
 
-def test_two_logs_that_diverge(disks, said):
-    check_golden("log-diff", said("log", "diff", "one", "other"))
-    check_golden("log-diff-same", said("log", "diff", "one", "one"))
+def test_log_diff_prints_the_divergence_or_that_logs_are_equal(disks, output_of):
+    check_golden("log-diff", output_of("log", "diff", "one", "other"))
+    check_golden("log-diff-same", output_of("log", "diff", "one", "one"))
 
 
-def test_several_directories_are_verified(disks, said, tmp_path):
+def test_log_verify_continues_after_a_damaged_directory(disks, output_of, tmp_path):
     (tmp_path / "other" / "quorum-state").unlink()
-    text = said("log", "verify", "other", "one")
+    text = output_of("log", "verify", "other", "one")
     assert text.startswith("exit code 1\nother: DAMAGED\n")
     assert "\none: node 1 of cluster" in text
     assert "1 of 2 directories failed verification." in text
 
 
-def test_documents_of_a_recovery(disks, capsys):
+def test_recover_and_log_diff_report_the_divergence_as_json(disks, capsys):
     one, other = disks
     assert main(["storage", "recover", str(one.path), str(other.path), "--dry-run", "--output", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -412,18 +414,18 @@ def test_documents_of_a_recovery(disks, capsys):
 @pytest.mark.parametrize(
     "kind", [FailureKind.RESET, FailureKind.NOT_KAFKA, FailureKind.AUTHENTICATION_FAILED]
 )
-def test_who_takes_the_connection_and_cannot_be_asked_is_not_taken_for_dead(kind: FailureKind) -> None:
+def test_recover_refuses_if_an_unidentified_process_listens_at_a_voters_address(kind: FailureKind) -> None:
     """A controller that wants TLS or a login may be alive, and lead."""
-    answers = {NodeId(1): Failure(kind=kind, written=False, text="it wants TLS")}
+    responses = {NodeId(1): Failure(kind=kind, written=False, text="it wants TLS")}
 
-    with pytest.raises(Refused, match="could not be identified") as refusal:
-        recover.check_no_unidentified_process(answers, {NodeId(1): Address("h", 1)})
-    assert "it wants TLS" in str(refusal.value)
-    assert "--command-config" in str(refusal.value)
+    with pytest.raises(Refused, match="could not be identified") as caught:
+        recover.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})
+    assert "it wants TLS" in str(caught.value)
+    assert "--command-config" in str(caught.value)
 
 
 @pytest.mark.parametrize("kind", [FailureKind.REFUSED, FailureKind.UNREACHABLE, FailureKind.TIMED_OUT])
-def test_who_does_not_take_it_does_not_stop_a_recovery(kind: FailureKind) -> None:
-    answers = {NodeId(1): Failure(kind=kind, written=False, text="nothing listens")}
+def test_an_unreachable_voter_does_not_stop_a_recovery(kind: FailureKind) -> None:
+    responses = {NodeId(1): Failure(kind=kind, written=False, text="nothing listens")}
 
-    recover.check_no_unidentified_process(answers, {NodeId(1): Address("h", 1)})
+    recover.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})

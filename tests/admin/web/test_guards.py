@@ -22,7 +22,7 @@ def ask(served: Served, line: str, body: str | None = None, **headers: str) -> h
         return response
 
 
-def test_each_start_binds_loopback_and_draws_a_token(site: Site, served: Served) -> None:
+def test_each_start_binds_loopback_and_generates_a_new_token(site: Site, served: Served) -> None:
     with served_site(site) as second:
         assert second.host == "127.0.0.1"
         assert ask(second, "GET /api/notes", token=served.token).status == 401
@@ -60,7 +60,7 @@ def test_responses_have_the_policy_and_neither_cors_nor_cookies(served: Served, 
     assert not [name for name in headers if name.lower().startswith(("access-control", "set-cookie"))]
 
 
-def test_a_bad_request_fails_alone(served: Served) -> None:
+def test_a_malformed_request_does_not_stop_the_server(served: Served) -> None:
     too_large = '{"text": ""}'.ljust(MAX_BODY_BYTES + 1)
     for body in ("", "[]", "[" * 100_000, too_large):
         assert ask(served, "POST /api/add", body).status == 400
@@ -79,7 +79,7 @@ def test_the_token_files_are_private_and_removed(site: Site) -> None:
     assert not paths[0].parent.exists()
 
 
-async def test_an_occupied_port_is_explained(site: Site) -> None:
+async def test_an_occupied_port_is_reported_with_a_remedy(site: Site) -> None:
     async with serving(site) as first:
         with pytest.raises(Refused, match=r"already in use\n.*another --port"):
             await show(site, port=first.port)

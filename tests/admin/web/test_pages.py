@@ -5,7 +5,7 @@ from quorate.admin.web.server import Served, entry_files
 from quorate.admin.web.site import Site
 
 
-def test_the_token_arrives_by_file_and_leaves_the_address(
+def test_the_entry_file_passes_the_token_and_the_page_removes_it_from_the_address(
     page: Page, site: Site, served: Served, notes: list[str]
 ) -> None:
     with entry_files(site, served, "step=3") as (entry, _):

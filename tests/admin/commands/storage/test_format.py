@@ -1,4 +1,4 @@
-"""`storage format`: what it leaves for the cluster's first moment."""
+"""`storage format`: the identity and the bootstrap records that it writes."""
 
 import hmac
 
@@ -39,7 +39,7 @@ def config(tmp_path):
     return file
 
 
-def test_a_cluster_id_in_the_file_must_be_the_directorys(run, config, tmp_path):
+def test_format_and_start_refuse_a_cluster_id_that_differs_from_the_configuration(run, config, tmp_path):
     other = "IcRMzbN5rduY1wqmhU07KQ"
     text = config.read_text()
     config.write_text(f'{text}\n"cluster.id" = "{other}"')
@@ -69,14 +69,14 @@ def _records(path):
         ("4.4", {"metadata.version": 33, **_SINCE_4_2, "share.version": 2}),
     ],
 )
-def test_a_release_gives_the_levels_that_it_gives_in_kafka(run, config, tmp_path, release, levels):
+def test_release_version_sets_the_same_feature_levels_as_in_kafka(run, config, tmp_path, release, levels):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
     assert run(*words, "--release-version", release).code == 0
 
     assert {record.name: record.feature_level for record in _records(tmp_path / "data")} == levels
 
 
-def test_the_first_users(run, config, tmp_path):
+def test_add_scram_writes_credentials_to_the_bootstrap_records(run, config, tmp_path):
     first = "SCRAM-SHA-256=[name=alice,password=a,b]"
     second = "SCRAM-SHA-512=[name=alice,iterations=8192,salt=c29tZSBzYWx0IG9mIG1pbmU=,password=c]"
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
@@ -106,7 +106,7 @@ def test_the_first_users(run, config, tmp_path):
         ["SCRAM-SHA-256=[name=alice,password=hidden]"] * 2,
     ],
 )
-def test_what_is_no_user_formats_nothing(run, config, tmp_path, texts):
+def test_add_scram_with_a_missing_or_repeated_name_formats_nothing(run, config, tmp_path, texts):
     options = [word for text in texts for word in ("--add-scram", text)]
     ran = run("storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone", *options)
 
@@ -115,7 +115,7 @@ def test_what_is_no_user_formats_nothing(run, config, tmp_path, texts):
     assert not (tmp_path / "data").exists()
 
 
-def test_a_password_that_saslprep_changes_is_stored_as_before_with_a_warning(run, config, tmp_path):
+def test_a_password_that_saslprep_changes_is_stored_normalized_with_a_warning(run, config, tmp_path):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--standalone"]
     ran = run(
         *words, "-S", "SCRAM-SHA-256=[name=al,password=hush²]", "-S", "SCRAM-SHA-256=[name=bo,password=é]"
@@ -128,7 +128,7 @@ def test_a_password_that_saslprep_changes_is_stored_as_before_with_a_warning(run
     assert stored.stored_key == scram_credential(SCRAM_SHA_256, "hush2", stored.salt, 4096).stored_key
 
 
-def test_initial_controllers_that_may_be_right_are_taken_with_a_warning(run, config, tmp_path):
+def test_an_initial_controller_with_another_host_name_is_accepted_with_a_warning(run, config, tmp_path):
     words = ["storage", "format", str(config), "--cluster-id", _CLUSTER, "--ignore-formatted"]
     words += ["--initial-controllers", f"1@controller-1:9093:{_CLUSTER},"]
     first, again = run(*words), run(*words)
@@ -139,7 +139,7 @@ def test_initial_controllers_that_may_be_right_are_taken_with_a_warning(run, con
 
 
 @pytest.mark.parametrize("address", ["CONTROLLER://127.0.0.1:9093", "0.0.0.0:9093", "127.0.0.1:9094"])
-def test_initial_controllers_that_can_never_elect_format_nothing(run, config, tmp_path, address):
+def test_an_initial_controller_with_an_unusable_address_formats_nothing(run, config, tmp_path, address):
     voters = f"1@{address}:{_CLUSTER}"
     ran = run("storage", "format", str(config), "--cluster-id", _CLUSTER, "--initial-controllers", voters)
 
@@ -149,7 +149,7 @@ def test_initial_controllers_that_can_never_elect_format_nothing(run, config, tm
 
 
 @pytest.mark.parametrize(("option", "founds"), [("--standalone", True), ("--no-initial-controllers", False)])
-def test_a_level_is_printed_only_if_it_becomes_the_clusters(run, config, option, founds):
+def test_format_prints_the_metadata_version_only_for_initial_voters(run, config, option, founds):
     ran = run("storage", "format", str(config), option, "--cluster-id", _CLUSTER)
     assert ("with metadata.version" in ran.out, "from the quorum that it joins" in ran.out) == (
         founds,

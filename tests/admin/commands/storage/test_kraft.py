@@ -1,6 +1,6 @@
-"""`storage import-kraft` and `export-kraft`, with logs that Kafka's own controllers of 3.9.2 and 4.3.1 have written.
+"""`storage import-kraft` and `export-kraft`, with logs written by Kafka's controllers of 3.9.2 and 4.3.1.
 
-That Kafka's brokers and controllers go on from what is made here is shown in tests/e2e/kafka/test_moving.py.
+The end-to-end tests in tests/e2e/kafka run Kafka's brokers and controllers on the results.
 """
 
 import json
@@ -77,7 +77,9 @@ def batches(directory):
 
 @pytest.mark.parametrize("whole", [False, True], ids=["with its snapshot", "the whole log"])
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
-def test_everything_is_kept(kraft, tmp_path, release, end, epoch, level, whole):
+def test_import_keeps_offsets_epochs_records_and_the_cluster_id(
+    kraft, tmp_path, release, end, epoch, level, whole
+):
     directory = kraft(release, without_snapshot=whole)
     source = kraft_import.read_source([directory])
     done = imported(source, tmp_path / "ours")
@@ -96,7 +98,9 @@ def test_everything_is_kept(kraft, tmp_path, release, end, epoch, level, whole):
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
-def test_the_log_goes_on_in_an_epoch_that_nobody_has_led(kraft, tmp_path, release, end, epoch, level):
+def test_import_appends_the_voters_in_a_new_epoch_without_a_leader(
+    kraft, tmp_path, release, end, epoch, level
+):
     source = kraft_import.read_source([kraft(release)])
     done = imported(source, tmp_path / "ours", node_id=12)
 
@@ -120,7 +124,7 @@ def test_the_log_goes_on_in_an_epoch_that_nobody_has_led(kraft, tmp_path, releas
     )
 
 
-def test_every_voter_makes_the_same_log(kraft, tmp_path):
+def test_import_writes_the_same_log_for_every_voter(kraft, tmp_path):
     source = kraft_import.read_source([kraft("3.9.2")])
     for id in IDS:
         imported(source, tmp_path / f"c{id}", node_id=id)
@@ -130,7 +134,7 @@ def test_every_voter_makes_the_same_log(kraft, tmp_path):
     assert snapshots[0] == snapshots[1] == snapshots[2]
 
 
-# --- which of them
+# --- the choice of a log
 
 
 def cut(directory, batches_less):
@@ -141,7 +145,7 @@ def cut(directory, batches_less):
     return directory
 
 
-def test_the_longest_log_is_taken(kraft):
+def test_import_chooses_the_longest_log(kraft):
     short, long = cut(kraft("3.9.2", "a"), 3), kraft("3.9.2", "b")
     assert kraft_import.read_source([short, long]).chosen.path.parent == long
     assert kraft_import.read_source([long, short]).chosen.path.parent == long
@@ -149,8 +153,8 @@ def test_the_longest_log_is_taken(kraft):
     assert "only one directory" in kraft_import.read_source([short]).warnings()[0]
 
 
-def test_a_later_epoch_counts_more_than_a_longer_log(kraft):
-    """Of an older epoch's tail nothing was committed, or the later leader would have it."""
+def test_import_prefers_a_later_epoch_to_a_longer_log(kraft):
+    """Nothing of an older epoch's tail was committed, or the later leader would have it."""
     long, later = kraft("3.9.2", "a", without_snapshot=True), kraft("3.9.2", "b", without_snapshot=True)
     segment = next((later / "__cluster_metadata-0").glob("*.log"))
     found = [*decode_batches(segment.read_bytes())][:20]
@@ -161,14 +165,14 @@ def test_a_later_epoch_counts_more_than_a_longer_log(kraft):
     assert source.chosen.end.epoch == 9
 
 
-def test_the_epoch_is_above_all_that_any_of_them_has_heard_of(kraft, tmp_path):
+def test_import_uses_an_epoch_above_that_of_every_source(kraft, tmp_path):
     one, other = kraft("3.9.2", "a"), kraft("3.9.2", "b")
     state = other / "__cluster_metadata-0" / "quorum-state"
     state.write_text(json.dumps({**json.loads(state.read_text()), "leaderEpoch": 5_000}))
     assert imported(kraft_import.read_source([one, other]), tmp_path / "ours").epoch > 5_000
 
 
-def test_what_is_torn_at_the_end_is_left_out_and_reported(kraft, tmp_path):
+def test_import_omits_a_torn_tail_with_a_warning(kraft, tmp_path):
     directory = kraft("3.9.2")
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     segment.write_bytes(segment.read_bytes()[:-5])
@@ -178,7 +182,7 @@ def test_what_is_torn_at_the_end_is_left_out_and_reported(kraft, tmp_path):
     imported(source, tmp_path / "ours")
 
 
-def test_an_open_transaction_is_aborted(kraft, tmp_path):
+def test_import_aborts_an_open_transaction(kraft, tmp_path):
     directory = kraft("3.9.2")
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     last = [*decode_batches(segment.read_bytes())][-1]
@@ -199,10 +203,10 @@ def test_an_open_transaction_is_aborted(kraft, tmp_path):
     assert builder.image().features.metadata_version == 21
 
 
-# --- what is refused
+# --- errors
 
 
-def test_what_is_refused(kraft, tmp_path):
+def test_import_refuses_foreign_directories_mixed_clusters_and_a_formatted_target(kraft, tmp_path):
     with pytest.raises(KraftDirectoryRefused, match="not a metadata directory"):
         kraft_import.read_source([tmp_path])
     one, other = kraft("3.9.2", "a"), kraft("3.9.2", "b")
@@ -218,16 +222,16 @@ def test_what_is_refused(kraft, tmp_path):
         read_kraft_directory(tmp_path / "ours")
 
 
-def test_new_controllers_have_no_ids_of_brokers(kraft, tmp_path):
-    """Whoever ran Kafka's nodes in combined mode would like to keep them."""
+def test_import_refuses_controller_ids_that_brokers_have(kraft, tmp_path):
+    """Nodes of Kafka in combined mode have one id for both roles."""
     voters = [attrs.evolve(VOTERS[0], id=NodeId(2), port=9092), VOTERS[1]]
-    with pytest.raises(Refused, match=r"node ids of brokers: 2\.") as refusal:
+    with pytest.raises(Refused, match=r"node ids of brokers: 2\.") as caught:
         imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours", 2, voters)
-    assert "use other ids" in refusal.value.text()
+    assert "use other ids" in caught.value.text()
     assert not (tmp_path / "ours").exists()
 
 
-def test_a_hole_and_damage_in_the_middle_are_refused(kraft):
+def test_import_refuses_a_gap_in_the_log_and_a_damaged_snapshot(kraft):
     directory = kraft("3.9.2", without_snapshot=True)
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     found = [*decode_batches(segment.read_bytes())]
@@ -249,11 +253,11 @@ def test_a_hole_and_damage_in_the_middle_are_refused(kraft):
         ("something.new", 3, "is not supported"),
     ],
 )
-def test_levels_that_are_not_offered_are_refused_with_what_to_do(kraft, feature, level, why):
+def test_import_refuses_unsupported_feature_levels_with_a_remedy(kraft, feature, level, why):
     directory = finalized(kraft("3.9.2"), {feature: level})
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(Refused) as caught:
         kraft_import.read_source([directory])
-    assert why in refusal.value.text()
+    assert why in caught.value.text()
 
 
 def finalized(directory, levels):
@@ -278,12 +282,14 @@ def test_a_cluster_with_the_default_levels_of_4_4_0_is_imported(kraft, tmp_path)
     assert (levels["metadata.version"], levels["share.version"]) == (33, 2)
 
 
-# --- and back
+# --- export
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)
-def test_what_is_exported_is_what_brokers_have(kraft, tmp_path, release, end, epoch, level):
-    """Batch for batch the bytes that Kafka wrote; then, in a later epoch, who votes."""
+def test_dynamic_export_has_kafkas_original_batches_and_then_the_voters(
+    kraft, tmp_path, release, end, epoch, level
+):
+    """The voters are in a later epoch."""
     original = kraft(release)
     imported(kraft_import.read_source([original]), tmp_path / "ours")
     done = kraft_export.export_dynamic(
@@ -333,7 +339,7 @@ def test_an_export_for_static_voters_holds_no_voters(kraft, tmp_path):
     assert digest(done.image) == digest(LogFiles.at(tmp_path / "ours").image())
 
 
-def test_an_export_never_writes_over_anything(kraft, tmp_path):
+def test_export_refuses_a_nonempty_target_and_a_node_that_is_not_a_voter(kraft, tmp_path):
     imported(kraft_import.read_source([kraft("3.9.2")]), tmp_path / "ours")
     occupied = tmp_path / "occupied"
     occupied.mkdir()
@@ -348,7 +354,7 @@ def test_an_export_never_writes_over_anything(kraft, tmp_path):
         )
 
 
-def test_by_command(run, kraft, tmp_path):
+def test_import_kraft_and_export_kraft_commands_report_the_same_digest(run, kraft, tmp_path):
     config = tmp_path / "c.toml"
     config.write_text(
         f"""
@@ -362,14 +368,14 @@ def test_by_command(run, kraft, tmp_path):
     )
     ran = run("storage", "import-kraft", str(kraft("3.9.2")), "--config", str(config), "--output", "json")
     assert ran.code == 0, ran.err
-    told = json.loads(ran.out)
-    assert told["source_end"] == "305@4"
+    result = json.loads(ran.out)
+    assert result["source_end"] == "305@4"
     ran = run(
         "storage", "export-kraft", str(tmp_path / "ours"), "--into", str(tmp_path / "back"), "--node-id", "3001",
         "--static", "3001", "--output", "json",
     )  # fmt: skip
     assert ran.code == 0, ran.err
-    assert json.loads(ran.out)["image_digest"] == told["image_digest"]
+    assert json.loads(ran.out)["image_digest"] == result["image_digest"]
     ran = run(
         "storage", "export-kraft", str(tmp_path / "ours"), "--into", str(tmp_path / "b"), "--node-id", "1"
     )

@@ -1,17 +1,17 @@
-"""What is said of a topic that was created."""
+"""The text for a created topic."""
 
 from quorate.admin.commands.topics.change import created_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import CreatableTopicResult
 
 
-def test_as_it_was_created() -> None:
+def test_created_text_shows_partitions_and_replicas() -> None:
     result = CreatableTopicResult(name="t", num_partitions=1, replication_factor=3)
 
     assert created_text(result, "Created") == "Created topic t: 1 partition, 3 replicas each."
 
 
-def test_to_who_may_not_know() -> None:
+def test_created_text_omits_details_without_describe_configs_permission() -> None:
     result = CreatableTopicResult(
         name="t",
         num_partitions=-1,
