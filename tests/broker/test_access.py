@@ -1,4 +1,4 @@
-"""What a caller gets from a broker, API by API: what it answers itself by right, what it forwards unasked."""
+"""Authorization at a broker, for each API: it checks the reads that it serves, and forwards writes unchecked."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -40,7 +40,7 @@ def with_rights(
     return delta.apply(Provenance(offset=base.offset + 1, epoch=1, append_time_ms=0))
 
 
-class OneBroker:
+class AuthorizingBroker:
     """A broker with an authorizer; it only records what is forwarded."""
 
     def __init__(self, *rights: Right, published: bool = True) -> None:
@@ -68,8 +68,8 @@ class OneBroker:
         return sent
 
 
-def test_every_api_that_is_answered_here_thing_by_thing_is_tried() -> None:
-    own = {key for key in OneBroker().server.serves if not APIS[key].forwardable}
+def test_the_cases_cover_every_api_that_the_broker_authorizes_by_resource() -> None:
+    own = {key for key in AuthorizingBroker().server.serves if not APIS[key].forwardable}
     per_resource = {key for key in own if APIS[key].access is Access.PER_RESOURCE}
 
     assert per_resource - {
@@ -80,8 +80,8 @@ def test_every_api_that_is_answered_here_thing_by_thing_is_tried() -> None:
 
 @pytest.mark.parametrize("principal", [ANONYMOUS, ALICE])
 @pytest.mark.parametrize("case", ALL_READS, ids=str)
-def test_without_a_right_nothing_is_disclosed(case: Case, principal: str) -> None:
-    broker = OneBroker(on_topic(Operation.READ, "another"), on_cluster(Operation.CLUSTER_ACTION))
+def test_an_unauthorized_read_discloses_nothing(case: Case, principal: str) -> None:
+    broker = AuthorizingBroker(on_topic(Operation.READ, "another"), on_cluster(Operation.CLUSTER_ACTION))
     with capture_logs() as lines:
         sent = broker.ask(case.request(SECRET_ID), principal)
 
@@ -90,34 +90,34 @@ def test_without_a_right_nothing_is_disclosed(case: Case, principal: str) -> Non
     assert SECRET.encode() in asked or SECRET.encode() not in sent.frames[0]
     assert broker.forwarded == []
     if case.code is None:
-        assert (sent.answer.topics, lines) == ((), [])
+        assert (sent.response.topics, lines) == ((), [])
     else:
-        assert holds_error(sent.answer, case.code)
+        assert holds_error(sent.response, case.code)
         assert {line["event"] for line in lines} == {"denied"}
 
 
 @pytest.mark.parametrize("case", ALL_READS, ids=str)
-def test_the_right_lets_it_in(case: Case) -> None:
-    sent = OneBroker(*case.rights).ask(case.request(SECRET_ID))
+def test_a_read_with_the_required_permission_succeeds(case: Case) -> None:
+    sent = AuthorizingBroker(*case.rights).ask(case.request(SECRET_ID))
 
-    assert case.code is None or not holds_error(sent.answer, case.code)
+    assert case.code is None or not holds_error(sent.response, case.code)
     assert case.code is not None or SECRET.encode() in sent.frames[0]
 
 
 @pytest.mark.parametrize("case", WRITES, ids=str)
-def test_what_the_controller_decides_is_forwarded_as_it_came(case: Case) -> None:
-    broker = OneBroker()
+def test_writes_are_forwarded_unchanged_without_authorization(case: Case) -> None:
+    broker = AuthorizingBroker()
     sent = broker.ask(case.request(SECRET_ID), ANONYMOUS)
 
     assert broker.forwarded == [sent.call]
     assert sent.call.principal == ANONYMOUS
 
 
-def test_the_cluster_is_described_to_everybody_and_its_rights_to_those_who_have_them() -> None:
+def test_describe_cluster_needs_no_permission_but_its_authorized_operations_do() -> None:
     request = cluster.DescribeClusterRequest(include_cluster_authorized_operations=True)
-    broker = OneBroker(on_cluster(Operation.ALTER_CONFIGS), on_cluster(Operation.DESCRIBE))
+    broker = AuthorizingBroker(on_cluster(Operation.ALTER_CONFIGS), on_cluster(Operation.DESCRIBE))
 
-    mine, nobodys = broker.ask(request).answer, broker.ask(request, ANONYMOUS).answer
+    mine, nobodys = broker.ask(request).response, broker.ask(request, ANONYMOUS).response
     assert [node.broker_id for node in nobodys.brokers] == [1]
     assert nobodys.cluster_authorized_operations == 0
     assert mine.cluster_authorized_operations == sum(
@@ -131,9 +131,9 @@ ON_DEMAND = cluster.MetadataRequest(topics=(cluster.MetadataRequestTopic(name="n
 
 
 @pytest.mark.parametrize("create", [on_topic(Operation.CREATE, "new"), on_cluster(Operation.CREATE)])
-def test_a_topic_is_made_for_those_who_may_see_and_create_it(create: Right) -> None:
-    broker = OneBroker(on_topic(Operation.DESCRIBE, "new"), create)
-    (topic,) = broker.ask(ON_DEMAND).answer.topics
+def test_a_topic_is_auto_created_for_a_client_that_may_describe_and_create_it(create: Right) -> None:
+    broker = AuthorizingBroker(on_topic(Operation.DESCRIBE, "new"), create)
+    (topic,) = broker.ask(ON_DEMAND).response.topics
 
     assert topic.error_code is ErrorCode.unknown_topic_or_partition
     (call,) = broker.forwarded
@@ -143,46 +143,46 @@ def test_a_topic_is_made_for_those_who_may_see_and_create_it(create: Right) -> N
 @pytest.mark.parametrize(
     "rights", [(), (on_topic(Operation.DESCRIBE, "new"),), (on_cluster(Operation.CREATE),)]
 )
-def test_and_for_nobody_else(rights: tuple[Right, ...]) -> None:
-    broker = OneBroker(*rights)
-    (topic,) = broker.ask(ON_DEMAND).answer.topics
+def test_a_topic_is_not_auto_created_for_an_unauthorized_client(rights: tuple[Right, ...]) -> None:
+    broker = AuthorizingBroker(*rights)
+    (topic,) = broker.ask(ON_DEMAND).response.topics
 
     assert (topic.error_code, topic.name) == (ErrorCode.topic_authorization_failed, "new")
     assert broker.forwarded == []
 
 
-def test_who_does_not_want_it_made_needs_no_right_to_make_it() -> None:
+def test_metadata_without_auto_creation_needs_no_create_permission() -> None:
     request = attrs.evolve(ON_DEMAND, allow_auto_topic_creation=False)
-    (topic,) = OneBroker(on_topic(Operation.DESCRIBE, "new")).ask(request).answer.topics
+    (topic,) = AuthorizingBroker(on_topic(Operation.DESCRIBE, "new")).ask(request).response.topics
 
     assert topic.error_code is ErrorCode.unknown_topic_or_partition
 
 
-# ---- before and beside -----------------------------------------------------------------------------------
+# ---- startup and cache -----------------------------------------------------------------------------------
 
 
-def test_before_the_first_image_only_super_users_are_heard() -> None:
-    broker = OneBroker(on_cluster(Operation.DESCRIBE), published=False)
+def test_only_super_users_are_authorized_before_the_first_image() -> None:
+    broker = AuthorizingBroker(on_cluster(Operation.DESCRIBE), published=False)
     asked = [api for key, api in APIS.items() if key in broker.server.serves and api.name == "DescribeAcls"]
     request = asked[0].request(resource_type_filter=1, pattern_type_filter=1, operation=1, permission_type=1)
 
-    assert broker.ask(request).answer.error_code is ErrorCode.cluster_authorization_failed
-    assert broker.ask(request, "User:node").answer.error_code is ErrorCode.none
+    assert broker.ask(request).response.error_code is ErrorCode.cluster_authorization_failed
+    assert broker.ask(request, "User:node").response.error_code is ErrorCode.none
 
 
-def test_a_large_answer_for_one_client_never_reaches_another() -> None:
+def test_a_cached_response_is_never_sent_to_another_principal() -> None:
     """A cached response is sent again only to the same principal, and under the same ACLs."""
     many = tuple(Partition(replicas=(1,), isr=(1,), leader=1) for _ in range(SLOW_PARTITIONS + 1))
     image = Cluster(brokers=CLUSTER.brokers, topics={SECRET: many}).image()
     asked: list[Any] = []
 
-    class Slow(ReadScheduler):
+    class AlwaysSlowScheduler(ReadScheduler):
         def submit_slow(self, call: Any, work: Any, sources: Any = None) -> None:
             asked.append(sources)
 
-    broker = OneBroker()
+    broker = AuthorizingBroker()
     broker.image = image
-    broker.server._reads._scheduler = Slow()
+    broker.server._reads._scheduler = AlwaysSlowScheduler()
     for principal in (ALICE, ANONYMOUS):
         broker.ask(cluster.MetadataRequest(topics=None), principal)
     broker.image = with_rights(image, [on_topic(Operation.DESCRIBE, SECRET)])

@@ -1,4 +1,4 @@
-"""Links: every request ends exactly once, and the other end says whether a byte of it left."""
+"""Every request gets exactly one result, and a failure says whether any of its bytes were written."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -24,8 +24,8 @@ OFFER = ApiVersionsResponse(api_keys=offered({API_VERSIONS, UNREGISTER}))
 Clock = trio.testing.MockClock
 
 
-class Controllers:
-    """Plays every controller: accepts connections, unless `refuses`, and keeps what arrives."""
+class FakeControllers:
+    """Fake controllers: they accept connections, unless `refuses` is set, and record the requests."""
 
     def __init__(self) -> None:
         self.refuses = False
@@ -64,7 +64,7 @@ class Controllers:
         while (frame := await peer.frame()) is not None:
             request = decode_request(frame)
             self.arrived.append((host, request.body.broker_id))
-            if request.body.broker_id >= 0:  # a negative one is never answered
+            if request.body.broker_id >= 0:  # a negative one gets no response
                 answer = UnregisterBrokerResponse(error_message=str(request.body.broker_id))
                 await peer.stream.send_all(
                     encode_response(UNREGISTER, request.api_version, request.correlation_id, answer)
@@ -77,7 +77,7 @@ class Controllers:
 
 
 class Outcomes:
-    """What became of requests, by their number."""
+    """The results of requests, by their numbers."""
 
     def __init__(self, links: ControllerLinks) -> None:
         self.links = links
@@ -100,15 +100,15 @@ class Outcomes:
         return on_response
 
     async def settle(self) -> list[tuple[int, str]]:
-        """All that became known once nothing can happen any more without time passing."""
+        """The results so far, once all tasks are blocked."""
         await trio.testing.wait_all_tasks_blocked()
         seen, self.seen = self.seen, []
         return seen
 
 
 @asynccontextmanager
-async def playing(*, close_on_timeout: bool = False) -> AsyncIterator[tuple[Outcomes, Controllers]]:
-    controllers = Controllers()
+async def playing(*, close_on_timeout: bool = False) -> AsyncIterator[tuple[Outcomes, FakeControllers]]:
+    controllers = FakeControllers()
     links = ControllerLinks(controllers.open, close_on_timeout=close_on_timeout)
     async with trio.open_nursery() as nursery:
         await controllers.run(nursery)
@@ -117,7 +117,7 @@ async def playing(*, close_on_timeout: bool = False) -> AsyncIterator[tuple[Outc
         nursery.cancel_scope.cancel()
 
 
-async def test_one_connection_per_controller_made_when_it_is_needed(autojump_clock: Clock) -> None:
+async def test_each_controller_gets_one_connection_at_its_first_request(autojump_clock: Clock) -> None:
     async with playing() as (out, controllers):
         assert controllers.connected == []
         out.send(1)
@@ -130,7 +130,7 @@ async def test_one_connection_per_controller_made_when_it_is_needed(autojump_clo
         assert controllers.arrived.index(("one", 1)) < controllers.arrived.index(("one", 2))
 
 
-async def test_what_a_controller_says_of_itself_is_known_once_it_was_reached(autojump_clock: Clock) -> None:
+async def test_a_controllers_api_versions_are_known_after_connecting(autojump_clock: Clock) -> None:
     async with playing() as (out, _):
         assert out.links.versions(ONE) is None
         out.send(1)
@@ -139,7 +139,9 @@ async def test_what_a_controller_says_of_itself_is_known_once_it_was_reached(aut
         assert out.links.versions(TWO) is None
 
 
-async def test_nobody_there_fails_all_that_waits_and_the_next_one_tries_again(autojump_clock: Clock) -> None:
+async def test_a_refused_connection_fails_all_waiting_requests_and_the_next_request_reconnects(
+    autojump_clock: Clock,
+) -> None:
     async with playing() as (out, controllers):
         controllers.refuses = True
         out.send(1)
@@ -150,7 +152,7 @@ async def test_nobody_there_fails_all_that_waits_and_the_next_one_tries_again(au
         assert await out.settle() == [(3, "answer 3")]
 
 
-async def test_who_asks_again_from_within_the_failure_waits_for_the_next_connection(
+async def test_a_request_sent_from_a_failure_callback_uses_the_next_connection(
     autojump_clock: Clock,
 ) -> None:
     async with playing() as (out, controllers):
@@ -175,7 +177,7 @@ async def test_a_broken_connection_is_reopened(autojump_clock: Clock) -> None:
         assert controllers.connected == ["one", "one"]
 
 
-async def test_time_spent_connecting_counts(autojump_clock: Clock) -> None:
+async def test_connecting_counts_towards_the_request_timeout(autojump_clock: Clock) -> None:
     async with playing() as (out, controllers):
         controllers.takes_s = CONNECT_MS / 1000
         out.send(1, timeout_ms=CONNECT_MS - 1)
@@ -187,7 +189,7 @@ async def test_time_spent_connecting_counts(autojump_clock: Clock) -> None:
         assert controllers.arrived == [("one", -2)]
 
 
-async def test_a_controller_that_is_silent_loses_its_connection_if_silence_is_distrusted(
+async def test_close_on_timeout_closes_the_connection_to_a_silent_controller(
     autojump_clock: Clock,
 ) -> None:
     for close_on_timeout, connections in ((True, 2), (False, 1)):
@@ -199,7 +201,7 @@ async def test_a_controller_that_is_silent_loses_its_connection_if_silence_is_di
             assert len(controllers.connected) == connections
 
 
-async def test_a_link_that_nobody_uses_is_given_up(autojump_clock: Clock) -> None:
+async def test_an_unused_link_is_closed(autojump_clock: Clock) -> None:
     async with playing() as (out, controllers):
         out.send(1)
         await out.settle()

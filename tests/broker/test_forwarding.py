@@ -1,4 +1,4 @@
-"""Forwarding: each way in which an envelope can end, and what the client is told."""
+"""Every way in which a forwarded request can end, and what its client receives."""
 
 import pickle
 import random
@@ -69,7 +69,7 @@ def _send(effects: tuple[Effect, ...]) -> Send:
     return effect
 
 
-def _refusal(effects: tuple[Effect, ...]) -> Reject:
+def _rejection(effects: tuple[Effect, ...]) -> Reject:
     (effect,) = effects
     assert isinstance(effect, Reject)
     return effect
@@ -79,7 +79,7 @@ def _error(code: ErrorCode) -> EnvelopeResponse:
     return EnvelopeResponse(error_code=code)
 
 
-def test_an_answer_travels_back_untouched() -> None:
+def test_a_response_is_delivered_unchanged() -> None:
     forwarder = _forwarder()
 
     send = _send(forwarder.step(_submit(7, deadline_ms=900), 100))
@@ -94,8 +94,8 @@ def _rests_on(offset: int, data: bytes = b"x") -> EnvelopeResponse:
     return EnvelopeResponse(response_data=data, rests_on=offset)
 
 
-def test_an_answer_waits_until_this_broker_shows_what_it_rests_on() -> None:
-    """Else a client that was told here that its topic exists might ask here, and be told that it does not."""
+def test_a_response_is_held_until_the_image_has_its_offset() -> None:
+    """Otherwise a client could create a topic through this broker, and then not find it here."""
     forwarder = _forwarder()
     forwarder.step(ImagePublished(Offset(10)), 0)
     shown, later, latest = [_send(forwarder.step(_submit(n), 0)) for n in (1, 2, 3)]
@@ -110,13 +110,13 @@ def test_an_answer_waits_until_this_broker_shows_what_it_rests_on() -> None:
     assert forwarder.next_deadline() is None
 
 
-def test_a_broker_that_does_not_catch_up_does_not_hand_the_answer_on() -> None:
+def test_a_held_response_times_out_if_the_image_does_not_catch_up() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
     forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
     assert forwarder.next_deadline() == 5_000
 
-    refusal = _refusal(forwarder.step(TimePassed(), 5_000))
+    refusal = _rejection(forwarder.step(TimePassed(), 5_000))
 
     assert refusal.code is ErrorCode.request_timed_out
     assert "at offset -1, the response depends on offset 12" in refusal.message
@@ -124,7 +124,7 @@ def test_a_broker_that_does_not_catch_up_does_not_hand_the_answer_on() -> None:
     assert (forwarder.waiting, forwarder.next_deadline()) == (0, None)
 
 
-def test_a_late_answer_is_waited_for_a_moment_more() -> None:
+def test_a_late_response_is_held_for_a_grace_period() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
 
@@ -134,7 +134,7 @@ def test_a_late_answer_is_waited_for_a_moment_more() -> None:
     assert forwarder.step(ImagePublished(Offset(12)), 20_001) == (Deliver(Ticket(1), b"x"),)
 
 
-def test_an_answer_that_is_held_is_no_business_of_the_next_controller() -> None:
+def test_a_held_response_survives_a_change_of_controller() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
@@ -146,7 +146,7 @@ def test_an_answer_that_is_held_is_no_business_of_the_next_controller() -> None:
     )
 
 
-def test_nobody_waits_for_an_answer_whose_client_has_gone() -> None:
+def test_a_held_response_is_dropped_when_its_client_disconnects() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
@@ -157,7 +157,7 @@ def test_nobody_waits_for_an_answer_whose_client_has_gone() -> None:
     assert forwarder.waiting == 0
 
 
-def test_many_are_under_way_at_once_and_the_rest_follows_in_order() -> None:
+def test_requests_beyond_the_in_flight_limit_are_sent_later_in_order() -> None:
     forwarder = _forwarder()
     sent = [effect for n in range(MAX_IN_FLIGHT + 3) for effect in forwarder.step(_submit(n), 0)]
     assert len(sent) == MAX_IN_FLIGHT
@@ -175,7 +175,7 @@ def test_many_are_under_way_at_once_and_the_rest_follows_in_order() -> None:
     assert after_second[0] == Deliver(Ticket(MAX_IN_FLIGHT), b"2")
 
 
-def test_not_controller_goes_to_the_next_controller_before_what_came_later() -> None:
+def test_not_controller_is_retried_at_the_next_controller_before_newer_requests() -> None:
     forwarder = _forwarder()
     first = _send(forwarder.step(_submit(1), 0))
     assert not forwarder.step(ResponseReceived(first.attempt, _error(ErrorCode.not_controller)), 1)
@@ -191,7 +191,7 @@ def test_not_controller_goes_to_the_next_controller_before_what_came_later() -> 
     )
 
 
-def test_not_controller_from_a_former_controller_is_sent_again_at_once() -> None:
+def test_not_controller_from_a_former_controller_is_retried_at_once() -> None:
     forwarder = _forwarder()
     first = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ControllerChanged(TWO), 1)
@@ -202,7 +202,7 @@ def test_not_controller_from_a_former_controller_is_sent_again_at_once() -> None
     )
 
 
-def test_the_same_controller_is_asked_again_later_and_ever_more_rarely() -> None:
+def test_retries_at_the_same_controller_back_off() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=10**9), 0))
     now_ms, waits = 0, []
@@ -218,7 +218,7 @@ def test_the_same_controller_is_asked_again_later_and_ever_more_rarely() -> None
     assert waits == [RETRY_MS, 100, 200, 400, 800, MAX_RETRY_MS, MAX_RETRY_MS, MAX_RETRY_MS]
 
 
-def test_a_refused_connection_sends_again() -> None:
+def test_a_request_is_retried_after_a_refused_connection() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
@@ -231,7 +231,7 @@ def test_a_write_that_may_have_arrived_is_never_sent_again(failure: ForwardFailu
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    refusal = _refusal(forwarder.step(Failed(send.attempt, failure), 1))
+    refusal = _rejection(forwarder.step(Failed(send.attempt, failure), 1))
 
     assert refusal.code is ErrorCode.request_timed_out
     assert "unknown" in refusal.message
@@ -262,19 +262,19 @@ def test_a_new_controller_gets_the_reads_at_once_and_writes_wait_for_the_old_one
     )
 
 
-def test_a_controller_that_was_paused_has_its_last_word_and_holds_nobody_up() -> None:
+def test_writes_to_a_former_controller_time_out_after_the_grace_period() -> None:
     forwarder = _forwarder()
     _send(forwarder.step(_submit(1), 0))
     assert not forwarder.step(ControllerChanged(TWO), 100)
 
     assert forwarder.next_deadline() == 100 + FORMER_CONTROLLER_GRACE_MS
-    refusal = _refusal(forwarder.step(TimePassed(), 100 + FORMER_CONTROLLER_GRACE_MS))
+    refusal = _rejection(forwarder.step(TimePassed(), 100 + FORMER_CONTROLLER_GRACE_MS))
 
     assert refusal.code is ErrorCode.request_timed_out
     assert "may have been carried out" in refusal.message or "unknown" in refusal.message
 
 
-def test_a_request_that_went_on_to_the_next_controller_keeps_its_own_deadline() -> None:
+def test_a_request_retried_at_the_next_controller_keeps_its_deadline() -> None:
     forwarder = _forwarder()
     first = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ControllerChanged(TWO), 100)
@@ -284,11 +284,11 @@ def test_a_request_that_went_on_to_the_next_controller_keeps_its_own_deadline() 
     assert forwarder.next_deadline() == 60_000
 
 
-def test_a_controller_without_envelopes() -> None:
+def test_a_controller_without_envelope_support_causes_unsupported_version() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    assert _refusal(forwarder.step(Failed(send.attempt, ForwardFailure.UNSUPPORTED), 1)).code is (
+    assert _rejection(forwarder.step(Failed(send.attempt, ForwardFailure.UNSUPPORTED), 1)).code is (
         ErrorCode.unsupported_version
     )
 
@@ -303,47 +303,49 @@ def test_a_controller_without_envelopes() -> None:
         (EnvelopeResponse(), ErrorCode.unknown_server_error),
     ],
 )
-def test_a_refused_envelope(response: EnvelopeResponse, code: ErrorCode) -> None:
+def test_a_rejected_envelope_gives_the_client_an_error(response: EnvelopeResponse, code: ErrorCode) -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
 
-    assert _refusal(forwarder.step(ResponseReceived(send.attempt, response), 1)).code is code
+    assert _rejection(forwarder.step(ResponseReceived(send.attempt, response), 1)).code is code
     assert forwarder.in_flight == 0
 
 
-def test_nobody_to_ask_until_the_deadline() -> None:
+def test_a_request_times_out_if_no_controller_becomes_known() -> None:
     forwarder = _forwarder(None)
     assert not forwarder.step(_submit(1, deadline_ms=500), 0)
     assert forwarder.next_deadline() == 500
 
-    refusal = _refusal(forwarder.step(TimePassed(), 500))
+    refusal = _rejection(forwarder.step(TimePassed(), 500))
 
     assert refusal.code is ErrorCode.request_timed_out
     assert "nothing was changed" in refusal.message
     assert "no active controller" in refusal.message
 
 
-def test_a_client_that_waits_for_a_controller_is_answered_before_its_timeout() -> None:
+def test_a_client_that_waits_for_a_controller_gets_an_error_before_its_own_timeout() -> None:
     forwarder = _forwarder(None)
     assert not forwarder.step(_submit(1, unsent_deadline_ms=300), 0)
     assert not forwarder.step(TimePassed(), 299)
     assert forwarder.next_deadline() == 300
 
-    refusal = _refusal(forwarder.step(TimePassed(), 300))
+    refusal = _rejection(forwarder.step(TimePassed(), 300))
 
     assert "nothing was changed" in refusal.message
     assert forwarder.next_deadline() is None
 
 
-def test_what_a_controller_can_take_at_the_last_moment_is_sent() -> None:
+def test_a_request_is_sent_if_a_controller_appears_at_its_deadline() -> None:
     forwarder = _forwarder(None)
     assert not forwarder.step(_submit(1, unsent_deadline_ms=300), 0)
 
     send = _send(forwarder.step(ControllerChanged(ONE), 300))
 
-    # Under way it has all of its time; back again it has none.
+    # In flight it has its full timeout; if it is queued again, it times out at once.
     assert not forwarder.step(TimePassed(), 400)
-    refusal = _refusal(forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), 401))
+    refusal = _rejection(
+        forwarder.step(ResponseReceived(send.attempt, _error(ErrorCode.not_controller)), 401)
+    )
     assert "did not take the request" in refusal.message
 
 
@@ -351,33 +353,33 @@ def test_what_a_controller_can_take_at_the_last_moment_is_sent() -> None:
     ("said", "waits"),
     [(None, 27_000), (0, 5_000), (-1, 5_000), (30_000, 27_000), (10_000, 9_000), (2**31 - 1, 60_000)],
 )
-def test_patience_follows_what_the_request_says(said: int | None, waits: int) -> None:
+def test_the_timeout_of_an_unsent_request_follows_its_own_timeout(said: int | None, waits: int) -> None:
     assert unsent_timeout_ms(said) == waits
 
 
-def test_no_answer_until_the_deadline() -> None:
+def test_a_write_without_a_response_times_out_with_an_unknown_outcome() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=500), 0))
 
-    assert "unknown" in _refusal(forwarder.step(TimePassed(), 500)).message
+    assert "unknown" in _rejection(forwarder.step(TimePassed(), 500)).message
     assert not forwarder.step(ResponseReceived(send.attempt, EnvelopeResponse(response_data=b"late")), 501)
 
 
-def test_limits_are_refused_early() -> None:
+def test_requests_beyond_the_queue_limits_are_rejected_at_once() -> None:
     forwarder = _forwarder(None)
     for n in range(MAX_WAITING):
         assert not forwarder.step(_submit(n), 0)
-    assert _refusal(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
+    assert _rejection(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
 
     forwarder = _forwarder(None)
     assert not forwarder.step(_submit(1, size=MAX_WAITING_BYTES), 0)
-    assert "nothing was changed" in _refusal(forwarder.step(_submit(2, size=1), 0)).message
-    # What leaves makes room.
+    assert "nothing was changed" in _rejection(forwarder.step(_submit(2, size=1), 0)).message
+    # An abandoned request frees its bytes.
     forwarder.step(Abandoned(Ticket(1)), 1)
     assert not forwarder.step(_submit(3, size=MAX_WAITING_BYTES), 1)
 
 
-def test_an_abandoned_request_is_not_sent_and_its_answer_is_ignored() -> None:
+def test_an_abandoned_request_is_not_sent_and_its_response_is_ignored() -> None:
     forwarder = _forwarder(None)
     forwarder.step(_submit(1), 0)
     forwarder.step(Abandoned(Ticket(1)), 1)
@@ -388,8 +390,8 @@ def test_an_abandoned_request_is_not_sent_and_its_answer_is_ignored() -> None:
     assert not forwarder.step(ResponseReceived(send.attempt, EnvelopeResponse(response_data=b"x")), 5)
 
 
-class _World:
-    """Controllers that carry out writes, or not, and connections that break; the truth behind the answers."""
+class _FlakyControllers:
+    """Controllers that may or may not apply writes, and connections that break; records what really happened."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
@@ -437,45 +439,45 @@ class _World:
                 self.end += 1
                 self.offsets[Ticket(int(key))] = self.end
                 self.step(ResponseReceived(send.attempt, _rests_on(self.end, key)))
-            case _:  # carried out, and the answer never comes
+            case _:  # applied, but the response is lost
                 self.applied[key] = self.applied.get(key, 0) + 1
 
 
 @given(st.integers(0, 2**32), st.integers(1, 120))
-def test_no_write_is_carried_out_twice_and_no_answer_is_false(seed: int, steps: int) -> None:
+def test_no_write_is_applied_twice_and_every_response_is_true(seed: int, steps: int) -> None:
     rng = random.Random(seed)
-    world = _World(rng)
+    cluster = _FlakyControllers(rng)
     submitted: list[Submitted] = []
     for n in range(steps):
-        world.now_ms += rng.randrange(0, 400)
+        cluster.now_ms += rng.randrange(0, 400)
         match rng.randrange(6):
             case 0 | 1:
                 envelope = EnvelopeRequest(request_data=b"%d" % n, client_host_address=b"")
                 event = Submitted(
                     ticket=Ticket(n),
                     envelope=envelope,
-                    deadline_ms=world.now_ms + rng.randrange(5000, 9000),
-                    unsent_deadline_ms=world.now_ms + rng.randrange(1, 9000),
+                    deadline_ms=cluster.now_ms + rng.randrange(5000, 9000),
+                    unsent_deadline_ms=cluster.now_ms + rng.randrange(1, 9000),
                     is_read=rng.random() < 0.3,
                 )
                 submitted.append(event)
-                world.step(event)
+                cluster.step(event)
             case 2:
-                world.step(ControllerChanged(rng.choice([None, ONE, TWO])))
+                cluster.step(ControllerChanged(rng.choice([None, ONE, TWO])))
             case 3:
-                world.resolve_one()
+                cluster.resolve_one()
             case 4:
-                world.show_more()
-        world.step(TimePassed())
-        deadline = world.forwarder.next_deadline()
-        assert deadline is None or deadline > world.now_ms
-    world.now_ms += 60_000
-    world.step(TimePassed())
-    assert world.forwarder.next_deadline() is None
-    assert (world.forwarder.waiting, world.forwarder.in_flight) == (0, 0)
+                cluster.show_more()
+        cluster.step(TimePassed())
+        deadline = cluster.forwarder.next_deadline()
+        assert deadline is None or deadline > cluster.now_ms
+    cluster.now_ms += 60_000
+    cluster.step(TimePassed())
+    assert cluster.forwarder.next_deadline() is None
+    assert (cluster.forwarder.waiting, cluster.forwarder.in_flight) == (0, 0)
     for request in submitted:
-        applied = world.applied.get(request.envelope.request_data, 0)
-        ending = world.endings.pop(request.ticket)
+        applied = cluster.applied.get(request.envelope.request_data, 0)
+        ending = cluster.endings.pop(request.ticket)
         assert request.is_read or applied <= 1
         if isinstance(ending, Deliver):
             assert ending.response_data == request.envelope.request_data
@@ -484,7 +486,7 @@ def test_no_write_is_carried_out_twice_and_no_answer_is_false(seed: int, steps: 
             assert applied == 0
         else:
             assert request.is_read or "unknown" in ending.message
-    assert not world.endings
+    assert not cluster.endings
 
 
 def test_attempts_are_never_used_twice() -> None:
@@ -514,7 +516,7 @@ def test_finished_requests_leave_nothing_behind_an_older_one(controller: Control
         forwarder.step(Abandoned(Ticket(ticket)), 0)
 
     assert _kept_bytes(forwarder) < 12_000
-    assert _refusal(forwarder.step(TimePassed(), 60_000)).ticket == 0
+    assert _rejection(forwarder.step(TimePassed(), 60_000)).ticket == 0
 
 
 def test_responses_that_wait_for_the_image_count_towards_the_limit_of_bytes() -> None:
@@ -522,7 +524,7 @@ def test_responses_that_wait_for_the_image_count_towards_the_limit_of_bytes() ->
     send = _send(forwarder.step(_submit(1), 0))
     forwarder.step(ResponseReceived(send.attempt, _rests_on(12, bytes(MAX_WAITING_BYTES))), 0)
 
-    assert "its metadata is behind; nothing was changed" in _refusal(forwarder.step(_submit(2), 0)).message
+    assert "its metadata is behind; nothing was changed" in _rejection(forwarder.step(_submit(2), 0)).message
 
     forwarder.step(ImagePublished(Offset(12)), 0)
     assert _send(forwarder.step(_submit(3, size=MAX_WAITING_BYTES), 0))
@@ -534,7 +536,7 @@ def test_responses_that_wait_for_the_image_count_towards_the_limit_of_requests()
         send = _send(forwarder.step(_submit(ticket), 0))
         forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 0)
 
-    assert _refusal(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
+    assert _rejection(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
 
 
 def test_clients_that_disconnect_cannot_exceed_the_limit_of_envelopes_in_flight() -> None:

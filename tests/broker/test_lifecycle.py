@@ -1,4 +1,4 @@
-"""Laws of the broker's life cycle, whatever happens in whatever order."""
+"""The invariants of the broker's lifecycle, for any order of events."""
 
 import itertools
 import random
@@ -39,7 +39,7 @@ SETTINGS = LifecycleSettings()
 
 
 @pytest.mark.parametrize(("state", "why"), list(itertools.product(BrokerState, Why)))
-def test_every_pair_of_state_and_reason_is_in_the_table_or_refused(state: BrokerState, why: Why) -> None:
+def test_every_transition_is_in_the_table_or_raises(state: BrokerState, why: Why) -> None:
     if (state, why) in TRANSITIONS:
         assert become(state, why) is TRANSITIONS[state, why]
     else:
@@ -47,7 +47,7 @@ def test_every_pair_of_state_and_reason_is_in_the_table_or_refused(state: Broker
             become(state, why)
 
 
-def test_nothing_leads_out_of_shutting_down_and_everything_leads_into_it() -> None:
+def test_shutting_down_is_final_and_reachable_from_every_state() -> None:
     assert not [pair for pair in TRANSITIONS if pair[0] is BrokerState.SHUTTING_DOWN]
     for state in set(BrokerState) - {BrokerState.SHUTTING_DOWN}:
         assert TRANSITIONS[state, Why.SHUTDOWN_AT_ONCE] is BrokerState.SHUTTING_DOWN
@@ -78,7 +78,7 @@ events: st.SearchStrategy[Event] = st.one_of(
 
 
 @given(st.lists(st.tuples(events, st.integers(0, 5000)), max_size=60), st.integers(0, 5))
-def test_whatever_happens(script: list[tuple[Event, int]], seed: int) -> None:
+def test_the_invariants_hold_for_any_sequence_of_events(script: list[tuple[Event, int]], seed: int) -> None:
     lifecycle = BrokerLifecycle(SETTINGS, incarnation_id=OURS, rng=random.Random(seed))
     now_ms, newest, ended, published = 0, 0, False, Offset(-1)
     script.insert(0, (Started(), 0))
@@ -135,7 +135,7 @@ def _running(settings: LifecycleSettings = SETTINGS) -> BrokerLifecycle:
     return lifecycle
 
 
-def test_without_controlled_shutdown_it_just_goes() -> None:
+def test_the_broker_stops_at_once_if_controlled_shutdown_is_disabled() -> None:
     lifecycle = _running(LifecycleSettings(controlled_shutdown_enable=False))
 
     effects = lifecycle.step(ShutdownRequested(), 10)
@@ -143,7 +143,7 @@ def test_without_controlled_shutdown_it_just_goes() -> None:
     assert effects[-1] == ShutDown(reason=Why.SHUTDOWN_AT_ONCE.value, clean=False)
 
 
-def test_leave_that_nobody_asked_for_is_ignored() -> None:
+def test_should_shut_down_is_ignored_unless_a_shutdown_was_requested() -> None:
     lifecycle = _running()
     lifecycle.step(TimePassed(), 2000)
 
@@ -154,7 +154,7 @@ def test_leave_that_nobody_asked_for_is_ignored() -> None:
     assert lifecycle.state is BrokerState.RUNNING
 
 
-def test_backoff_is_jittered_by_the_given_chance_and_stays_within_two_percent() -> None:
+def test_backoff_jitter_comes_from_the_rng_and_stays_within_two_percent() -> None:
     waits = set()
     for seed in range(50):
         lifecycle = BrokerLifecycle(SETTINGS, incarnation_id=OURS, rng=random.Random(seed))

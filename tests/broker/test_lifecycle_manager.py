@@ -1,4 +1,4 @@
-"""The life cycle's shell: what leaves, what an answer becomes, when listeners open and the process ends."""
+"""The lifecycle's shell: the requests that it sends, and when it opens the listeners or ends the process."""
 
 import random
 import uuid
@@ -48,12 +48,12 @@ def wire() -> Wire:
 
 
 @pytest.fixture
-async def life(wire: Wire, nursery: trio.Nursery) -> LifecycleManager:
-    """Started, and has met no controller yet."""
-    life = LifecycleManager(IDENTITY, LifecycleSettings(), wire, random.Random(1))
-    nursery.start_soon(life.run)
+async def manager(wire: Wire, nursery: trio.Nursery) -> LifecycleManager:
+    """A started manager that knows no controller yet."""
+    manager = LifecycleManager(IDENTITY, LifecycleSettings(), wire, random.Random(1))
+    nursery.start_soon(manager.run)
     await trio.sleep(0.07)
-    return life
+    return manager
 
 
 def registered(epoch: int, *, fenced: bool = True) -> RegisterBrokerRecord:
@@ -80,19 +80,21 @@ def beat(caught_up: bool = False, fenced: bool = True, stop: bool = False) -> Br
     return BrokerHeartbeatResponse(is_caught_up=caught_up, is_fenced=fenced, should_shut_down=stop)
 
 
-def running(life: LifecycleManager, wire: Wire) -> None:
-    """Takes it through the life of a healthy broker, up to the answer to its last heartbeat."""
-    life.leader_changed(leader(1))
+def running(manager: LifecycleManager, wire: Wire) -> None:
+    """Registers the broker and brings it to the state RUNNING."""
+    manager.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
     waiting = wire.take()
-    life.published(publication(7, epoch=7))
+    manager.published(publication(7, epoch=7))
     waiting.on_response(beat(caught_up=True, fenced=False))
-    assert life.state is BrokerState.RUNNING
+    assert manager.state is BrokerState.RUNNING
 
 
-async def test_it_registers_as_who_it_is(life: LifecycleManager, wire: Wire, autojump_clock: Clock) -> None:
+async def test_the_broker_registers_with_its_identity(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
+) -> None:
     assert wire.sent == []  # nobody to send to yet
-    life.leader_changed(leader(1))
+    manager.leader_changed(leader(1))
     sent = wire.take()
     assert (sent.endpoint.host, sent.timeout_ms) == ("c1", LifecycleSettings().request_timeout_ms)
     assert sent.request == BrokerRegistrationRequest(
@@ -106,17 +108,19 @@ async def test_it_registers_as_who_it_is(life: LifecycleManager, wire: Wire, aut
     )
 
 
-async def test_a_healthy_life(life: LifecycleManager, wire: Wire, autojump_clock: Clock) -> None:
-    life.leader_changed(leader(1))
+async def test_the_broker_registers_catches_up_and_starts_running(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
+) -> None:
+    manager.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(broker_epoch=7))
     first = wire.take()
     assert first.request == BrokerHeartbeatRequest(
         broker_id=5, broker_epoch=7, current_metadata_offset=-1, want_fence=True
     )
-    life.published(publication(7, epoch=7))
+    manager.published(publication(7, epoch=7))
     first.on_response(beat())
     await trio.testing.wait_all_tasks_blocked()
-    assert not life.running.is_set()
+    assert not manager.running.is_set()
 
     await trio.sleep(0.2)
     second = wire.take()
@@ -124,103 +128,103 @@ async def test_a_healthy_life(life: LifecycleManager, wire: Wire, autojump_clock
         broker_id=5, broker_epoch=7, current_metadata_offset=7, want_fence=False
     )
     second.on_response(beat(caught_up=True, fenced=False))
-    assert life.running.is_set()
-    assert life.state is BrokerState.RUNNING
+    assert manager.running.is_set()
+    assert manager.state is BrokerState.RUNNING
 
 
-async def test_without_a_controller_it_waits_for_one(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_the_registration_waits_for_a_controller(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     await trio.sleep(5)
     assert wire.sent == []
-    life.leader_changed(leader(None, epoch=2))
+    manager.leader_changed(leader(None, epoch=2))
     assert wire.sent == []
-    life.leader_changed(leader(2, epoch=3))
+    manager.leader_changed(leader(2, epoch=3))
     await trio.sleep(0.2)
     assert wire.take().endpoint.host == "c2"
 
 
-async def test_a_controller_that_leads_no_more_is_left_alone(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_nothing_is_sent_to_a_controller_that_no_longer_leads(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
-    running(life, wire)
-    life.leader_changed(leader(None, epoch=2))
+    running(manager, wire)
+    manager.leader_changed(leader(None, epoch=2))
     await trio.sleep(10)
     assert wire.sent == []
 
 
-async def test_a_refusal_and_a_broken_connection_are_tried_again_elsewhere(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_a_rejection_and_a_broken_connection_are_retried_at_the_next_controller(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
-    life.leader_changed(leader(1))
+    manager.leader_changed(leader(1))
     wire.take().on_response(BrokerRegistrationResponse(error_code=ErrorCode.not_controller))
     await trio.sleep(0.3)
     wire.take().on_response(failure(FailureKind.RESET, written=True))
-    life.leader_changed(leader(2, epoch=2))
+    manager.leader_changed(leader(2, epoch=2))
     await trio.sleep(0.3)
     sent = wire.take()
     assert sent.endpoint.host == "c2"
     assert isinstance(sent.request, BrokerRegistrationRequest)
 
 
-async def test_a_controller_that_refuses_connections_at_once_does_no_harm(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_a_connection_that_is_refused_synchronously_is_retried(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     wire.refuses = True
-    life.leader_changed(leader(1))
+    manager.leader_changed(leader(1))
     await trio.sleep(1)
     wire.refuses = False
     await trio.sleep(5)
     assert isinstance(wire.take().request, BrokerRegistrationRequest)
 
 
-async def test_another_brokers_leave_is_acknowledged_at_once(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_another_brokers_controlled_shutdown_triggers_a_heartbeat(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
-    running(life, wire)
+    running(manager, wire)
     for broker_id, beats in ((BROKER, []), (NodeId(6), [20])):
         delta = MetadataDelta(MetadataImage.EMPTY)
         delta.replay(attrs.evolve(registered(7), broker_id=broker_id, in_controlled_shutdown=True))
         if broker_id != BROKER:
             delta.replay(registered(7))
         image = delta.apply(Provenance(offset=20, epoch=1, append_time_ms=0))
-        life.published(Publication(MetadataImage.EMPTY, image, Cause.LOG, (delta,)))
+        manager.published(Publication(MetadataImage.EMPTY, image, Cause.LOG, (delta,)))
         await trio.sleep(0.1)
         assert [sent.request.current_metadata_offset for sent in wire.sent] == beats
 
 
-async def test_it_leaves_when_the_controller_lets_it(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_the_broker_stops_when_the_controller_completes_the_shutdown(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
-    running(life, wire)
+    running(manager, wire)
     wire.sent.clear()
-    life.shut_down()
+    manager.shut_down()
     sent = wire.take()
     assert sent.request.want_shut_down
-    assert not life.ended.is_set()
+    assert not manager.ended.is_set()
     sent.on_response(beat(caught_up=True, fenced=True, stop=True))
-    assert life.ended.is_set()
-    assert life.ending is not None
-    assert life.ending.clean
+    assert manager.ended.is_set()
+    assert manager.ending is not None
+    assert manager.ending.clean
 
 
-async def test_it_leaves_at_once_on_request(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_an_immediate_shutdown_does_not_wait_for_the_controller(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
-    running(life, wire)
-    life.shut_down(at_once=True)
-    assert life.ending is not None
-    assert not life.ending.clean
+    running(manager, wire)
+    manager.shut_down(at_once=True)
+    assert manager.ending is not None
+    assert not manager.ending.clean
 
 
-async def test_it_gives_up_when_nobody_registers_it(
-    life: LifecycleManager, wire: Wire, autojump_clock: Clock
+async def test_the_broker_stops_if_it_cannot_register_in_time(
+    manager: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     with trio.fail_after(61):
-        await life.ended.wait()
-    assert life.ending is not None
-    assert "did not succeed in time" in life.ending.reason
-    assert "no active controller is known" in life.ending.reason
+        await manager.ended.wait()
+    assert manager.ending is not None
+    assert "did not succeed in time" in manager.ending.reason
+    assert "no active controller is known" in manager.ending.reason
 
 
 # ---- without a log (a broker in ZooKeeper mode that migrates) ----------------------------------------------
@@ -228,15 +232,15 @@ async def test_it_gives_up_when_nobody_registers_it(
 
 @pytest.fixture
 async def without_log(wire: Wire, nursery: trio.Nursery) -> LifecycleManager:
-    """A life that knows only what controllers answer."""
+    """A manager that gets no images, only the controllers' responses."""
     identity = attrs.evolve(IDENTITY, is_migrating_zk_broker=True)
-    life = LifecycleManager(identity, LifecycleSettings(), wire, random.Random(1), follows_log=False)
-    nursery.start_soon(life.run)
+    manager = LifecycleManager(identity, LifecycleSettings(), wire, random.Random(1), follows_log=False)
+    nursery.start_soon(manager.run)
     await trio.sleep(0.07)
-    return life
+    return manager
 
 
-async def test_without_a_log_it_is_caught_up_as_soon_as_it_is_registered(
+async def test_a_broker_without_a_log_is_caught_up_once_it_is_registered(
     without_log: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     without_log.leader_changed(leader(1))
@@ -253,7 +257,7 @@ async def test_without_a_log_it_is_caught_up_as_soon_as_it_is_registered(
     assert without_log.state is BrokerState.RUNNING
 
 
-async def test_without_a_log_a_registration_that_is_gone_shows_in_the_answer_to_a_heartbeat(
+async def test_a_broker_without_a_log_detects_a_lost_registration_from_a_heartbeat(
     without_log: LifecycleManager, wire: Wire, autojump_clock: Clock
 ) -> None:
     without_log.leader_changed(leader(1))

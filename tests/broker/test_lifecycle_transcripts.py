@@ -1,4 +1,4 @@
-"""A broker's life as scripts: what happens, and below it everything that the life cycle did about it.
+"""Transcripts of a broker's lifecycle: events, each followed by all its effects.
 
 A transcript is a list of blocks, separated by empty lines: commands, a line `----`, the complete output.
 `python -m tests.broker.test_lifecycle_transcripts --rewrite` writes the outputs again; review the diff.
@@ -7,7 +7,7 @@ A transcript is a list of blocks, separated by empty lines: commands, a line `--
     <ms> published OFFSET nothing | ours EPOCH fenced|unfenced | theirs EPOCH fenced|unfenced
     <ms> controller | other leaves | shutdown [at-once]
     until <ms>                                     every deadline on the way
-Answers belong to the newest request; `late` in front of one makes it belong to the request before.
+Responses belong to the newest request; `late` in front of one makes it belong to the request before.
 """
 
 import pathlib
@@ -47,14 +47,14 @@ OURS = uuid.UUID(bytes=b"this incarnation")
 THEIRS = uuid.UUID(bytes=b"some other one..")
 
 
-class _Steady(random.Random):
+class _NoJitter(random.Random):
     def uniform(self, a: float, b: float) -> float:
         return 0.0
 
 
 class _Player:
     def __init__(self) -> None:
-        self.lifecycle = BrokerLifecycle(LifecycleSettings(), incarnation_id=OURS, rng=_Steady())
+        self.lifecycle = BrokerLifecycle(LifecycleSettings(), incarnation_id=OURS, rng=_NoJitter())
         self.attempt = 0
         self.lines: list[str] = []
 
@@ -143,11 +143,11 @@ def transcript(text: str) -> str:
 
 
 @pytest.mark.parametrize("path", sorted(FOLDER.glob("*.txt")), ids=lambda path: path.stem)
-def test_transcript(path: pathlib.Path) -> None:
+def test_the_lifecycle_produces_the_recorded_transcript(path: pathlib.Path) -> None:
     assert transcript(path.read_text()) == path.read_text()
 
 
-def test_there_are_transcripts() -> None:
+def test_the_transcript_files_are_found() -> None:
     assert len(list(FOLDER.glob("*.txt"))) >= 8
 
 

@@ -1,4 +1,4 @@
-"""The loader: whatever way the log comes, the same image; and nothing is shown too early or by halves."""
+"""The loader builds the same image however the log arrives, and publishes nothing early or in part."""
 
 import uuid
 from collections.abc import Sequence
@@ -87,7 +87,7 @@ def logs(draw: st.DrawFn) -> tuple[list[AnyDataRecord], list[RecordBatch]]:
 
 
 @given(logs(), st.data())
-def test_every_way_of_hearing_a_log_ends_in_the_same_image(
+def test_any_split_of_a_log_into_batches_gives_the_same_image(
     log: tuple[list[AnyDataRecord], list[RecordBatch]], data: st.DataObject
 ) -> None:
     history, batches = log
@@ -96,7 +96,7 @@ def test_every_way_of_hearing_a_log_ends_in_the_same_image(
     assert loader.image.same_metadata(image_of(history))
     assert loader.image == loaded(batches).image
     assert loader.published == loader.image
-    # Only what completes the log is shown, and whole.
+    # Only the batch that completes the log causes a publication.
     shown = [one for one in publications if one is not None]
     assert [one.cause for one in shown] == [Cause.FIRST]
     assert publications[-1] is shown[0]
@@ -104,7 +104,7 @@ def test_every_way_of_hearing_a_log_ends_in_the_same_image(
 
 
 @given(logs(), st.data())
-def test_publications_lead_from_one_to_the_next(
+def test_each_publication_starts_from_the_previous_image(
     log: tuple[list[AnyDataRecord], list[RecordBatch]], data: st.DataObject
 ) -> None:
     _, batches = log
@@ -121,7 +121,7 @@ def test_publications_lead_from_one_to_the_next(
 
 
 @given(logs())
-def test_a_prepared_batch_shows_nothing_before_it_is_taken_and_the_same_afterwards(
+def test_a_prepared_batch_is_invisible_until_it_is_taken(
     log: tuple[list[AnyDataRecord], list[RecordBatch]],
 ) -> None:
     loader, plain = MetadataLoader(), MetadataLoader()
@@ -176,7 +176,7 @@ def check_changes(publication: Publication) -> None:
 
 
 @given(logs(), st.data())
-def test_a_snapshot_and_the_rest_of_the_log_are_the_whole_log(
+def test_a_snapshot_and_the_later_batches_give_the_same_image_as_the_whole_log(
     log: tuple[list[AnyDataRecord], list[RecordBatch]], data: st.DataObject
 ) -> None:
     _, batches = log
@@ -186,7 +186,7 @@ def test_a_snapshot_and_the_rest_of_the_log_are_the_whole_log(
         return  # no snapshot is made there
     began = data.draw(st.booleans())
     loader = MetadataLoader()
-    if began:  # it had shown something else before: the snapshot is news
+    if began:  # it has published an image before, so the snapshot is published too
         loader.take(sealed([FIRST]), Offset(len(FIRST)))
     publication = loader.load(first.image, first.end)
     assert (publication is not None) == began
@@ -198,7 +198,7 @@ def test_a_snapshot_and_the_rest_of_the_log_are_the_whole_log(
     assert loader.image == loaded(batches).image
 
 
-def test_nothing_is_shown_before_all_that_was_committed_at_the_beginning() -> None:
+def test_nothing_is_published_before_the_initial_high_watermark() -> None:
     batches = sealed([FIRST, [topic("a")], [topic("b")]])
     loader = MetadataLoader()
     assert loader.take(batches[:1], Offset(3)) is None
@@ -208,13 +208,13 @@ def test_nothing_is_shown_before_all_that_was_committed_at_the_beginning() -> No
     assert names(loader) == ["a", "b"]
 
 
-def test_nothing_is_shown_of_a_log_that_holds_no_data() -> None:
+def test_nothing_is_published_from_a_log_without_data_records() -> None:
     loader = MetadataLoader()
     assert loader.take(sealed([[leader_change()]]), Offset(1)) is None
     assert loader.take(sealed([FIRST], start=1), Offset(2)) is not None
 
 
-def test_a_snapshot_alone_is_not_shown_at_the_start() -> None:
+def test_a_snapshot_alone_is_not_published_at_startup() -> None:
     # It is the node's own, perhaps from long ago: the high watermark is not known yet.
     loader = MetadataLoader()
     assert loader.load(image_of([*FIRST, topic("a")]), Offset(2)) is None
@@ -223,7 +223,7 @@ def test_a_snapshot_alone_is_not_shown_at_the_start() -> None:
     assert names(loader) == ["a", "b", "c"]
 
 
-def test_a_transaction_is_shown_at_its_end_and_at_once() -> None:
+def test_a_transaction_is_published_atomically_at_its_end() -> None:
     loader = MetadataLoader()
     batches = sealed([FIRST, [BEGIN, topic("a")], [topic("b")], [leader_change()], [topic("c"), END]])
     loader.take(batches[:1], Offset(1))
@@ -256,7 +256,7 @@ def test_a_snapshot_ends_an_open_transaction() -> None:
     assert names(loader) == ["a", "b"]
 
 
-def test_control_records_move_the_offset_on() -> None:
+def test_control_records_advance_the_offset() -> None:
     loader = MetadataLoader()
     loader.take(sealed([FIRST]), Offset(1))
     publication = loader.take(sealed([[leader_change()]], start=1, epoch=2), Offset(2))
@@ -265,7 +265,7 @@ def test_control_records_move_the_offset_on() -> None:
     assert (at.offset, at.epoch) == (1, 2)
 
 
-def test_a_record_that_cannot_be_true_ends_the_process() -> None:
+def test_an_inconsistent_record_ends_the_process() -> None:
     loader = MetadataLoader()
     impossible = sealed([FIRST, [RemoveTopicRecord(topic_id=uuid.UUID(int=5))]])
     with pytest.raises(InvariantViolated, match="offset 1, epoch 1, cannot be replayed"):

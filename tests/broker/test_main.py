@@ -52,8 +52,8 @@ them;
 
 
 @attrs.frozen
-class Place:
-    """A directory with room for one controller and one broker, and the controller's port."""
+class NodeDirectories:
+    """The directories of one controller and one broker, and the controller's port."""
 
     root: pathlib.Path
     port: int
@@ -87,12 +87,12 @@ class Place:
 
 
 @pytest.fixture
-def place(tmp_path: pathlib.Path) -> Place:
+def place(tmp_path: pathlib.Path) -> NodeDirectories:
     return formatted(tmp_path)
 
 
-def formatted(tmp_path: pathlib.Path) -> Place:
-    """For both, as a quorum of its own."""
+def formatted(tmp_path: pathlib.Path) -> NodeDirectories:
+    """Formats both directories, as a separate quorum."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -107,7 +107,7 @@ def formatted(tmp_path: pathlib.Path) -> Place:
             endpoint=Endpoint("CONTROLLER", "127.0.0.1", port) if is_controller else None,
         )
         format_directory(plan, random.Random(node_id + port))
-    return Place(tmp_path, port)
+    return NodeDirectories(tmp_path, port)
 
 
 @asynccontextmanager
@@ -120,7 +120,7 @@ async def broker_running(config: BrokerConfig) -> AsyncIterator[Running]:
 
 
 @asynccontextmanager
-async def controller_running(place: Place) -> AsyncIterator[None]:
+async def controller_running(place: NodeDirectories) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         stop = trio.Event()
         await nursery.start(
@@ -137,12 +137,12 @@ async def client_of(running: Running) -> AsyncIterator[ClusterClient]:
         yield client
 
 
-async def test_a_broker_joins_serves_forwards_and_leaves(place: Place) -> None:
+async def test_a_broker_registers_serves_forwards_and_shuts_down(place: NodeDirectories) -> None:
     with trio.fail_after(LONGEST_S):
         async with controller_running(place):
             async with broker_running(place.broker()) as running, client_of(running) as client:
                 assert running.cluster_id == CLUSTER_ID
-                # Who gets an answer at all knows that the broker is unfenced.
+                # A broker responds only once it is unfenced.
                 view = await client.describe(TIMEOUT_MS)
                 assert (view.cluster_id, view.controller_id) == (CLUSTER_ID, BROKER)
                 assert [(n.id, n.address.port) for n in view.nodes] == [
@@ -176,7 +176,7 @@ def describe_quorum() -> DescribeQuorumRequest:
     return DescribeQuorumRequest(topics=(topic,))
 
 
-async def test_a_broker_that_comes_back_shows_nothing_old(place: Place) -> None:
+async def test_a_restarted_broker_serves_no_stale_metadata(place: NodeDirectories) -> None:
     topic = CreatableTopic(name="old", num_partitions=1, replication_factor=1)
     delete = DeleteTopicsRequest(topics=(DeleteTopicState(name="old"),), timeout_ms=TIMEOUT_MS)
     with trio.fail_after(LONGEST_S):
@@ -187,12 +187,12 @@ async def test_a_broker_that_comes_back_shows_nothing_old(place: Place) -> None:
                 gone = await client.call_controller(delete, TIMEOUT_MS)
                 assert gone.responses[0].error_code is ErrorCode.none
             async with broker_running(place.broker()) as running, client_of(running) as client:
-                # Its own log ends with the topic; its first answer does not.
+                # Its own log ends with the topic; its first response does not.
                 metadata = await client.call_any(MetadataRequest(topics=None), TIMEOUT_MS)
                 assert metadata.topics == ()
 
 
-async def test_a_port_that_is_taken_is_said_to_be(place: Place) -> None:
+async def test_an_occupied_listener_port_is_reported(place: NodeDirectories) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -201,7 +201,7 @@ async def test_a_port_that_is_taken_is_said_to_be(place: Place) -> None:
             await run_broker(place.broker(port), stop=trio.Event())
 
 
-async def test_a_port_for_metrics_that_is_taken_is_said_to_be(place: Place) -> None:
+async def test_an_occupied_metrics_port_is_reported(place: NodeDirectories) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -212,14 +212,16 @@ async def test_a_port_for_metrics_that_is_taken_is_said_to_be(place: Place) -> N
             await run_broker(config, stop=trio.Event())
 
 
-async def test_without_a_quorum_it_gives_up_in_time_and_says_why(place: Place) -> None:
+async def test_a_broker_without_a_quorum_stops_in_time_and_says_why(place: NodeDirectories) -> None:
     config = place.broker(initial_broker_registration_timeout_ms="300")
     with trio.fail_after(LONGEST_S), pytest.raises(CannotJoin) as ended:
         await run_broker(config, stop=trio.Event())
     assert str(ended.value).replace(str(place.port), "PORT") == CANNOT_JOIN
 
 
-async def test_it_joins_neither_of_two_quorums(place: Place, tmp_path: pathlib.Path) -> None:
+async def test_a_broker_refuses_to_start_with_bootstrap_servers_of_two_quorums(
+    place: NodeDirectories, tmp_path: pathlib.Path
+) -> None:
     other = formatted(tmp_path / "other")
     config = place.broker(
         controller_quorum_bootstrap_servers=f"127.0.0.1:{place.port},127.0.0.1:{other.port},127.0.0.1:1"
@@ -235,7 +237,9 @@ async def test_it_joins_neither_of_two_quorums(place: Place, tmp_path: pathlib.P
                 await run_broker(config, stop=trio.Event())
 
 
-async def test_it_follows_no_quorum_that_its_log_does_not_know(place: Place, tmp_path: pathlib.Path) -> None:
+async def test_a_broker_does_not_follow_a_quorum_that_its_log_does_not_know(
+    place: NodeDirectories, tmp_path: pathlib.Path
+) -> None:
     """The controllers were formatted again, say: its log may be the only copy that is left of what they had."""
     other = formatted(tmp_path / "other")
     moved = place.broker(
@@ -258,7 +262,7 @@ async def test_it_follows_no_quorum_that_its_log_does_not_know(place: Place, tmp
 
 
 async def test_a_controller_warns_of_another_quorum(
-    place: Place, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+    place: NodeDirectories, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Both were formatted with --standalone."""
     other, warned, said = formatted(tmp_path / "other"), trio.Event(), {}
@@ -281,7 +285,7 @@ async def test_a_controller_warns_of_another_quorum(
     assert "quorum add-controller" in said["what_to_do"]
 
 
-async def test_a_broker_that_never_joined_stops_at_once(place: Place) -> None:
+async def test_a_broker_that_never_joined_stops_at_once(place: NodeDirectories) -> None:
     with trio.fail_after(LONGEST_S):
         async with broker_running(place.broker()):
             pass

@@ -1,4 +1,4 @@
-"""What a broker tells, after steps whose outcome is known."""
+"""A broker's metrics after known lifecycle events."""
 
 import random
 import uuid
@@ -29,7 +29,7 @@ from quorate.metadata.server.metrics.families import Family
 from tests.metadata.server.metrics.page import declared_in
 
 
-class Life:
+class SteppedLifecycle:
     def __init__(self) -> None:
         self.lifecycle = BrokerLifecycle(
             LifecycleSettings(), incarnation_id=uuid.UUID(int=1), rng=random.Random(1)
@@ -48,15 +48,15 @@ def accepted(attempt: int) -> HeartbeatAccepted:
     return HeartbeatAccepted(attempt=attempt, is_caught_up=True, is_fenced=True, should_shut_down=False)
 
 
-def test_before_it_starts() -> None:
-    told = Life().told()
+def test_the_metrics_show_an_unregistered_broker_before_the_start() -> None:
+    told = SteppedLifecycle().told()
 
     assert (told[STATE], told[EPOCH], told[REGISTRATIONS], told[HEARTBEATS]) == ("not_running", -1, 0, 0)
     assert SILENCE not in told
 
 
-def test_registered_at_the_second_try_and_heard_once() -> None:
-    life = Life()
+def test_the_metrics_count_registrations_failures_and_accepted_heartbeats() -> None:
+    life = SteppedLifecycle()
     life.take(Started())
     assert life.told()[REGISTRATIONS] == 1
     life.take(RequestFailed(1, "nobody there"))
@@ -69,14 +69,14 @@ def test_registered_at_the_second_try_and_heard_once() -> None:
     told = life.told()
     assert (told[STATE], told[ACCEPTED], told[SILENCE]) == ("recovery", 1, 0)
 
-    life.take(accepted(3), later_ms=500)  # an answer to what was answered counts for nothing
+    life.take(accepted(3), later_ms=500)  # a duplicate response is not counted
     told = life.told()
     assert (told[ACCEPTED], told[SILENCE], told[FAILURES]) == (1, 0.5, 1)
     assert set(told) == set(declared_in(metrics))
 
 
-def test_a_heartbeat_without_an_answer_is_a_failure() -> None:
-    life = Life()
+def test_a_heartbeat_without_a_response_counts_as_a_failure() -> None:
+    life = SteppedLifecycle()
     life.take(Started())
     life.take(Registered(1, broker_epoch=7))
     life.take(TimePassed(), later_ms=LifecycleSettings().request_timeout_ms)
@@ -85,5 +85,5 @@ def test_a_heartbeat_without_an_answer_is_a_failure() -> None:
     assert (told[HEARTBEATS], told[ACCEPTED], told[FAILURES]) == (1, 0, 1)
 
 
-def test_every_state_has_its_name() -> None:
+def test_the_state_metric_lists_every_broker_state() -> None:
     assert set(STATE.states) == {state.name.lower() for state in BrokerState}

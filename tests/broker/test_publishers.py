@@ -1,4 +1,4 @@
-"""Who hears of an image, in which order; and the sentences in the log."""
+"""The order of the publishers, and the log messages about a new image."""
 
 import uuid
 
@@ -50,23 +50,23 @@ def published(*batches: list[AnyRecord]) -> list[Publication]:
     return [one for one in publications if one is not None]
 
 
-def test_everybody_hears_in_order_even_if_one_fails() -> None:
-    heard: list[str] = []
+def test_all_publishers_are_called_in_order_even_if_one_fails() -> None:
+    called: list[str] = []
 
     def failing(publication: Publication) -> None:
         raise ValueError("odd image")
 
     publishers = Publishers(
         {
-            "first": lambda p: heard.append(f"first {p.image.offset}"),
+            "first": lambda p: called.append(f"first {p.image.offset}"),
             "odd": failing,
-            "last": lambda p: heard.append(f"last {p.image.offset}"),
+            "last": lambda p: called.append(f"last {p.image.offset}"),
         }
     )
     (publication,) = published()
     with structlog.testing.capture_logs() as logs:
         publishers.publish(publication)
-    assert heard == ["first 0", "last 0"]
+    assert called == ["first 0", "last 0"]
     assert publishers.failures == 1
     assert [(line["publisher"], line["log_level"]) for line in logs] == [("odd", "error")]
 
@@ -93,7 +93,7 @@ def test_the_log_says_what_changed() -> None:
     ]
 
 
-def test_the_log_names_hosts_of_acls_that_match_nobody_once() -> None:
+def test_acl_hosts_that_match_no_client_are_logged_once() -> None:
     (acl,) = acl_records([on_topic(Operation.READ, "orders")], permission=Permission.DENY, host="10.0.0.0/99")
     loader = MetadataLoader()
     log = sealed([[*format_records(), acl], [topic(1)]])
@@ -107,7 +107,7 @@ def test_the_log_names_hosts_of_acls_that_match_nobody_once() -> None:
     assert warning.startswith("ACLs deny nothing for the host '10.0.0.0/99'")
 
 
-def test_a_publisher_whose_own_state_is_impossible_ends_the_process() -> None:
+def test_a_broken_invariant_in_a_publisher_ends_the_process() -> None:
     def broken(publication: Publication) -> None:
         raise InvariantViolated("cannot be")
 

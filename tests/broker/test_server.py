@@ -93,10 +93,10 @@ QUORUM = QuorumStatus(
     observers=(),
     endpoints={},
 )
-"""As a broker knows it that hears the leader."""
+"""The quorum as a broker sees it that is in contact with the leader."""
 
 
-class World:
+class BrokerAndClient:
     """One broker's server, its wire to controllers, and one client of it."""
 
     def __init__(self, config: BrokerConfig) -> None:
@@ -128,21 +128,23 @@ class World:
         return answer
 
     async def forwarded(self) -> Sent:
-        """The one envelope that left, once nothing more happens."""
+        """The only envelope that was sent, once all tasks are blocked."""
         await trio.testing.wait_all_tasks_blocked()
         return self.wire.take()
 
 
 @asynccontextmanager
-async def serving(config: BrokerConfig = CONFIG, *, active: int | None = 3001) -> AsyncIterator[World]:
-    world = World(config)
-    listener = Listener("PLAINTEXT", world.server)
-    world.forwarder.leader_changed(leader(active))
+async def serving(
+    config: BrokerConfig = CONFIG, *, active: int | None = 3001
+) -> AsyncIterator[BrokerAndClient]:
+    rig = BrokerAndClient(config)
+    listener = Listener("PLAINTEXT", rig.server)
+    rig.forwarder.leader_changed(leader(active))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(world.forwarder.run)
-        nursery.start_soon(world.scheduler.run)
-        await nursery.start(listener.serve, [world.source])
-        yield world
+        nursery.start_soon(rig.forwarder.run)
+        nursery.start_soon(rig.scheduler.run)
+        await nursery.start(listener.serve, [rig.source])
+        yield rig
         nursery.cancel_scope.cancel()
 
 
@@ -153,7 +155,7 @@ def inner(sent: Sent) -> Any:
 
 
 def created(sent: Sent, code: ErrorCode = ErrorCode.none) -> EnvelopeResponse:
-    """The controller's answer to a CreateTopics in an envelope."""
+    """The controller's response to a CreateTopics in an envelope."""
     head = inner(sent)
     answer = CreateTopicsResponse(
         topics=tuple(
@@ -165,74 +167,74 @@ def created(sent: Sent, code: ErrorCode = ErrorCode.none) -> EnvelopeResponse:
     return EnvelopeResponse(response_data=frame[4:])
 
 
-# --- answered here ----------------------------------------------------------------------------------------
+# --- served here ------------------------------------------------------------------------------------------
 
 
-async def test_reads_are_answered_from_the_image_and_nothing_is_forwarded() -> None:
-    async with serving() as world:
-        metadata = await world.ask(MetadataRequest(topics=None), 12)
+async def test_reads_are_served_from_the_image_without_forwarding() -> None:
+    async with serving() as rig:
+        metadata = await rig.ask(MetadataRequest(topics=None), 12)
         assert [topic.name for topic in metadata.topics] == ["known"]
         assert (metadata.cluster_id, metadata.controller_id) == ("a-cluster", 1)
-        cluster = await world.ask(DescribeClusterRequest(), 1)
+        cluster = await rig.ask(DescribeClusterRequest(), 1)
         assert [node.broker_id for node in cluster.brokers] == [1]
-        page = await world.ask(DescribeTopicPartitionsRequest(), 0)
+        page = await rig.ask(DescribeTopicPartitionsRequest(), 0)
         assert [topic.name for topic in page.topics] == ["known"]
         resource = DescribeConfigsResource(
             resource_type=4, resource_name="1", configuration_keys=("num.partitions",)
         )
-        configs = await world.ask(DescribeConfigsRequest(resources=(resource,)), 4)
+        configs = await rig.ask(DescribeConfigsRequest(resources=(resource,)), 4)
         assert [config.value for config in configs.results[0].configs] == ["4"]
-        assert world.wire.sent == []
+        assert rig.wire.sent == []
 
 
-async def test_its_one_log_directory_holds_no_topics(tmp_path: pathlib.Path) -> None:
+async def test_describe_log_dirs_lists_one_directory_without_topics(tmp_path: pathlib.Path) -> None:
     """kafka-reassign-partitions of 4.4 asks every broker before it plans."""
-    async with serving(attrs.evolve(CONFIG, metadata_log_dir=tmp_path)) as world:
-        answer = await world.ask(DescribeLogDirsRequest(topics=None), 5)
+    async with serving(attrs.evolve(CONFIG, metadata_log_dir=tmp_path)) as rig:
+        response = await rig.ask(DescribeLogDirsRequest(topics=None), 5)
 
-    (found,) = answer.results
-    assert (answer.error_code, found.error_code, found.topics) == (ErrorCode.none, ErrorCode.none, ())
+    (found,) = response.results
+    assert (response.error_code, found.error_code, found.topics) == (ErrorCode.none, ErrorCode.none, ())
     assert found.log_dir == str(tmp_path)
     assert found.total_bytes >= found.usable_bytes > 0
 
 
-async def test_a_log_directory_that_is_gone_is_an_error(tmp_path: pathlib.Path) -> None:
-    async with serving(attrs.evolve(CONFIG, metadata_log_dir=tmp_path / "gone")) as world:
-        answer = await world.ask(DescribeLogDirsRequest(topics=None), 5)
+async def test_describe_log_dirs_reports_a_missing_directory(tmp_path: pathlib.Path) -> None:
+    async with serving(attrs.evolve(CONFIG, metadata_log_dir=tmp_path / "gone")) as rig:
+        response = await rig.ask(DescribeLogDirsRequest(topics=None), 5)
 
-    assert (answer.error_code, answer.results) == (ErrorCode.kafka_storage_error, ())
+    assert (response.error_code, response.results) == (ErrorCode.kafka_storage_error, ())
 
 
-async def test_an_answer_is_as_new_as_the_image() -> None:
-    async with serving() as world:
-        world.image = Cluster(brokers={}, topics={"later": ()}).image()
-        metadata = await world.ask(MetadataRequest(topics=None), 12)
+async def test_a_read_uses_the_latest_image() -> None:
+    async with serving() as rig:
+        rig.image = Cluster(brokers={}, topics={"later": ()}).image()
+        metadata = await rig.ask(MetadataRequest(topics=None), 12)
         assert [topic.name for topic in metadata.topics] == ["later"]
 
 
-async def test_a_large_answer_leaves_in_its_turn_like_any_other() -> None:
+async def test_a_large_response_keeps_its_place_in_the_order_of_responses() -> None:
     one = Partition(replicas=(1,), isr=(1,), leader=1)
-    async with serving() as world:
-        world.image = Cluster(
+    async with serving() as rig:
+        rig.image = Cluster(
             brokers={}, topics={"large": (one,) * (SLOW_PARTITIONS + 1), "small": (one,)}
         ).image()
         large, small = (MetadataRequest(topics=(MetadataRequestTopic(name=n),)) for n in ("large", "small"))
         for number, request in enumerate((small, large, small)):
-            await world.client.send(request, 12, number)
-        answers = [await world.client.answer(MetadataRequest.api_key, 12) for _ in range(3)]
+            await rig.client.send(request, 12, number)
+        answers = [await rig.client.answer(MetadataRequest.api_key, 12) for _ in range(3)]
         assert [number for number, _ in answers] == [0, 1, 2]
-        assert [len(answer.topics[0].partitions) for _, answer in answers] == [1, SLOW_PARTITIONS + 1, 1]
+        assert [len(response.topics[0].partitions) for _, response in answers] == [1, SLOW_PARTITIONS + 1, 1]
 
 
-async def test_a_large_answer_is_as_new_as_the_image_too() -> None:
+async def test_a_large_read_uses_the_latest_image() -> None:
     one = Partition(replicas=(1,), isr=(1,), leader=1)
     topics = {"large": (one,) * (SLOW_PARTITIONS + 1)}
     alone, joined = Broker(listeners={"PLAINTEXT": 1}), Broker(listeners={"PLAINTEXT": 2})
     everything = MetadataRequest(topics=None)
-    async with serving() as world:
+    async with serving() as rig:
         for brokers in ({1: alone}, {1: alone, 2: joined}, {2: joined}):
-            world.image = Cluster(brokers=brokers, topics=topics).image()
-            first, again = await world.ask(everything, 12), await world.ask(everything, 12)
+            rig.image = Cluster(brokers=brokers, topics=topics).image()
+            first, again = await rig.ask(everything, 12), await rig.ask(everything, 12)
             assert first == again
             assert [broker.node_id for broker in first.brokers] == list(brokers)
             assert [partition.leader_id for partition in first.topics[0].partitions][:1] == (
@@ -240,68 +242,68 @@ async def test_a_large_answer_is_as_new_as_the_image_too() -> None:
             )
 
 
-async def test_a_refused_read_has_its_apis_own_shape() -> None:
-    async with serving() as world:
+async def test_a_rejected_read_gets_the_error_response_of_its_api() -> None:
+    async with serving() as rig:
         by_id = MetadataRequest(topics=(MetadataRequestTopic(topic_id=uuid.UUID(int=5), name=""),))
-        answer = await world.ask(by_id, 10)
-        assert [topic.error_code for topic in answer.topics] == [ErrorCode.invalid_request]
+        response = await rig.ask(by_id, 10)
+        assert [topic.error_code for topic in response.topics] == [ErrorCode.invalid_request]
 
 
-async def test_a_request_that_trips_the_broker_is_answered_and_the_next_one_too(
+async def test_a_bug_in_a_read_fails_only_that_request(
     monkeypatch: pytest.MonkeyPatch, unexpected_errors: list[Exception]
 ) -> None:
     def tripped(*_: object) -> None:
         raise ZeroDivisionError
 
-    async with serving() as world:
+    async with serving() as rig:
         with monkeypatch.context() as patched, structlog.testing.capture_logs() as logs:
             patched.setattr("quorate.metadata.server.queries.image_reads.metadata_response", tripped)
-            answer = await world.ask(MetadataRequest(topics=None), 13)
-        assert answer.error_code is ErrorCode.unknown_server_error
+            response = await rig.ask(MetadataRequest(topics=None), 13)
+        assert response.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["unexpected error"]
-        assert (await world.ask(MetadataRequest(topics=None), 13)).error_code is ErrorCode.none
+        assert (await rig.ask(MetadataRequest(topics=None), 13)).error_code is ErrorCode.none
     unexpected_errors.clear()
 
 
 async def test_topic_data_is_neither_advertised_nor_served() -> None:
-    async with serving() as world:
-        shown = {one.api_key for one in (await world.ask(ApiVersionsRequest(), 4)).api_keys}
+    async with serving() as rig:
+        shown = {one.api_key for one in (await rig.ask(ApiVersionsRequest(), 4)).api_keys}
         produce, fetch = 0, 1
         assert not shown & {produce, fetch}
-        assert shown == {*world.server.serves, ApiVersionsRequest.api_key}
-        await world.client.stream.send_all(b"\0\0\0\x0a\0\x01\0\x0d\0\0\0\x01\xff\xff")
-        assert await world.client.is_closed()
+        assert shown == {*rig.server.serves, ApiVersionsRequest.api_key}
+        await rig.client.stream.send_all(b"\0\0\0\x0a\0\x01\0\x0d\0\0\0\x01\xff\xff")
+        assert await rig.client.is_closed()
 
 
-async def test_a_client_that_means_another_broker_is_sent_back_to_its_bootstrap_servers() -> None:
-    async with serving() as world:
-        named = world.server._cluster_id, world.server._config.node_id
+async def test_a_client_that_expects_another_broker_gets_rebootstrap_required() -> None:
+    async with serving() as rig:
+        named = rig.server._cluster_id, rig.server._config.node_id
         right, wrong = (ApiVersionsRequest(cluster_id=named[0], node_id=named[1] + more) for more in (0, 1))
-        assert (await world.ask(wrong, 5)).error_code is ErrorCode.rebootstrap_required
-        assert (await world.ask(right, 5)).error_code is ErrorCode.none
-        assert (await world.ask(wrong, 4)).error_code is ErrorCode.none
+        assert (await rig.ask(wrong, 5)).error_code is ErrorCode.rebootstrap_required
+        assert (await rig.ask(right, 5)).error_code is ErrorCode.none
+        assert (await rig.ask(wrong, 4)).error_code is ErrorCode.none
 
 
-async def test_what_clients_of_data_ask_is_offered_beside_brokers_with_data_only() -> None:
+async def test_coordinator_apis_are_advertised_only_if_some_broker_stores_data() -> None:
     of_data = {
         one.api_key for one in (FindCoordinatorRequest, InitProducerIdRequest, ListTransactionsRequest)
     }
-    async with serving() as world:
-        assert of_data <= {one.api_key for one in (await world.ask(ApiVersionsRequest(), 4)).api_keys}
+    async with serving() as rig:
+        assert of_data <= {one.api_key for one in (await rig.ask(ApiVersionsRequest(), 4)).api_keys}
         alone = Broker(listeners={"PLAINTEXT": 9092}, lightweight=True)
-        world.image = Cluster(brokers={1: alone}, topics={}).image()
-        assert not of_data & {one.api_key for one in (await world.ask(ApiVersionsRequest(), 4)).api_keys}
-        found = await world.ask(FindCoordinatorRequest(coordinator_keys=("g",)), 6)
+        rig.image = Cluster(brokers={1: alone}, topics={}).image()
+        assert not of_data & {one.api_key for one in (await rig.ask(ApiVersionsRequest(), 4)).api_keys}
+        found = await rig.ask(FindCoordinatorRequest(coordinator_keys=("g",)), 6)
         assert found.coordinators[0].error_code is ErrorCode.coordinator_not_available
-        assert (await world.ask(ListTransactionsRequest(), 2)).transaction_states == ()
+        assert (await rig.ask(ListTransactionsRequest(), 2)).transaction_states == ()
 
 
-async def test_versions_of_what_is_forwarded_are_those_of_the_active_controller_too() -> None:
-    async with serving() as world:
-        world.controller = ApiVersionsResponse(
+async def test_forwarded_apis_advertise_only_versions_that_the_controller_supports() -> None:
+    async with serving() as rig:
+        rig.controller = ApiVersionsResponse(
             api_keys=(ApiVersion(api_key=CREATE_KEY, min_version=2, max_version=5),)
         )
-        shown = {one.api_key: one.max_version for one in (await world.ask(ApiVersionsRequest(), 4)).api_keys}
+        shown = {one.api_key: one.max_version for one in (await rig.ask(ApiVersionsRequest(), 4)).api_keys}
         assert shown[CREATE_KEY] == 5
         forwardable = {key for key, api in APIS.items() if api.forwardable}
         assert set(shown) & forwardable == {CREATE_KEY}
@@ -335,16 +337,16 @@ def cordoning(broker: str, operation: AlterOperation, value: str | None) -> Incr
         ),
     ],
 )
-async def test_directories_of_another_broker_are_not_cordoned_here(request_: Any, version: int) -> None:
-    """The words of Kafka's `ConfigAdminManager`, which takes no config of another broker."""
-    async with serving() as world:
-        answer = await world.ask(request_, version)
+async def test_cordoning_another_brokers_directories_is_rejected(request_: Any, version: int) -> None:
+    """The message is that of Kafka's `ConfigAdminManager`, which accepts no config of another broker."""
+    async with serving() as rig:
+        response = await rig.ask(request_, version)
 
-        assert answer.responses[0].error_code is ErrorCode.invalid_request
-        assert answer.responses[0].error_message.startswith(
+        assert response.responses[0].error_code is ErrorCode.invalid_request
+        assert response.responses[0].error_message.startswith(
             "Unexpected broker id, expected 1, but received 2"
         )
-        assert world.wire.sent == []
+        assert rig.wire.sent == []
 
 
 @pytest.mark.parametrize(
@@ -356,22 +358,22 @@ async def test_directories_of_another_broker_are_not_cordoned_here(request_: Any
         cordoning("2", AlterOperation.DELETE, None),
     ],
 )
-async def test_a_brokers_own_cordons_and_the_end_of_others_are_handed_on(
+async def test_cordoning_own_directories_and_uncordoning_any_are_forwarded(
     request_: IncrementalAlterConfigsRequest,
 ) -> None:
-    async with serving() as world:
-        await world.client.send(request_, 1, 1)
+    async with serving() as rig:
+        await rig.client.send(request_, 1, 1)
 
-        assert inner(await world.forwarded()).body == request_
+        assert inner(await rig.forwarded()).body == request_
 
 
-async def test_a_write_travels_as_the_client_wrote_it_and_its_answer_comes_back(
+async def test_a_write_is_forwarded_unchanged_and_its_response_is_returned(
     mock_clock: trio.testing.MockClock,
 ) -> None:
-    """The clock stands, since what was waited is taken off the time that is left."""
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 42)
-        sent = await world.forwarded()
+    """The clock is frozen, because time spent waiting is subtracted from the timeout."""
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 42)
+        sent = await rig.forwarded()
         head = inner(sent)
         assert (sent.endpoint.host, sent.timeout_ms) == ("c3001", FORWARD_TIMEOUT_MS)
         assert (head.body, head.api_version, head.correlation_id, head.client_id) == (
@@ -382,108 +384,108 @@ async def test_a_write_travels_as_the_client_wrote_it_and_its_answer_comes_back(
         )
         assert decode_principal(sent.request.request_principal) == ("User:ANONYMOUS", False)
         sent.on_response(created(sent))
-        number, answer = await world.client.answer(CREATE_KEY, VERSION)
-        assert (number, answer.topics[0].name, answer.topics[0].error_code) == (42, "new", ErrorCode.none)
+        number, response = await rig.client.answer(CREATE_KEY, VERSION)
+        assert (number, response.topics[0].name, response.topics[0].error_code) == (42, "new", ErrorCode.none)
 
 
-async def test_describing_the_quorum_is_the_controllers_business() -> None:
-    async with serving() as world:
-        await world.client.send(DescribeQuorumRequest(), 2, 1)
-        assert inner(await world.forwarded()).api_key == DescribeQuorumRequest.api_key
+async def test_describe_quorum_is_forwarded_to_the_controller() -> None:
+    async with serving() as rig:
+        await rig.client.send(DescribeQuorumRequest(), 2, 1)
+        assert inner(await rig.forwarded()).api_key == DescribeQuorumRequest.api_key
 
 
-async def test_without_a_leader_a_broker_says_itself_who_votes() -> None:
-    async with serving() as world:
-        world.quorum = attrs.evolve(QUORUM, leader_id=NodeId(-1))
-        answer = await world.ask(DESCRIBE_QUORUM, 2)
+async def test_a_broker_without_a_leader_describes_the_voters_itself() -> None:
+    async with serving() as rig:
+        rig.quorum = attrs.evolve(QUORUM, leader_id=NodeId(-1))
+        response = await rig.ask(DESCRIBE_QUORUM, 2)
 
-        assert answer.error_code is ErrorCode.not_leader_or_follower
-        assert [one.replica_id for one in answer.topics[0].partitions[0].current_voters] == [3001, 3002]
-        assert world.wire.sent == []
+        assert response.error_code is ErrorCode.not_leader_or_follower
+        assert [one.replica_id for one in response.topics[0].partitions[0].current_voters] == [3001, 3002]
+        assert rig.wire.sent == []
 
 
-async def test_a_controller_that_is_none_any_more_hands_over_to_the_next() -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        first = await world.forwarded()
+async def test_a_write_is_retried_at_the_next_controller_after_not_controller() -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        first = await rig.forwarded()
         first.on_response(EnvelopeResponse(error_code=ErrorCode.not_controller))
-        world.forwarder.leader_changed(leader(3002, epoch=2))
-        second = await world.forwarded()
+        rig.forwarder.leader_changed(leader(3002, epoch=2))
+        second = await rig.forwarded()
         assert (second.endpoint.host, second.request) == ("c3002", first.request)
         second.on_response(created(second))
-        assert (await world.client.answer(CREATE_KEY, VERSION))[1].topics[0].error_code is ErrorCode.none
+        assert (await rig.client.answer(CREATE_KEY, VERSION))[1].topics[0].error_code is ErrorCode.none
 
 
 async def test_without_a_controller_a_write_waits_for_one() -> None:
-    async with serving(active=None) as world:
-        await world.client.send(CREATE, VERSION, 1)
+    async with serving(active=None) as rig:
+        await rig.client.send(CREATE, VERSION, 1)
         await trio.testing.wait_all_tasks_blocked()
-        assert (world.wire.sent, world.forwarder.pending) == ([], 1)
-        world.forwarder.leader_changed(leader(3001))
-        assert inner(await world.forwarded()).body == CREATE
+        assert (rig.wire.sent, rig.forwarder.pending) == ([], 1)
+        rig.forwarder.leader_changed(leader(3001))
+        assert inner(await rig.forwarded()).body == CREATE
 
 
-async def test_nothing_was_changed_is_said_only_when_it_is_true(autojump_clock: Clock) -> None:
-    async with serving(active=None) as world:
+async def test_a_write_that_was_never_sent_times_out_with_nothing_was_changed(autojump_clock: Clock) -> None:
+    async with serving(active=None) as rig:
         forwarded_by = trio.current_time()
-        answer = await world.ask(attrs.evolve(CREATE, timeout_ms=10_000), VERSION)
+        response = await rig.ask(attrs.evolve(CREATE, timeout_ms=10_000), VERSION)
         # Its client gives up after ten seconds, and would not hear why.
         assert trio.current_time() - forwarded_by == pytest.approx(9, abs=0.1)
-        assert answer.topics[0].error_code is ErrorCode.request_timed_out
-        assert "nothing was changed" in answer.topics[0].error_message
+        assert response.topics[0].error_code is ErrorCode.request_timed_out
+        assert "nothing was changed" in response.topics[0].error_message
 
 
-async def test_a_write_that_may_have_been_seen_is_never_repeated() -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_response(failure(FailureKind.RESET, written=True))
-        answer = (await world.client.answer(CREATE_KEY, VERSION))[1]
-        assert answer.topics[0].error_code is ErrorCode.request_timed_out
-        assert "unknown" in answer.topics[0].error_message
-        assert world.wire.sent == []
+async def test_a_write_that_may_have_arrived_is_never_retried() -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        (await rig.forwarded()).on_response(failure(FailureKind.RESET, written=True))
+        response = (await rig.client.answer(CREATE_KEY, VERSION))[1]
+        assert response.topics[0].error_code is ErrorCode.request_timed_out
+        assert "unknown" in response.topics[0].error_message
+        assert rig.wire.sent == []
 
 
-async def test_what_never_left_and_what_only_reads_goes_again(autojump_clock: Clock) -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_response(failure(FailureKind.REFUSED, written=False))
+async def test_unsent_writes_and_all_reads_are_retried(autojump_clock: Clock) -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        (await rig.forwarded()).on_response(failure(FailureKind.REFUSED, written=False))
         await trio.sleep(1)
-        assert inner(world.wire.take()).body == CREATE
+        assert inner(rig.wire.take()).body == CREATE
 
-        await world.client.send(DescribeQuorumRequest(), 2, 2)
-        (await world.forwarded()).on_response(failure(FailureKind.RESET, written=True))
+        await rig.client.send(DescribeQuorumRequest(), 2, 2)
+        (await rig.forwarded()).on_response(failure(FailureKind.RESET, written=True))
         await trio.sleep(1)
-        assert inner(world.wire.take()).api_key == DescribeQuorumRequest.api_key
+        assert inner(rig.wire.take()).api_key == DescribeQuorumRequest.api_key
 
 
-async def test_a_controller_without_envelopes_is_named_as_the_reason() -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        (await world.forwarded()).on_response(failure(FailureKind.UNSUPPORTED_VERSION, written=False))
-        answer = (await world.client.answer(CREATE_KEY, VERSION))[1]
-        assert answer.topics[0].error_code is ErrorCode.unsupported_version
+async def test_the_error_names_a_controller_without_envelope_support() -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        (await rig.forwarded()).on_response(failure(FailureKind.UNSUPPORTED_VERSION, written=False))
+        response = (await rig.client.answer(CREATE_KEY, VERSION))[1]
+        assert response.topics[0].error_code is ErrorCode.unsupported_version
 
 
-async def test_writes_and_reads_of_one_connection_are_answered_in_order() -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        await world.client.send(MetadataRequest(topics=()), 12, 2)
-        sent = await world.forwarded()
+async def test_writes_and_reads_of_one_connection_get_their_responses_in_order() -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        await rig.client.send(MetadataRequest(topics=()), 12, 2)
+        sent = await rig.forwarded()
         sent.on_response(created(sent))
-        assert (await world.client.answer(CREATE_KEY, VERSION))[0] == 1
-        assert (await world.client.answer(MetadataRequest.api_key, 12))[0] == 2
+        assert (await rig.client.answer(CREATE_KEY, VERSION))[0] == 1
+        assert (await rig.client.answer(MetadataRequest.api_key, 12))[0] == 2
 
 
-async def test_a_client_that_has_gone_is_forgotten() -> None:
-    async with serving() as world:
-        await world.client.send(CREATE, VERSION, 1)
-        sent = await world.forwarded()
-        await world.client.stream.aclose()
+async def test_the_request_of_a_disconnected_client_is_dropped() -> None:
+    async with serving() as rig:
+        await rig.client.send(CREATE, VERSION, 1)
+        sent = await rig.forwarded()
+        await rig.client.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
-        assert world.forwarder.pending == 0
-        sent.on_response(created(sent))  # nobody waits; nobody is harmed
-        assert (await world.source.connect().send(CREATE, VERSION, 1)) is None
-        assert inner(await world.forwarded()).body == CREATE
+        assert rig.forwarder.pending == 0
+        sent.on_response(created(sent))  # the late response is dropped
+        assert (await rig.source.connect().send(CREATE, VERSION, 1)) is None
+        assert inner(await rig.forwarded()).body == CREATE
 
 
 # --- topics on demand -------------------------------------------------------------------------------------
@@ -494,56 +496,56 @@ def wanted(*names: str, allow: bool = True) -> MetadataRequest:
     return MetadataRequest(topics=topics, allow_auto_topic_creation=allow)
 
 
-async def test_a_topic_that_is_asked_for_is_made_with_the_brokers_defaults() -> None:
-    async with serving() as world:
-        answer = await world.ask(wanted("known", "new"), 12)
-        assert [topic.error_code for topic in answer.topics] == [
+async def test_a_requested_topic_is_auto_created_with_the_brokers_defaults() -> None:
+    async with serving() as rig:
+        response = await rig.ask(wanted("known", "new"), 12)
+        assert [topic.error_code for topic in response.topics] == [
             ErrorCode.none,
             ErrorCode.unknown_topic_or_partition,
         ]
-        sent = await world.forwarded()
+        sent = await rig.forwarded()
         (topic,) = inner(sent).body.topics
         assert (topic.name, topic.num_partitions, topic.replication_factor) == ("new", 4, 2)
         assert decode_principal(sent.request.request_principal) == ("User:ANONYMOUS", False)
 
 
-async def test_what_the_brokers_file_does_not_say_is_left_to_the_controllers() -> None:
+async def test_auto_creation_uses_the_controllers_defaults_if_the_broker_has_none() -> None:
     # Kafka since 4.3 (KAFKA-19655).
     for key, asked in (("default.replication.factor", (4, -1)), ("num.partitions", (-1, 2))):
         texts = {name: text for name, text in TEXTS.items() if name != key}
-        async with serving(BrokerConfig.of(texts)) as world:
-            await world.ask(wanted("new"), 12)
-            (topic,) = inner(await world.forwarded()).body.topics
+        async with serving(BrokerConfig.of(texts)) as rig:
+            await rig.ask(wanted("new"), 12)
+            (topic,) = inner(await rig.forwarded()).body.topics
             assert (topic.num_partitions, topic.replication_factor) == asked
 
 
-async def test_kafkas_internal_topics_are_left_to_the_brokers_that_use_them() -> None:
-    async with serving() as world:
-        answer = await world.ask(
+async def test_kafkas_internal_topics_are_not_auto_created() -> None:
+    async with serving() as rig:
+        response = await rig.ask(
             wanted("__consumer_offsets", "__transaction_state", "__share_group_state"), 12
         )
-        assert {topic.error_code for topic in answer.topics} == {ErrorCode.unknown_topic_or_partition}
+        assert {topic.error_code for topic in response.topics} == {ErrorCode.unknown_topic_or_partition}
         await trio.testing.wait_all_tasks_blocked()
-        assert world.wire.sent == []
+        assert rig.wire.sent == []
 
 
-async def test_however_many_ask_it_is_made_once() -> None:
-    async with serving() as world:
+async def test_concurrent_requests_auto_create_a_topic_once() -> None:
+    async with serving() as rig:
         for _ in range(3):
-            await world.ask(wanted("new"), 12)
-        sent = await world.forwarded()
+            await rig.ask(wanted("new"), 12)
+        sent = await rig.forwarded()
         sent.on_response(created(sent))
-        await world.ask(wanted("new"), 12)  # this broker has not heard of it yet
-        again = await world.forwarded()
+        await rig.ask(wanted("new"), 12)  # this broker has not heard of it yet
+        again = await rig.forwarded()
         with structlog.testing.capture_logs() as logs:
             again.on_response(created(again, ErrorCode.topic_already_exists))
         assert logs == []
 
 
 async def test_a_failed_topic_creation_is_logged() -> None:
-    async with serving() as world:
-        await world.ask(wanted("new"), 12)
-        sent = await world.forwarded()
+    async with serving() as rig:
+        await rig.ask(wanted("new"), 12)
+        sent = await rig.forwarded()
         with structlog.testing.capture_logs() as logs:
             sent.on_response(created(sent, ErrorCode.invalid_replication_factor))
         assert [(line["topic"], line["error"], line["why"]) for line in logs] == [
@@ -551,20 +553,20 @@ async def test_a_failed_topic_creation_is_logged() -> None:
         ]
 
 
-async def test_topics_are_not_made_if_the_client_or_the_operator_does_not_want_it() -> None:
-    async with serving() as world:
-        await world.ask(wanted("new", allow=False), 12)
+async def test_topics_are_not_auto_created_if_the_client_or_the_broker_disables_it() -> None:
+    async with serving() as rig:
+        await rig.ask(wanted("new", allow=False), 12)
         await trio.testing.wait_all_tasks_blocked()
-        assert world.wire.sent == []
-    async with serving(attrs.evolve(CONFIG, auto_create_topics_enable=False)) as world:
-        await world.ask(wanted("new"), 12)
+        assert rig.wire.sent == []
+    async with serving(attrs.evolve(CONFIG, auto_create_topics_enable=False)) as rig:
+        await rig.ask(wanted("new"), 12)
         await trio.testing.wait_all_tasks_blocked()
-        assert world.wire.sent == []
+        assert rig.wire.sent == []
 
 
 async def test_a_forwarded_write_makes_the_broker_fetch_promptly() -> None:
-    async with serving() as world:
-        assert not world.commit_awaited.is_set()
-        await world.client.send(CreateTopicsRequest(topics=()), 7, 11)
-        await world.forwarded()
-        assert world.commit_awaited.is_set()
+    async with serving() as rig:
+        assert not rig.commit_awaited.is_set()
+        await rig.client.send(CreateTopicsRequest(topics=()), 7, 11)
+        await rig.forwarded()
+        assert rig.commit_awaited.is_set()

@@ -38,7 +38,7 @@ class Counter:
             self.driver.take("two")
 
 
-def test_what_an_effect_brings_waits_for_its_turn() -> None:
+def test_an_event_raised_by_an_effect_runs_after_the_remaining_effects() -> None:
     async def main() -> list[str]:
         counter = Counter()
         counter.driver.take("one")
@@ -49,7 +49,7 @@ def test_what_an_effect_brings_waits_for_its_turn() -> None:
 
 
 @pytest.mark.parametrize("first", range(1000, 1020))
-async def test_every_deadline_is_met_whatever_a_float_makes_of_it(first: int, autojump_clock: Clock) -> None:
+async def test_every_deadline_is_met_despite_float_rounding(first: int, autojump_clock: Clock) -> None:
     counter = Counter()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(counter.driver.run)

@@ -1,4 +1,4 @@
-"""A `Sender` that the test plays: what was sent lies there until the test answers it."""
+"""A fake `Sender`: it keeps each request until the test responds to it."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ class Sent:
 
 
 class Wire:
-    """Requests to controllers, in the order in which they left."""
+    """The requests to controllers, in the order in which they were sent."""
 
     def __init__(self) -> None:
         self.sent: list[Sent] = []
@@ -33,7 +33,7 @@ class Wire:
             self.sent.append(sent)
 
     def take(self) -> Sent:
-        """The one request that lies there."""
+        """The only pending request."""
         (sent,) = self.sent
         self.sent.clear()
         return sent

@@ -1,4 +1,4 @@
-"""What a caller gets from a controller, API by API: nothing without a right, and with the right one all of it."""
+"""Authorization at a controller, for each API: without the permission nothing is disclosed or changed."""
 
 import uuid
 from collections.abc import Iterable
@@ -21,7 +21,7 @@ from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
 from quorate.metadata.server.kafka_brokers.service import KafkaServing
 from tests.controller.cluster_state import ClusterState, config
-from tests.controller.test_server import CLUSTER, Behind, Sent
+from tests.controller.test_server import CLUSTER, FakeBackend, Sent
 from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
 
@@ -46,11 +46,11 @@ class Controller:
     def secret(self) -> bytes:
         return self.state.topic(SECRET).id.bytes
 
-    def handle(self, sent: Sent, *, loaded: bool = True) -> Behind:
-        behind = Behind()
-        behind.image = self.state.image
-        behind.caught_up_image = self.state.image if loaded else None
-        stands: Any = behind
+    def handle(self, sent: Sent, *, loaded: bool = True) -> FakeBackend:
+        backend = FakeBackend()
+        backend.image = self.state.image
+        backend.caught_up_image = self.state.image if loaded else None
+        stands: Any = backend
         ControllerServer(
             config=self.state.config,
             machine=stands,
@@ -59,16 +59,16 @@ class Controller:
             kafka=KafkaServing(stands, stands, CLUSTER),
             cluster_id=CLUSTER,
         ).handle(sent.call)
-        return behind
+        return backend
 
     def ask(self, case: Case, principal: str = ALICE) -> tuple[Any, bytes, ControllerResult[Any] | None]:
         """(response, its frame, the result of a handler)."""
         request = case.request(self.state.topic(SECRET).id)
         sent = Sent(request, principal=principal)
-        behind = self.handle(sent)
+        backend = self.handle(sent)
         if type(request) not in HANDLERS:
-            return sent.answer, sent.frames[0], None
-        (pending,) = behind.submitted
+            return sent.response, sent.frames[0], None
+        (pending,) = backend.submitted
         context = self.state.context(permits=pending.permits, api_version=pending.api_version)
         result = decided(context, pending.request)
         sent.call.respond(result.response)
@@ -76,7 +76,7 @@ class Controller:
 
 
 def decided(context: Context, request: Any) -> ControllerResult[Any]:
-    """By the request's handler; one that refuses the whole request is answered as the active controller does."""
+    """Runs the request's handler; a rejection becomes an error response, as on the active controller."""
     try:
         return HANDLERS[type(request)](context, request)
     except RequestRejected as error:
@@ -84,7 +84,7 @@ def decided(context: Context, request: Any) -> ControllerResult[Any]:
 
 
 def without_own_words(case: Case, controller: Controller, frame: bytes) -> bytes:
-    """What a frame says beyond what its asker said: names and ids are cut out of it."""
+    """The response frame without the names and ids that the request already had."""
     asked = Sent(case.request(controller.state.topic(SECRET).id)).call.frame
     for word in (SECRET.encode(), controller.secret):
         if word in asked:
@@ -94,17 +94,17 @@ def without_own_words(case: Case, controller: Controller, frame: bytes) -> bytes
 
 ALL = [*READS, *WRITES]
 TOKENS = {CreateDelegationTokenRequest.api_key, DescribeDelegationTokenRequest.api_key}
-"""They ask who is there before they ask for rights: test_tokens, here and among the views."""
+"""These APIs check the kind of login before any ACL; the two files test_tokens.py cover them."""
 
 
-def test_every_api_that_asks_thing_by_thing_is_tried() -> None:
-    behind: Any = Behind()
+def test_the_cases_cover_every_api_that_the_controller_authorizes_by_resource() -> None:
+    backend: Any = FakeBackend()
     served = ControllerServer(
         config=config(),
-        machine=behind,
-        node=behind,
-        scheduler=behind,
-        kafka=KafkaServing(behind, behind, CLUSTER),
+        machine=backend,
+        node=backend,
+        scheduler=backend,
+        kafka=KafkaServing(backend, backend, CLUSTER),
         cluster_id=CLUSTER,
     ).serves
     per_resource = {key for key in served if APIS[key].access_at_controllers is Access.PER_RESOURCE}
@@ -114,7 +114,7 @@ def test_every_api_that_asks_thing_by_thing_is_tried() -> None:
 
 @pytest.mark.parametrize("principal", [ANONYMOUS, ALICE])
 @pytest.mark.parametrize("case", ALL, ids=str)
-def test_without_a_right_nothing_is_disclosed_and_nothing_changes(case: Case, principal: str) -> None:
+def test_an_unauthorized_request_discloses_and_changes_nothing(case: Case, principal: str) -> None:
     controller = Controller(on_topic(Operation.READ, "another"), on_cluster(Operation.CLUSTER_ACTION))
     with capture_logs() as lines:
         response, frame, result = controller.ask(case, principal)
@@ -133,7 +133,7 @@ def test_without_a_right_nothing_is_disclosed_and_nothing_changes(case: Case, pr
 
 
 @pytest.mark.parametrize("case", ALL, ids=str)
-def test_the_right_lets_it_in(case: Case) -> None:
+def test_a_request_with_the_required_permission_succeeds(case: Case) -> None:
     controller = Controller(*case.rights)
     with capture_logs() as lines:
         response, frame, result = controller.ask(case)
@@ -151,7 +151,7 @@ def test_the_right_lets_it_in(case: Case) -> None:
     ("denied", "principal"),
     [([on_topic(Operation.WRITE, "mine")], ALICE), ([on_topic(Operation.ALL, "*")], ALICE), ([], ANONYMOUS)],
 )
-def test_a_right_to_write_that_is_denied_or_somebody_elses_brings_no_producer_id(
+def test_init_producer_id_is_rejected_if_write_is_denied_or_granted_to_another_principal(
     denied: list[Right], principal: str
 ) -> None:
     """KIP-679: an ACL that allows it is not enough, it must be one that counts for the asker."""
@@ -178,7 +178,7 @@ def test_a_right_to_write_that_is_denied_or_somebody_elses_brings_no_producer_id
         (("*", Pattern.LITERAL), ("a", Pattern.PREFIXED), ErrorCode.none),
     ],
 )
-def test_a_producer_id_for_who_may_write_to_some_topic(
+def test_init_producer_id_succeeds_with_write_on_any_topic(
     allowed: tuple[str, Pattern], denied: tuple[str, Pattern], code: ErrorCode
 ) -> None:
     controller = Controller()
@@ -192,7 +192,7 @@ def test_a_producer_id_for_who_may_write_to_some_topic(
     assert response.error_code is code
 
 
-def test_a_producer_id_where_topics_without_acls_are_everybodys() -> None:
+def test_init_producer_id_succeeds_if_topics_without_acls_are_open() -> None:
     controller = Controller(on_cluster(Operation.ALTER))
     controller.state.config = attrs.evolve(controller.state.config, allow_everyone_if_no_acl_found=True)
     case = next(case for case in WRITES if case.name.startswith("InitProducerId"))
@@ -202,7 +202,7 @@ def test_a_producer_id_where_topics_without_acls_are_everybodys() -> None:
     assert response.error_code is ErrorCode.none
 
 
-def test_a_topic_that_is_there_looks_like_one_that_is_not() -> None:
+def test_an_unauthorized_client_cannot_tell_whether_a_topic_exists() -> None:
     controller = Controller()
     for case in READS:
         request = case.request(controller.state.topic(SECRET).id)
@@ -211,10 +211,10 @@ def test_a_topic_that_is_there_looks_like_one_that_is_not() -> None:
         there, _, _ = controller.ask(case)
         absent = Sent(type(request)(topics=(type(request.topics[0])(name="absent"),)))
         controller.handle(absent)
-        assert repr(absent.answer).replace("absent", SECRET) == repr(there)
+        assert repr(absent.response).replace("absent", SECRET) == repr(there)
 
 
-def test_all_topics_are_those_that_may_be_seen_and_a_cursor_names_no_other() -> None:
+def test_topic_lists_and_cursors_name_only_authorized_topics() -> None:
     controller = Controller(on_topic(Operation.READ, "a"), on_topic(Operation.ALTER, "z"))
     controller.state.add_topic("a", (1,))
     controller.state.add_topic("z", (1,))
@@ -222,14 +222,14 @@ def test_all_topics_are_those_that_may_be_seen_and_a_cursor_names_no_other() -> 
     for request in (cluster.MetadataRequest(topics=None), topics.DescribeTopicPartitionsRequest()):
         sent = Sent(request)
         controller.handle(sent)
-        assert sorted(topic.name for topic in sent.answer.topics) == ["a", "z"]
+        assert sorted(topic.name for topic in sent.response.topics) == ["a", "z"]
     sent = Sent(topics.DescribeTopicPartitionsRequest(response_partition_limit=1))
     controller.handle(sent)
-    assert [topic.name for topic in sent.answer.topics] == ["a"]
-    assert sent.answer.next_cursor.topic_name == "z"
+    assert [topic.name for topic in sent.response.topics] == ["a"]
+    assert sent.response.next_cursor.topic_name == "z"
 
 
-def test_authorized_operations_are_the_callers() -> None:
+def test_authorized_operations_are_those_of_the_caller() -> None:
     controller = Controller(
         on_topic(Operation.READ, SECRET), on_cluster(Operation.ALTER), on_cluster(Operation.CREATE)
     )
@@ -239,22 +239,22 @@ def test_authorized_operations_are_the_callers() -> None:
     sent = Sent(asked, 10)
     controller.handle(sent)
 
-    (topic,) = sent.answer.topics
+    (topic,) = sent.response.topics
     assert topic.topic_authorized_operations == 1 << Operation.READ | 1 << Operation.DESCRIBE
     mine = 1 << Operation.ALTER | 1 << Operation.CREATE | 1 << Operation.DESCRIBE
-    assert sent.answer.cluster_authorized_operations == mine
+    assert sent.response.cluster_authorized_operations == mine
 
     nobody = Sent(asked, 10, principal=ANONYMOUS)
     controller.handle(nobody)
-    assert nobody.answer.cluster_authorized_operations == 0
+    assert nobody.response.cluster_authorized_operations == 0
 
 
 # ---- envelopes -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("case", WRITES, ids=str)
-def test_a_brokers_rights_are_not_its_clients(case: Case) -> None:
-    """The sender of the envelope may do everything; what is inside is decided for who wrote it."""
+def test_a_forwarded_request_does_not_get_the_brokers_permissions(case: Case) -> None:
+    """The sender of the envelope is a super user; the inner request is authorized for its own principal."""
     controller = Controller()
     inner = Sent(case.request(controller.state.topic(SECRET).id), principal=ALICE)
     outer = Sent(envelope_of(inner.call), principal=NODE)
@@ -270,13 +270,13 @@ def test_a_brokers_rights_are_not_its_clients(case: Case) -> None:
 def test_an_envelope_needs_cluster_action_for_any_inner_principal() -> None:
     inner = Sent(WRITES[0].request(SOME_ID), principal=NODE)
     outer = Sent(envelope_of(inner.call), principal=ALICE)
-    behind = Controller(on_cluster(Operation.ALTER)).handle(outer)
+    backend = Controller(on_cluster(Operation.ALTER)).handle(outer)
 
-    assert outer.answer.error_code is ErrorCode.cluster_authorization_failed
-    assert behind.submitted == []
+    assert outer.response.error_code is ErrorCode.cluster_authorization_failed
+    assert backend.submitted == []
 
 
-def test_what_an_acl_of_a_host_allows_depends_on_the_clients_host_and_not_the_brokers() -> None:
+def test_a_host_acl_matches_the_clients_address_and_not_the_brokers() -> None:
     controller = Controller()
     (record,) = acl_records([on_topic(Operation.DELETE, SECRET)])
     controller.state.replay([type(record)(**{**_fields(record), "host": "10.0.0.7"})])
@@ -293,12 +293,12 @@ def _fields(record: Any) -> dict[str, Any]:
     return {name: getattr(record, name) for name in (*names, "permission_type")}
 
 
-def test_before_the_log_is_loaded_only_super_users_are_heard() -> None:
+def test_only_super_users_are_authorized_before_the_log_is_loaded() -> None:
     controller = Controller(on_topic(Operation.DESCRIBE, SECRET))
     everything = READS[0].request(SOME_ID)
     early, node = Sent(everything), Sent(everything, principal=NODE)
     controller.handle(early, loaded=False)
     controller.handle(node, loaded=False)
 
-    assert early.answer.topics == ()
-    assert [topic.name for topic in node.answer.topics] == [SECRET]
+    assert early.response.topics == ()
+    assert [topic.name for topic in node.response.topics] == [SECRET]

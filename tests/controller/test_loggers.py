@@ -1,4 +1,4 @@
-"""Log levels of a controller (KIP-412): what Kafka's tools may change, Kafka's codes, and what the log does then."""
+"""The log levels of a controller (KIP-412): allowed changes, Kafka's error codes, and their effect on the log."""
 
 import io
 from collections.abc import Iterator
@@ -51,7 +51,7 @@ def levels() -> LogLevels:
     return found
 
 
-def test_a_level_is_set_and_taken_back(levels: LogLevels) -> None:
+def test_a_log_level_can_be_set_and_deleted(levels: LogLevels) -> None:
     assert alter(levels, request((SET, "raft", "ERROR"), (SET, "root", "WARN"))) is ErrorCode.none
     assert levels.all() == {"raft": "ERROR", "root": "WARN", "tls": "WARN"}
 
@@ -59,7 +59,7 @@ def test_a_level_is_set_and_taken_back(levels: LogLevels) -> None:
     assert levels.all() == {"raft": "WARN", "root": "WARN", "tls": "WARN"}
 
 
-def test_what_is_only_tried_changes_nothing(levels: LogLevels) -> None:
+def test_validate_only_changes_no_log_level(levels: LogLevels) -> None:
     assert alter(levels, request((SET, "raft", "ERROR"), validate_only=True)) is ErrorCode.none
     assert levels.all()["raft"] == "INFO"
 
@@ -80,14 +80,14 @@ def test_what_is_only_tried_changes_nothing(levels: LogLevels) -> None:
         (request((SET, "raft", "DEBUG"), name=""), ErrorCode.invalid_request),
     ],
 )
-def test_what_is_refused_changes_nothing(
+def test_a_rejected_request_changes_no_log_level(
     levels: LogLevels, asked: IncrementalAlterConfigsRequest, code: ErrorCode
 ) -> None:
     assert alter(levels, asked) is code
     assert levels.all() == dict.fromkeys(("raft", "root", "tls"), "INFO")
 
 
-def test_cluster_action_is_needed(levels: LogLevels) -> None:
+def test_changing_a_log_level_needs_cluster_action(levels: LogLevels) -> None:
     asked = request((SET, "raft", "DEBUG"))
 
     others = permit_only((Operation.ALTER_CONFIGS, Resource.CLUSTER, CLUSTER_NAME))
@@ -97,7 +97,7 @@ def test_cluster_action_is_needed(levels: LogLevels) -> None:
     )
 
 
-def test_requests_about_other_things_too_go_to_the_active_controller() -> None:
+def test_a_request_with_other_resources_is_not_handled_as_a_log_level_change() -> None:
     loggers = request((SET, "raft", "DEBUG")).resources
     topic = IncrementalAlterConfigsResource(resource_type=ResourceType.TOPIC, resource_name="t")
 
@@ -116,7 +116,7 @@ def written() -> Iterator[io.StringIO]:
     LOG_LEVELS.reset("INFO")
 
 
-def test_the_log_heeds_a_level_at_once(written: io.StringIO) -> None:
+def test_a_new_log_level_takes_effect_at_once(written: io.StringIO) -> None:
     one, other = structlog.get_logger("test-one"), structlog.get_logger("test-other").bind(node=1)
 
     def lines() -> int:

@@ -1,4 +1,4 @@
-"""A controller that cannot start says why and leaves nothing behind; one that can is taken down in order."""
+"""A controller that cannot start says why, and leaves no port bound and no directory locked."""
 
 import pathlib
 import random
@@ -23,7 +23,7 @@ LONGEST_S = 40
 
 @pytest.fixture
 def formatted(tmp_path: pathlib.Path) -> ControllerConfig:
-    """A single voter's."""
+    """The configuration of a single voter."""
     settings = config(tmp_path / "c", free_port(), quorate_free_space_floor_bytes="0")
     (listener,) = settings.listeners
     plan = FormatPlan(
@@ -60,14 +60,16 @@ async def test_a_directory_that_is_not_formatted_leaves_no_port_bound(tmp_path: 
     assert can_be_bound(port)
 
 
-async def test_another_nodes_directory_is_refused_and_stays_free(formatted: ControllerConfig) -> None:
+async def test_a_controller_refuses_another_nodes_directory_and_leaves_it_unlocked(
+    formatted: ControllerConfig,
+) -> None:
     with pytest.raises(StorageRefused, match="belongs to node 1, but the configuration is for node 2"):
         await run_controller(attrs.evolve(formatted, node_id=NodeId(2)), stop=trio.Event())
 
     await started_and_stopped(formatted)
 
 
-async def test_a_taken_port_is_known_before_the_directory_is_looked_at(tmp_path: pathlib.Path) -> None:
+async def test_an_occupied_port_is_reported_before_the_directory_is_opened(tmp_path: pathlib.Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -76,7 +78,7 @@ async def test_a_taken_port_is_known_before_the_directory_is_looked_at(tmp_path:
             await run_controller(settings, stop=trio.Event())
 
 
-async def test_a_taken_port_for_metrics_leaves_the_listener_free(formatted: ControllerConfig) -> None:
+async def test_an_occupied_metrics_port_leaves_the_listener_unbound(formatted: ControllerConfig) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -87,7 +89,7 @@ async def test_a_taken_port_for_metrics_leaves_the_listener_free(formatted: Cont
     assert can_be_bound(formatted.listeners[0].port)
 
 
-async def test_two_processes_worth_of_a_node_do_not_share_a_directory(formatted: ControllerConfig) -> None:
+async def test_a_second_controller_cannot_open_a_directory_in_use(formatted: ControllerConfig) -> None:
     stop = trio.Event()
     with trio.fail_after(LONGEST_S):
         async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""What a controller tells, after steps whose outcome is known."""
+"""A controller's metrics after known requests."""
 
 import attrs
 
@@ -24,7 +24,7 @@ def test_every_counter_is_reported() -> None:
     assert set(values(SteppedController())) == set(declared_in(metrics))
 
 
-def test_active_or_not() -> None:
+def test_the_active_metric_is_1_only_on_the_active_controller() -> None:
     node = SteppedController()
     assert values(node)[ACTIVE] == 0
 
@@ -37,7 +37,7 @@ def test_active_or_not() -> None:
     assert values(node)[COUNTERS["times_active"]] == 1
 
 
-def test_a_request_on_its_way() -> None:
+def test_a_request_is_counted_in_the_queue_and_then_in_the_purgatory() -> None:
     node = controller_with_broker()
     before = values(node)
     node.submit(create("t"))
@@ -53,7 +53,7 @@ def test_a_request_on_its_way() -> None:
     assert int(str(after[records])) - int(str(before[records])) == 2  # the topic and its partition
 
 
-def test_a_request_that_was_refused() -> None:
+def test_a_rejected_request_is_counted() -> None:
     node = controller_with_broker()
     assert values(node)[COUNTERS["requests_rejected"]] == 0
 
@@ -62,7 +62,7 @@ def test_a_request_that_was_refused() -> None:
     assert values(node)[COUNTERS["requests_rejected"]] == 1
 
 
-def test_each_session_that_ended_is_counted_once() -> None:
+def test_each_expired_session_is_counted_once() -> None:
     node = controller_with_broker()
     node.broker(2)
     node.pass_time(8_999)

@@ -49,7 +49,7 @@ def by_walking(topics: TopicsImage) -> tuple[int, int]:
     return offline, sum(p.leader != p.preferred_replica for p in partitions)
 
 
-def test_a_healthy_cluster(cluster: ClusterState) -> None:
+def test_a_healthy_cluster_has_no_offline_or_imbalanced_partitions(cluster: ClusterState) -> None:
     cluster.add_topic("t", [1, 2], [2, 3], [3, 1])
 
     found = count(cluster.image.topics)
@@ -57,7 +57,7 @@ def test_a_healthy_cluster(cluster: ClusterState) -> None:
     assert (found.offline, found.not_preferred, found.by_topic) == (0, 0, {})
 
 
-def test_unhealthy_partitions(cluster: ClusterState) -> None:
+def test_offline_and_imbalanced_partitions_are_counted(cluster: ClusterState) -> None:
     cluster.add_topic("t", [1, 2], [2, 3], [3, 1])
     cluster.add_topic("u", [1, 2])
     lead(cluster, "t", 0, 2)
@@ -87,7 +87,7 @@ def test_incremental_counts_equal_a_recount(cluster: ClusterState) -> None:
             assert (tally.offline, tally.not_preferred) == by_walking(cluster.image.topics)
 
 
-def test_a_topic_that_did_not_change_is_not_looked_at(cluster: ClusterState) -> None:
+def test_an_unchanged_topic_is_not_counted_again(cluster: ClusterState) -> None:
     cluster.add_topic("large", *[[1, 2]] * (CHUNK_SLOTS * 10))
     cluster.add_topic("small", [1, 2])
     first = count(cluster.image.topics)

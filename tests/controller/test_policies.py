@@ -1,4 +1,4 @@
-"""Policies: what they are asked, when, and what becomes of what they forbid."""
+"""Policies: what they receive, when they are called, and the effect of a violation."""
 
 import importlib.metadata
 from collections.abc import Callable
@@ -37,8 +37,8 @@ TOPIC, BROKER = int(ResourceType.TOPIC), int(ResourceType.BROKER)
 
 
 @attrs.define
-class Asked:
-    """A policy that remembers what it was asked, and forbids what a predicate says."""
+class RecordingPolicy:
+    """A policy that records its requests, and rejects those that a predicate selects."""
 
     forbids: Callable[[Any], bool] = lambda request: False
     requests: list[Any] = attrs.Factory(list)
@@ -49,7 +49,9 @@ class Asked:
             raise PolicyViolation("not here")
 
 
-def guarded(create_topic: Asked | None = None, alter_config: Asked | None = None) -> ClusterState:
+def guarded(
+    create_topic: RecordingPolicy | None = None, alter_config: RecordingPolicy | None = None
+) -> ClusterState:
     cluster = ClusterState(policies=Policies(create_topic, alter_config))
     cluster.add_broker(1)
     cluster.add_broker(2)
@@ -60,8 +62,8 @@ def topic(name: str, **fields: Any) -> CreatableTopic:
     return CreatableTopic(name=name, **{"num_partitions": 2, "replication_factor": 1, **fields})
 
 
-def test_a_topic_that_is_forbidden_does_not_keep_the_others_from_being_created() -> None:
-    policy = Asked(lambda request: request.name == "b")
+def test_a_policy_violation_rejects_only_the_offending_topic() -> None:
+    policy = RecordingPolicy(lambda request: request.name == "b")
     cluster = guarded(policy)
 
     response = cluster.run(create_topics, CreateTopicsRequest(topics=(topic("a"), topic("b"), topic("c"))))
@@ -75,7 +77,7 @@ def test_a_topic_that_is_forbidden_does_not_keep_the_others_from_being_created()
 
 
 def test_a_policy_receives_the_details_of_a_topic() -> None:
-    policy = Asked()
+    policy = RecordingPolicy()
     cluster = guarded(policy)
     retention = CreatableTopicConfig(name="retention.ms", value="5")
     chosen = topic(
@@ -106,8 +108,8 @@ def test_a_policy_receives_the_details_of_a_topic() -> None:
     ]
 
 
-def test_it_is_not_asked_about_what_is_refused_anyway() -> None:
-    policy = Asked()
+def test_a_policy_is_not_called_for_an_invalid_topic() -> None:
+    policy = RecordingPolicy()
     cluster = guarded(policy)
     cluster.add_topic("there", (1,))
 
@@ -117,8 +119,8 @@ def test_it_is_not_asked_about_what_is_refused_anyway() -> None:
     assert policy.requests == []
 
 
-def test_configs_of_a_new_topic_are_looked_at_as_changes_too() -> None:
-    policy = Asked(lambda request: request.configs.get("retention.ms") == "1")
+def test_the_configs_of_a_new_topic_pass_through_the_alter_config_policy() -> None:
+    policy = RecordingPolicy(lambda request: request.configs.get("retention.ms") == "1")
     cluster = guarded(None, policy)
     short = topic("short", configs=(CreatableTopicConfig(name="retention.ms", value="1"),))
 
@@ -150,8 +152,8 @@ def alter(cluster: ClusterState, *resources: IncrementalAlterConfigsResource) ->
     return [one.error_code for one in cluster.run(incremental_alter_configs, request).responses]
 
 
-def test_a_change_that_is_forbidden_does_not_keep_the_others_from_being_made() -> None:
-    policy = Asked(lambda request: request.resource_name == "b")
+def test_a_policy_violation_rejects_only_the_offending_resource() -> None:
+    policy = RecordingPolicy(lambda request: request.resource_name == "b")
     cluster = guarded(None, policy)
     for name in ("a", "b"):
         cluster.add_topic(name, (1,))
@@ -165,7 +167,7 @@ def test_a_change_that_is_forbidden_does_not_keep_the_others_from_being_made() -
 
 
 def test_a_policy_receives_the_details_of_a_change() -> None:
-    policy = Asked()
+    policy = RecordingPolicy()
     cluster = guarded(None, policy)
     cluster.add_topic("t", (1,))
     alter(cluster, setting(TOPIC, "t", retention_ms="1", retention_bytes="1"))
@@ -185,8 +187,8 @@ def test_a_policy_receives_the_details_of_a_change() -> None:
     ]
 
 
-def test_what_the_older_call_deletes_by_not_naming_it_is_not_shown() -> None:
-    policy = Asked()
+def test_a_policy_does_not_see_the_implicit_deletions_of_alter_configs() -> None:
+    policy = RecordingPolicy()
     cluster = guarded(None, policy)
     cluster.add_topic("t", (1,))
     alter(cluster, setting(TOPIC, "t", retention_ms="1"))
@@ -200,7 +202,7 @@ def test_what_the_older_call_deletes_by_not_naming_it_is_not_shown() -> None:
     assert dict(cluster.image.configs.of(TOPIC, "t")) == {"segment.ms": "7"}
 
 
-def test_a_policy_with_a_bug_costs_its_caller_the_answer_and_nobody_else_anything() -> None:
+def test_a_bug_in_a_policy_fails_only_that_request() -> None:
     class Broken:
         def validate(self, request: Any) -> None:
             raise KeyError(request.name)
@@ -254,7 +256,7 @@ def test_a_class_is_found_by_its_path_and_receives_the_configuration() -> None:
     assert found.alter_config.told == {"default.replication.factor": "3"}
 
 
-def test_an_entry_point_comes_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_policy_name_is_looked_up_as_an_entry_point_first(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     point = importlib.metadata.EntryPoint("ours", f"{HERE}:Configured", "quorate.create_topic_policy")
 
@@ -272,7 +274,7 @@ def test_an_entry_point_comes_first(monkeypatch: pytest.MonkeyPatch) -> None:
     "name",
     ["ours", "no.such.module.Policy", f"{HERE}.Missing", f"{HERE}.NoPolicy", f"{HERE}.NeedsArguments"],
 )
-def test_what_is_no_policy_keeps_the_controller_from_starting(name: str) -> None:
+def test_an_unusable_policy_class_keeps_the_controller_from_starting(name: str) -> None:
     with pytest.raises(InvalidSettings) as refused:
         load_policies(config(create_topic_policy=name, alter_config_policy=name))
 

@@ -1,7 +1,6 @@
-"""The controller's server: where each kind of request goes, and what is said without asking anybody.
+"""The controller's server: where each kind of request goes, and which ones it rejects itself.
 
-Calls are real, with frames as they come over the wire; the node and the controller behind the server only note what
-reaches them.
+Calls have real frames. The node and the state machine behind the server only record what reaches them.
 """
 
 from collections.abc import Callable
@@ -53,8 +52,8 @@ DESCRIBE_CONFIGS = configs.DescribeConfigsRequest(
 )
 
 
-class Behind(ReplicaQueries):
-    """What stands behind the server: the node, and the active controller's machine."""
+class FakeBackend(ReplicaQueries):
+    """A fake of both the node and the active controller's state machine."""
 
     def __init__(self) -> None:
         self.core = CoreRig().core
@@ -90,7 +89,7 @@ class Behind(ReplicaQueries):
 
 
 class Sent:
-    """One call, and the frames that it was answered with."""
+    """One call, and its response frames."""
 
     def __init__(
         self,
@@ -117,19 +116,19 @@ class Sent:
         self.frames.append(data)
 
     @property
-    def answer(self) -> Any:
+    def response(self) -> Any:
         (frame,) = self.frames
         return decode_response(self.call.api_key, self.version, frame[4:])
 
 
 @pytest.fixture
-def behind() -> Behind:
-    return Behind()
+def backend() -> FakeBackend:
+    return FakeBackend()
 
 
-def serving(behind: Behind) -> ControllerServer:
-    stands: Any = behind
-    # The sender of all calls here: whom ACLs let in is the business of test_access.py.
+def serving(backend: FakeBackend) -> ControllerServer:
+    stands: Any = backend
+    # The sender of all calls here: test_access.py tests the ACLs.
     trusting = config(has_authorizer=True, super_users=frozenset({"User:alice"}))
     return ControllerServer(
         config=trusting,
@@ -141,14 +140,14 @@ def serving(behind: Behind) -> ControllerServer:
     )
 
 
-def handled(behind: Behind, call: Call) -> None:
+def handled(backend: FakeBackend, call: Call) -> None:
     """For Hypothesis, which wants everything again for each example."""
-    serving(behind).handle(call)
+    serving(backend).handle(call)
 
 
 @pytest.fixture
-def server(behind: Behind) -> ControllerServer:
-    return serving(behind)
+def server(backend: FakeBackend) -> ControllerServer:
+    return serving(backend)
 
 
 def fetch(replica: int = 2) -> raft.FetchRequest:
@@ -175,44 +174,50 @@ def fetched(end: int = 12) -> messages.FetchResponse:
 # ---- where it goes ---------------------------------------------------------------------------------------
 
 
-def test_the_quorums_requests_go_to_the_node(server: ControllerServer, behind: Behind) -> None:
+def test_raft_requests_go_to_the_node(server: ControllerServer, backend: FakeBackend) -> None:
     vote = messages.VoteRequest(
-        epoch=Epoch(4), candidate=KEYS[2], voter=KEYS[1], last=behind.core.log.end, pre_vote=True
+        epoch=Epoch(4), candidate=KEYS[2], voter=KEYS[1], last=backend.core.log.end, pre_vote=True
     )
     sent = Sent(request_to_wire(vote, CLUSTER))
     server.handle(sent.call)
 
-    ((received, cluster_id, reply),) = behind.received
+    ((received, cluster_id, reply),) = backend.received
     assert (received, cluster_id) == (vote, CLUSTER)
     assert sent.frames == []
     reply(messages.VoteResponse(leader=LEADER, granted=True))
-    assert response_from_wire(sent.answer, "CONTROLLER") == messages.VoteResponse(leader=LEADER, granted=True)
+    assert response_from_wire(sent.response, "CONTROLLER") == messages.VoteResponse(
+        leader=LEADER, granted=True
+    )
 
 
-def test_the_quorum_of_another_cluster_is_rejected(server: ControllerServer, behind: Behind) -> None:
+def test_a_raft_request_of_another_cluster_is_rejected(
+    server: ControllerServer, backend: FakeBackend
+) -> None:
     sent = Sent(fetch())
     server.handle(sent.call)
-    behind.received[0][2](None)
+    backend.received[0][2](None)
 
-    assert sent.answer.error_code is ErrorCode.inconsistent_cluster_id
+    assert sent.response.error_code is ErrorCode.inconsistent_cluster_id
 
 
-def test_a_fetch_of_another_topic_never_reaches_the_node(server: ControllerServer, behind: Behind) -> None:
+def test_a_fetch_of_another_topic_never_reaches_the_node(
+    server: ControllerServer, backend: FakeBackend
+) -> None:
     other = attrs.evolve(fetch(), topics=(attrs.evolve(fetch().topics[0], topic_id=KEYS[3].directory_id),))
     sent = Sent(other)
     server.handle(sent.call)
 
-    assert behind.received == []
-    assert sent.answer.error_code is ErrorCode.unknown_topic_id
+    assert backend.received == []
+    assert sent.response.error_code is ErrorCode.unknown_topic_id
 
 
-def test_changes_go_to_the_active_controller_with_all_that_it_needs(
-    server: ControllerServer, behind: Behind
+def test_writes_go_to_the_active_controller_with_their_context(
+    server: ControllerServer, backend: FakeBackend
 ) -> None:
     sent = Sent(CREATE, 5)
     server.handle(sent.call)
 
-    (pending,) = behind.submitted
+    (pending,) = backend.submitted
     assert (pending.request, pending.token, pending.api_version) == (CREATE, sent.call, 5)
     assert (pending.principal, pending.client_id, pending.client_host) == (
         "User:alice",
@@ -237,12 +242,12 @@ def test_changes_go_to_the_active_controller_with_all_that_it_needs(
     ],
     ids=["heartbeat", "negative", "create", "grow", "delete", "elect", "says nothing"],
 )
-def test_how_long_a_change_may_wait(
-    server: ControllerServer, behind: Behind, request_: Any, waits_ms: int
+def test_a_writes_deadline_follows_its_timeout(
+    server: ControllerServer, backend: FakeBackend, request_: Any, waits_ms: int
 ) -> None:
     server.handle(Sent(request_).call)
 
-    assert behind.submitted[0].deadline_ms == NOW_MS + waits_ms
+    assert backend.submitted[0].deadline_ms == NOW_MS + waits_ms
 
 
 @pytest.mark.parametrize(
@@ -254,169 +259,169 @@ def test_how_long_a_change_may_wait(
     ],
     ids=lambda one: type(one).__name__,
 )
-def test_reads_are_answered_at_once_from_the_image(
-    server: ControllerServer, behind: Behind, request_: Any
+def test_reads_are_served_at_once_from_the_image(
+    server: ControllerServer, backend: FakeBackend, request_: Any
 ) -> None:
     sent = Sent(request_)
     server.handle(sent.call)
 
-    assert isinstance(sent.answer, APIS[request_.api_key].response)
-    assert (behind.received, behind.submitted) == ([], [])
+    assert isinstance(sent.response, APIS[request_.api_key].response)
+    assert (backend.received, backend.submitted) == ([], [])
 
 
-def leads(behind: Behind) -> CoreRig:
+def leads(backend: FakeBackend) -> CoreRig:
     rig = CoreRig()
     rig.become_leader()
-    behind.core = rig.core
-    behind.leader = LeaderAndEpoch(rig.epoch, rig.core.id, Endpoint("CONTROLLER", "host-1", 9001))
-    behind.active_epoch = rig.epoch
+    backend.core = rig.core
+    backend.leader = LeaderAndEpoch(rig.epoch, rig.core.id, Endpoint("CONTROLLER", "host-1", 9001))
+    backend.active_epoch = rig.epoch
     return rig
 
 
 @pytest.mark.parametrize("request_", [METADATA, DESCRIBE_CONFIGS])
-def test_a_leader_answers_no_read_before_it_knows_that_it_still_leads(
-    server: ControllerServer, behind: Behind, request_: Any
+def test_a_leader_confirms_its_leadership_before_it_serves_a_read(
+    server: ControllerServer, backend: FakeBackend, request_: Any
 ) -> None:
-    leads(behind)
+    leads(backend)
     sent = Sent(request_)
     server.handle(sent.call)
     assert sent.frames == []
-    (tell,) = behind.reads
+    (tell,) = backend.reads
     tell(True)
     assert len(sent.frames) == 1
 
 
-def test_who_was_replaced_meanwhile_does_not_answer_as_the_active_controller(
-    server: ControllerServer, behind: Behind
+def test_a_deposed_leader_does_not_respond_as_the_active_controller(
+    server: ControllerServer, backend: FakeBackend
 ) -> None:
-    leads(behind)
+    leads(backend)
     topics_, configs_ = Sent(METADATA), Sent(DESCRIBE_CONFIGS)
     server.handle(topics_.call)
     server.handle(configs_.call)
-    behind.leader = LeaderAndEpoch(Epoch(behind.leader.epoch + 1))
-    for tell in behind.reads:
+    backend.leader = LeaderAndEpoch(Epoch(backend.leader.epoch + 1))
+    for tell in backend.reads:
         tell(False)
-    assert topics_.answer.controller_id == -1
-    assert [one.error_code for one in configs_.answer.results] == [ErrorCode.not_controller]
+    assert topics_.response.controller_id == -1
+    assert [one.error_code for one in configs_.response.results] == [ErrorCode.not_controller]
 
 
-def test_who_learns_in_this_very_turn_that_it_is_replaced_names_itself_no_more(
-    server: ControllerServer, behind: Behind
+def test_a_leader_deposed_in_the_same_turn_does_not_name_itself(
+    server: ControllerServer, backend: FakeBackend
 ) -> None:
-    """The core tells those who read before the turn's end, when the machine hears of the new epoch."""
-    rig = leads(behind)
+    """The core completes confirmed reads before the end of the turn, when the machine learns of the new epoch."""
+    rig = leads(backend)
     sent = Sent(METADATA)
     server.handle(sent.call)
     rig.receive(rig.vote_request(2, epoch=rig.epoch + 1))
-    behind.leader = rig.core.leader_and_epoch
-    (tell,) = behind.reads
+    backend.leader = rig.core.leader_and_epoch
+    (tell,) = backend.reads
     tell(False)
 
-    assert sent.answer.controller_id == -1
+    assert sent.response.controller_id == -1
 
 
-def test_a_leader_names_itself_only_once_it_is_active(server: ControllerServer, behind: Behind) -> None:
+def test_a_leader_names_itself_only_once_it_is_active(server: ControllerServer, backend: FakeBackend) -> None:
     """Before that its image may lack what former leaders acknowledged."""
-    leads(behind)
-    epoch = behind.active_epoch
+    leads(backend)
+    epoch = backend.active_epoch
     answers = []
-    for behind.active_epoch in (None, epoch):
+    for backend.active_epoch in (None, epoch):
         sent = Sent(METADATA)
         server.handle(sent.call)
-        behind.reads.pop()(True)
-        answers.append(sent.answer.controller_id)
+        backend.reads.pop()(True)
+        answers.append(sent.response.controller_id)
 
-    assert answers == [-1, behind.core.id]
+    assert answers == [-1, backend.core.id]
 
 
-SERVED = [APIS[key] for key in sorted(serving(Behind()).serves) if key != ENVELOPE]
+SERVED = [APIS[key] for key in sorted(serving(FakeBackend()).serves) if key != ENVELOPE]
 FORWARDABLE = [api for api in APIS.values() if api.forwardable]
 
 
 @pytest.mark.parametrize("api", SERVED, ids=lambda api: api.name)
 @settings(max_examples=size(8, full=20))
 @given(data=st.data())
-def test_whatever_a_request_says_it_goes_one_way_and_never_ends_the_node(
-    data: st.DataObject, api: Any
-) -> None:
-    behind = Behind()
+def test_any_request_takes_exactly_one_path_and_never_ends_the_node(data: st.DataObject, api: Any) -> None:
+    backend = FakeBackend()
     version = data.draw(st.integers(api.first, api.last))
     sent = Sent(data.draw(values(api, version, is_request=True)), version)
-    handled(behind, sent.call)
+    handled(backend, sent.call)
 
-    assert len(behind.received) + len(behind.submitted) + len(sent.frames) == 1
-    assert bool(behind.submitted) == (api.request in HANDLERS)
+    assert len(backend.received) + len(backend.submitted) + len(sent.frames) == 1
+    assert bool(backend.submitted) == (api.request in HANDLERS)
 
 
 @pytest.mark.parametrize("wrapped", [False, True])
-def test_log_levels_are_the_business_of_the_node_that_is_asked_itself(
-    server: ControllerServer, behind: Behind, wrapped: bool
+def test_log_levels_are_changed_on_the_node_that_receives_the_request(
+    server: ControllerServer, backend: FakeBackend, wrapped: bool
 ) -> None:
     of_another = configs.IncrementalAlterConfigsResource(resource_type=8, resource_name="77")
     sent = Sent(configs.IncrementalAlterConfigsRequest(resources=(of_another,)))
     server.handle(Sent(envelope_of(sent.call)).call if wrapped else sent.call)
 
-    assert len(behind.submitted) == wrapped
+    assert len(backend.submitted) == wrapped
     if not wrapped:
-        assert sent.answer.responses[0].error_message.startswith("Unexpected node id.")
+        assert sent.response.responses[0].error_message.startswith("Unexpected node id.")
 
 
 # ---- envelopes -------------------------------------------------------------------------------------------
 
 
-def test_what_is_inside_an_envelope_is_its_clients_own(server: ControllerServer, behind: Behind) -> None:
+def test_a_forwarded_request_keeps_its_clients_identity(
+    server: ControllerServer, backend: FakeBackend
+) -> None:
     inner = Sent(CREATE, 5, correlation_id=7)
     outer = Sent(envelope_of(inner.call))
     server.handle(outer.call)
 
-    (pending,) = behind.submitted
+    (pending,) = backend.submitted
     assert (pending.request, pending.api_version, pending.client_host) == (CREATE, 5, "10.0.0.7")
     assert not pending.direct
     created = topics.CreateTopicsResponse(
         topics=(topics.CreatableTopicResult(name="a", error_code=ErrorCode.none),)
     )
     pending.token.respond(created)
-    assert outer.answer.error_code is ErrorCode.none
-    assert outer.answer.response_data[:4] == (7).to_bytes(4, "big")
-    assert decode_response(CREATE.api_key, 5, outer.answer.response_data).topics[0].name == "a"
+    assert outer.response.error_code is ErrorCode.none
+    assert outer.response.response_data[:4] == (7).to_bytes(4, "big")
+    assert decode_response(CREATE.api_key, 5, outer.response.response_data).topics[0].name == "a"
     assert inner.frames == []
 
 
 @pytest.mark.parametrize("api", FORWARDABLE, ids=lambda api: api.name)
 @settings(max_examples=5)
 @given(data=st.data())
-def test_a_forwarded_request_that_is_not_served_here_is_refused(data: st.DataObject, api: Any) -> None:
+def test_a_forwarded_request_of_an_unsupported_api_is_rejected(data: st.DataObject, api: Any) -> None:
     """Brokers forward whatever may be forwarded, for they may be newer than this controller: one such request must
     not take down one controller after the other."""
-    behind = Behind()
+    backend = FakeBackend()
     inner = Sent(data.draw(values(api, api.last, is_request=True)))
     outer = Sent(envelope_of(inner.call))
-    handled(behind, outer.call)
+    handled(backend, outer.call)
 
     if api.request in HANDLERS:
-        assert len(behind.submitted) == 1
+        assert len(backend.submitted) == 1
     elif api.request in (raft.DescribeQuorumRequest, topics.ListPartitionReassignmentsRequest):
         assert len(outer.frames) == 1
     elif api.request in (raft.AddRaftVoterRequest, raft.RemoveRaftVoterRequest):
-        assert len(behind.received) == 1
+        assert len(backend.received) == 1
     else:
-        assert outer.answer.error_code is ErrorCode.unsupported_version
+        assert outer.response.error_code is ErrorCode.unsupported_version
 
 
-def test_an_envelope_in_an_envelope_is_refused(server: ControllerServer, behind: Behind) -> None:
+def test_an_envelope_in_an_envelope_is_rejected(server: ControllerServer, backend: FakeBackend) -> None:
     inner = Sent(envelope_of(Sent(CREATE).call))
     outer = Sent(envelope_of(inner.call))
     server.handle(outer.call)
 
-    assert outer.answer.error_code is ErrorCode.invalid_request
-    assert behind.submitted == []
+    assert outer.response.error_code is ErrorCode.invalid_request
+    assert backend.submitted == []
 
 
-# ---- followers that are level ----------------------------------------------------------------------------
+# ---- followers at one offset -----------------------------------------------------------------------------
 
 
-def test_followers_that_are_level_get_the_same_bytes_under_their_own_numbers(
-    server: ControllerServer, behind: Behind, monkeypatch: pytest.MonkeyPatch
+def test_followers_at_the_same_offset_get_the_same_bytes_with_their_own_correlation_ids(
+    server: ControllerServer, backend: FakeBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made: list[Any] = []
     real = Call.respond_with_frame
@@ -428,7 +433,7 @@ def test_followers_that_are_level_get_the_same_bytes_under_their_own_numbers(
     one, other = Sent(fetch(2), correlation_id=1_000), Sent(fetch(3), correlation_id=-2)
     for sent in (one, other):
         server.handle(sent.call)
-    for _, _, reply in behind.received:
+    for _, _, reply in backend.received:
         reply(fetched())
 
     assert made == [one.call], "the second answer is put into bytes anew"
@@ -436,17 +441,17 @@ def test_followers_that_are_level_get_the_same_bytes_under_their_own_numbers(
     assert (first[4:8], second[4:8]) == ((1_000).to_bytes(4, "big"), (-2).to_bytes(4, "big", signed=True))
     assert (first[:4], first[8:]) == (second[:4], second[8:])
     for sent in (one, other):
-        assert response_from_wire(sent.answer, "CONTROLLER") == fetched()
+        assert response_from_wire(sent.response, "CONTROLLER") == fetched()
 
 
 @pytest.mark.parametrize("versions", [(18, 13), (13, 18)])
-def test_an_answer_in_another_version_is_encoded_again(
-    server: ControllerServer, behind: Behind, versions: tuple[int, int]
+def test_a_fetch_response_in_another_version_is_encoded_again(
+    server: ControllerServer, backend: FakeBackend, versions: tuple[int, int]
 ) -> None:
     sent = [Sent(attrs.evolve(fetch(), topics=_without_new_fields(fetch())), version) for version in versions]
     for one in sent:
         server.handle(one.call)
-    for _, _, reply in behind.received:
+    for _, _, reply in backend.received:
         reply(fetched())
 
     wanted = [encode_response(1, version, 42, response_to_wire(fetched())) for version in versions]
@@ -469,63 +474,67 @@ def _without_new_fields(request: raft.FetchRequest) -> tuple[raft.FetchTopic, ..
     ],
     ids=["more", "high watermark", "leader", "error"],
 )
-def test_an_answer_that_differs_is_encoded_again(
-    server: ControllerServer, behind: Behind, second: messages.FetchResponse
+def test_a_different_fetch_response_is_encoded_again(
+    server: ControllerServer, backend: FakeBackend, second: messages.FetchResponse
 ) -> None:
     sent = [Sent(fetch(2)), Sent(fetch(3))]
     for one in sent:
         server.handle(one.call)
-    behind.received[0][2](fetched())
-    behind.received[1][2](second)
+    backend.received[0][2](fetched())
+    backend.received[1][2](second)
 
-    assert response_from_wire(sent[0].answer, "CONTROLLER") == fetched()
-    assert response_from_wire(sent[1].answer, "CONTROLLER") == second
+    assert response_from_wire(sent[0].response, "CONTROLLER") == fetched()
+    assert response_from_wire(sent[1].response, "CONTROLLER") == second
 
 
 # ---- a disk that is almost full --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("envelope", [False, True], ids=["direct", "forwarded"])
-def test_without_room_a_leader_takes_no_changes(
-    server: ControllerServer, behind: Behind, envelope: bool
+def test_a_leader_with_a_full_disk_rejects_writes(
+    server: ControllerServer, backend: FakeBackend, envelope: bool
 ) -> None:
-    behind.core.disk_low = True
-    behind.leader = LeaderAndEpoch(Epoch(4), behind.core.id)
+    backend.core.disk_low = True
+    backend.leader = LeaderAndEpoch(Epoch(4), backend.core.id)
     inner = Sent(CREATE)
     sent = Sent(envelope_of(inner.call)) if envelope else inner
     server.handle(sent.call)
 
-    assert behind.submitted == []
-    answer = decode_response(CREATE.api_key, 7, sent.answer.response_data) if envelope else sent.answer
-    assert answer.topics[0].error_code is ErrorCode.kafka_storage_error
-    assert "the disk of controller 1 is almost full" in answer.topics[0].error_message
+    assert backend.submitted == []
+    response = decode_response(CREATE.api_key, 7, sent.response.response_data) if envelope else sent.response
+    assert response.topics[0].error_code is ErrorCode.kafka_storage_error
+    assert "the disk of controller 1 is almost full" in response.topics[0].error_message
 
 
 @pytest.mark.parametrize("request_", [HEARTBEAT, REGISTER_CONTROLLER], ids=["broker", "controller"])
-def test_without_room_the_living_stay_alive(server: ControllerServer, behind: Behind, request_: Any) -> None:
-    behind.core.disk_low = True
+def test_a_leader_with_a_full_disk_accepts_heartbeats_and_controller_registrations(
+    server: ControllerServer, backend: FakeBackend, request_: Any
+) -> None:
+    backend.core.disk_low = True
     server.handle(Sent(request_).call)
 
-    assert [one.request for one in behind.submitted] == [request_]
+    assert [one.request for one in backend.submitted] == [request_]
 
 
-def test_without_room_reads_and_the_quorum_go_on(server: ControllerServer, behind: Behind) -> None:
-    behind.core.disk_low = True
+def test_a_leader_with_a_full_disk_serves_reads_and_raft_requests(
+    server: ControllerServer, backend: FakeBackend
+) -> None:
+    backend.core.disk_low = True
     read = Sent(cluster.MetadataRequest(topics=()))
     server.handle(read.call)
     server.handle(Sent(fetch()).call)
 
-    assert read.answer.error_code is ErrorCode.none
-    assert len(behind.received) == 1
+    assert read.response.error_code is ErrorCode.none
+    assert len(backend.received) == 1
 
 
-def test_without_room_one_that_does_not_lead_still_says_who_does(
-    server: ControllerServer, behind: Behind
+def test_a_follower_with_a_full_disk_sends_clients_to_the_leader(
+    server: ControllerServer, backend: FakeBackend
 ) -> None:
-    """A leader without room hands over to one that has some. Its clients must be sent there, which NOT_CONTROLLER
+    """A leader with a full disk hands over to one with space. Its clients must be sent there, which NOT_CONTROLLER
     does: told that a disk is full, they would ask the same controller for ever."""
-    behind.core.disk_low = True
-    behind.leader = LEADER
+    backend.core.disk_low = True
+    backend.leader = LEADER
     server.handle(Sent(CREATE).call)
 
-    assert [one.request for one in behind.submitted] == [CREATE]
+    assert [one.request for one in backend.submitted] == [CREATE]

@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
-from tests.broker.test_main import Place, place
+from tests.broker.test_main import NodeDirectories, place
 from tests.e2e.test_metrics import HERE, LONGEST_S, ask, running
 
 __all__ = ["place"]
@@ -34,7 +34,7 @@ async def answers(address: Address, path: str, status: int) -> str:
 
 
 async def test_a_broker_is_ready_from_its_unfencing_to_its_shutdown(
-    place: Place, nursery: trio.Nursery
+    place: NodeDirectories, nursery: trio.Nursery
 ) -> None:
     stop = trio.Event()
     broker = await nursery.start(

@@ -16,7 +16,7 @@ from quorate.controller.main import run_controller
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from tests.broker.test_main import BROKER, CONTROLLER, Place, place
+from tests.broker.test_main import BROKER, CONTROLLER, NodeDirectories, place
 from tests.metadata.server.metrics.page import declared_by
 
 __all__ = ["place"]
@@ -68,7 +68,7 @@ async def scrape(address: Address) -> Scrape:
     return Scrape(body)
 
 
-async def test_a_controller_and_a_broker_serve_their_metrics(place: Place) -> None:
+async def test_a_controller_and_a_broker_serve_their_metrics(place: NodeDirectories) -> None:
     topic = CreatableTopic(name="t", num_partitions=3, replication_factor=1)
     with trio.fail_after(LONGEST_S):
         async with (
@@ -89,7 +89,7 @@ async def test_a_controller_and_a_broker_serve_their_metrics(place: Place) -> No
             )
 
 
-async def test_the_metrics_of_an_unregistered_broker_show_it_starting(place: Place) -> None:
+async def test_the_metrics_of_an_unregistered_broker_show_it_starting(place: NodeDirectories) -> None:
     with trio.fail_after(LONGEST_S):
         async with running(run_broker, place.broker()) as broker:
             page = await scrape(broker.metrics)
@@ -101,7 +101,7 @@ async def test_the_metrics_of_an_unregistered_broker_show_it_starting(place: Pla
     assert page("quorate_listener_connections", listener="PLAINTEXT") == 0
 
 
-async def test_no_metrics_are_served_without_a_metrics_listener(place: Place) -> None:
+async def test_no_metrics_are_served_without_a_metrics_listener(place: NodeDirectories) -> None:
     with trio.fail_after(LONGEST_S):
         async with trio.open_nursery() as nursery:
             stop = trio.Event()

@@ -13,7 +13,7 @@ from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 from tests.controller.cluster_state import ClusterState, directory, incarnation
-from tests.controller.test_server import CLUSTER, Behind, Sent, leads, serving
+from tests.controller.test_server import CLUSTER, FakeBackend, Sent, leads, serving
 from tests.metadata.server.kafka_brokers.test_fetch import asking
 from tests.paper.rig import KEYS
 
@@ -33,43 +33,43 @@ REGISTER = brokers.BrokerRegistrationRequest(broker_id=1, cluster_id=CLUSTER, in
 )
 def test_add_voter_rejects_the_id_of_a_live_broker(leading: bool, fenced: bool, added: bool) -> None:
     """A node that is not the leader passes the request to Raft, which names the leader."""
-    behind, cluster = Behind(), ClusterState()
+    backend, cluster = FakeBackend(), ClusterState()
     cluster.add_broker(CANDIDATE, fenced=fenced)
-    behind.image = cluster.image
+    backend.image = cluster.image
     if leading:
-        leads(behind)
+        leads(backend)
     sent = Sent(ADD)
 
-    serving(behind).handle(sent.call)
+    serving(backend).handle(sent.call)
 
-    assert len(behind.received) == added
+    assert len(backend.received) == added
     if not added:
-        assert sent.answer.error_code is ErrorCode.invalid_request
-        assert "has the node.id of broker 7 at PLAINTEXT://h:9092" in sent.answer.error_message
+        assert sent.response.error_code is ErrorCode.invalid_request
+        assert "has the node.id of broker 7 at PLAINTEXT://h:9092" in sent.response.error_message
 
 
 def test_former_voter_is_added_again_although_a_broker_has_its_id() -> None:
     """`replace-controller` removes it first."""
-    behind, cluster = Behind(), ClusterState()
+    backend, cluster = FakeBackend(), ClusterState()
     cluster.add_broker(2)
-    behind.image = cluster.image
-    log = leads(behind).core.log
+    backend.image = cluster.image
+    log = leads(backend).core.log
     left = VoterSet.of(one for one in log.voters.last.voters.values() if one.voter_id != 2)
     log.voters = attrs.evolve(log.voters, sets=(*log.voters.sets, (log.end.offset, left)))
 
-    serving(behind).handle(Sent(attrs.evolve(ADD, voter_id=2)).call)
+    serving(backend).handle(Sent(attrs.evolve(ADD, voter_id=2)).call)
 
-    assert len(behind.received) == 1
+    assert len(backend.received) == 1
 
 
 def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
     """Kafka's brokers fetch in Kafka's form. A replica that is silent for a fetch timeout is dropped."""
-    behind, registration = Behind(), Sent(REGISTER)
-    rig = leads(behind)
-    behind.now_ms = lambda: rig.now_ms  # type: ignore[method-assign]
-    server = serving(behind)
+    backend, registration = FakeBackend(), Sent(REGISTER)
+    rig = leads(backend)
+    backend.now_ms = lambda: rig.now_ms  # type: ignore[method-assign]
+    server = serving(backend)
     server.handle(registration.call)
-    (pending,) = behind.submitted
+    (pending,) = backend.submitted
     assert pending.observers() == set()
 
     rig.fetch(2)
@@ -85,29 +85,29 @@ def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
 
 @pytest.mark.parametrize("leading", [True, False])
 def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool) -> None:
-    behind, cluster = Behind(), ClusterState()
+    backend, cluster = FakeBackend(), ClusterState()
     cluster.add_broker(2)
     cluster.add_broker(9)
-    behind.image = cluster.image
-    stands: Any = behind
+    backend.image = cluster.image
+    stands: Any = backend
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
     stands.active = SimpleNamespace(refused_brokers={9: "why"})
     if leading:
-        leads(behind)
+        leads(backend)
     keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS)
     resource = configs.DescribeConfigsResource(resource_type=4, resource_name="3000", configuration_keys=keys)
     sent, asked = Sent(configs.DescribeConfigsRequest(resources=(resource,))), Sent(DESCRIBE_QUORUM)
 
-    serving(behind).handle(sent.call)
-    serving(behind).handle(asked.call)
-    for tell in behind.reads:
+    serving(backend).handle(sent.call)
+    serving(backend).handle(asked.call)
+    for tell in backend.reads:
         tell(True)
 
-    told = {one.name: read_observed(one.value) for one in sent.answer.results[0].configs}
+    told = {one.name: read_observed(one.value) for one in sent.response.results[0].configs}
     if not leading:
         assert told == {}
         return
     assert told[OBSERVED_REFUSED_BROKERS] == {9: "why"}
     assert list(told[OBSERVED_SHARED_IDS]) == [2]
     assert "has the node.id of voter 2 at CONTROLLER://host-2:9002" in told[OBSERVED_SHARED_IDS][2]
-    assert asked.answer.remarks == told[OBSERVED_SHARED_IDS][2]
+    assert asked.response.remarks == told[OBSERVED_SHARED_IDS][2]

@@ -17,14 +17,14 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import APIS, Access, Api
 from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
 from tests import ROOT
-from tests.broker.test_access import OneBroker
-from tests.controller.test_server import Behind, serving
+from tests.broker.test_access import AuthorizingBroker
+from tests.controller.test_server import FakeBackend, serving
 from tests.kafka_says.listed import for_readers, reason
 
 PAGE: Final = ROOT / "docs" / "apis.md"
 
-BY_BROKERS: Final = frozenset({*OneBroker().server.serves, ApiVersionsRequest.api_key})
-BY_CONTROLLERS: Final = frozenset({*serving(Behind()).serves, ApiVersionsRequest.api_key})
+BY_BROKERS: Final = frozenset({*AuthorizingBroker().server.serves, ApiVersionsRequest.api_key})
+BY_CONTROLLERS: Final = frozenset({*serving(FakeBackend()).serves, ApiVersionsRequest.api_key})
 
 _HEAD: Final = """# Kafka's APIs
 

@@ -43,7 +43,7 @@ def test_long_line_is_truncated_between_characters(tmp_path):
     assert second == b"next\n"
 
 
-def test_text_that_is_no_unicode_is_escaped(tmp_path):
+def test_lone_surrogates_are_escaped(tmp_path):
     assert written(tmp_path, "a\udc80b\n") == b"a\\udc80b\n"
 
 
@@ -67,7 +67,7 @@ def test_unread_pipe_loses_the_oldest_lines_and_reports_their_number(blocking):
     assert reported == LogSink.dropped_in_process == count - len(numbers) > count // 3
 
 
-def test_full_disk_costs_lines_until_there_is_room(tmp_path):
+def test_a_full_disk_drops_lines_until_there_is_space(tmp_path):
     with open("/dev/full", "wb") as output, (tmp_path / "log").open("wb") as with_room:
         sink = LogSink(output.fileno())
         for _ in range(3):

@@ -137,7 +137,7 @@ def test_a_mounted_secret_is_renewed(tmp_path, settings, prefix):
         ({"key.properties": ""}, "no key"),
     ],
 )
-def test_half_of_a_provided_pair_is_refused(tmp_path, files, why):
+def test_a_renewal_of_only_the_key_or_the_certificate_is_rejected(tmp_path, files, why):
     secret = tmp_path / "secret"
     mount(secret, "1", secret_of(OLD, "barley"))
     certificates = controller(tmp_path, from_secret(secret, FROM_PROVIDERS))
@@ -166,7 +166,7 @@ def test_an_edit_of_the_nodes_file_needs_a_restart(tmp_path):
     assert check(certificates) == []
 
 
-def test_another_provided_value_needs_a_restart(tmp_path, keystore):
+def test_a_changed_provider_value_outside_the_stores_needs_a_restart(tmp_path, keystore):
     (tmp_path / "token").write_text("barley")
     settings = {
         "ssl.keystore.location": keystore,
@@ -214,7 +214,7 @@ def test_a_faulty_certificate_is_used_at_start_with_a_warning(tmp_path, keystore
     assert check(certificates) == []
 
 
-def test_a_renewal_with_another_principal_is_refused_under_an_authorizer(tmp_path, keystore):
+def test_a_renewal_with_another_principal_is_rejected_under_an_authorizer(tmp_path, keystore):
     settings = {
         "ssl.keystore.location": keystore,
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -244,7 +244,7 @@ def test_expiry_is_logged_once_a_day_from_two_weeks_before(tmp_path, keystore):
     assert [levels(day) for day in (100.1, 100.2)] == [[("error", "keystore")], []]
 
 
-def test_the_metrics_show_the_certificate_in_use_and_a_refused_renewal(tmp_path, keystore):
+def test_the_metrics_show_the_certificate_in_use_and_a_rejected_renewal(tmp_path, keystore):
     certificates = controller(tmp_path, {"ssl.keystore.location": keystore})
 
     def after(issued):
@@ -256,7 +256,7 @@ def test_the_metrics_show_the_certificate_in_use_and_a_refused_renewal(tmp_path,
     assert after(NEW) == [NOW + 200 * DAY, NOW + 1000 * DAY, 0]
 
 
-def test_an_unexpected_error_is_logged_once_and_ends_nothing(tmp_path, keystore, monkeypatch):
+def test_an_unexpected_error_is_logged_once_and_does_not_end_the_node(tmp_path, keystore, monkeypatch):
     certificates = controller(tmp_path, {"ssl.keystore.location": keystore})
     keystore.write_text(NEW.keystore())
     with monkeypatch.context() as patch:
@@ -305,7 +305,7 @@ def zookeeper_tls(directory, keystore):
     }
 
 
-async def test_zookeeper_is_reached_with_the_old_certificate_after_a_refused_renewal(tmp_path, keystore):
+async def test_zookeeper_is_reached_with_the_old_certificate_after_a_rejected_renewal(tmp_path, keystore):
     context, settings = zookeeper_tls(tmp_path, keystore)
     async with running_server(tmp_path / "zk", tls=context) as server:
         config = zookeeper_broker(keystore, **settings, **{"zookeeper.connect": str(server.address)}).broker

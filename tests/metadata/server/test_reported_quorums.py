@@ -1,4 +1,4 @@
-"""Servers of one quorum are distinguished from servers of several, by what they say of it."""
+"""The DescribeQuorum responses of servers show whether they belong to one quorum or to several."""
 
 import uuid
 
@@ -59,9 +59,11 @@ def follows(leader: int, epoch: int, *voters: str) -> DescribeQuorumResponse:
         pytest.param([OLDER_NODE], 0, id="nobody says"),
     ],
 )
-def test_how_many_quorums_servers_are_of(answers: list[DescribeQuorumResponse], count: int) -> None:
+def test_servers_are_grouped_into_the_right_number_of_quorums(
+    answers: list[DescribeQuorumResponse], count: int
+) -> None:
     for order in (answers, answers[::-1]):
-        found = group_by_quorum({Address("host", port): answer for port, answer in enumerate(order, 1)})
+        found = group_by_quorum({Address("host", port): response for port, response in enumerate(order, 1)})
         assert len(found) == count
         assert (describe_conflict(found) is None) == (count < 2)
 
@@ -69,7 +71,7 @@ def test_how_many_quorums_servers_are_of(answers: list[DescribeQuorumResponse], 
 def test_each_quorum_is_named_with_its_servers() -> None:
     answers = [follows(1, 4, "1", "2"), says(1, 4, "1", "2"), says(3, 4, "3")]
     assert describe_conflict(
-        group_by_quorum({Address("host", port): answer for port, answer in enumerate(answers, 1)})
+        group_by_quorum({Address("host", port): response for port, response in enumerate(answers, 1)})
     ) == (
         "these servers belong to 2 separate quorums:\n"
         "host:2, host:1: controller 1 leads epoch 4; voters: 1, 2\n"

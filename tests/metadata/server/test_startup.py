@@ -1,4 +1,4 @@
-"""Listeners are bound before anything runs, and let go whatever comes after."""
+"""Listeners are bound before anything runs, and closed however the node ends."""
 
 import contextlib
 import pathlib
@@ -47,7 +47,7 @@ def free_port() -> int:
 
 
 def can_be_bound(port: int) -> bool:
-    """By somebody who does not share it."""
+    """Whether a socket without SO_REUSEPORT can bind the port."""
     with socket.socket() as one:
         try:
             one.bind(("127.0.0.1", port))
@@ -56,7 +56,7 @@ def can_be_bound(port: int) -> bool:
         return True
 
 
-async def test_a_port_left_to_the_system_is_advertised_as_it_turned_out(tmp_path: pathlib.Path) -> None:
+async def test_port_0_is_advertised_as_the_bound_port(tmp_path: pathlib.Path) -> None:
     async with bound_sockets(config(tmp_path, 0, 0)) as (bound, _):
         ports = [one.advertised.port for one in bound]
 
@@ -65,7 +65,7 @@ async def test_a_port_left_to_the_system_is_advertised_as_it_turned_out(tmp_path
             await (await trio.open_tcp_stream("127.0.0.1", port)).aclose()
 
 
-async def test_what_is_advertised_stands_above_what_is_bound(tmp_path: pathlib.Path) -> None:
+async def test_the_advertised_address_overrides_the_bound_address(tmp_path: pathlib.Path) -> None:
     async with bound_sockets(config(tmp_path, 0, advertised_listeners="C0://quorum.example:19093")) as (
         bound,
         _,
@@ -103,7 +103,7 @@ async def test_if_metrics_cannot_be_bound_no_listener_stays_bound(tmp_path: path
     assert can_be_bound(settings.listeners[0].port)
 
 
-async def test_a_host_that_is_not_of_this_machine_is_refused_with_the_systems_reason(
+async def test_binding_a_foreign_address_fails_with_the_systems_reason(
     tmp_path: pathlib.Path,
 ) -> None:
     elsewhere = config(tmp_path, 9093, listeners="C0://192.0.2.1:9093")
@@ -113,7 +113,7 @@ async def test_a_host_that_is_not_of_this_machine_is_refused_with_the_systems_re
             pass
 
 
-async def test_all_are_let_go_also_by_who_was_cancelled(tmp_path: pathlib.Path) -> None:
+async def test_cancellation_closes_all_sockets(tmp_path: pathlib.Path) -> None:
     settings = config(tmp_path, 0, 0, quorate_metrics_listener="127.0.0.1:0")
     with trio.CancelScope() as scope:
         async with bound_sockets(settings) as (bound, metrics):
@@ -125,7 +125,7 @@ async def test_all_are_let_go_also_by_who_was_cancelled(tmp_path: pathlib.Path) 
     assert all(can_be_bound(port) for port in ports)
 
 
-def test_connections_that_are_never_idle_too_long(tmp_path: pathlib.Path) -> None:
+def test_connections_max_idle_ms_sets_or_disables_the_idle_limit(tmp_path: pathlib.Path) -> None:
     assert connection_limiter(config(tmp_path, 0, connections_max_idle_ms="5000")).limits.idle_ms == 5000
     assert (
         connection_limiter(config(tmp_path, 0, connections_max_idle_ms="-1")).limits.idle_ms
@@ -141,7 +141,7 @@ def test_connections_that_are_never_idle_too_long(tmp_path: pathlib.Path) -> Non
         ({"controller_quorum_request_timeout_ms": "500"}, 125),
     ],
 )
-async def test_an_idle_leader_answers_a_fetch_before_it_times_out(
+async def test_an_idle_leader_responds_to_a_fetch_before_it_times_out(
     tmp_path: pathlib.Path, settings: dict[str, str], wait_ms: int
 ) -> None:
     made, rng = config(tmp_path, 0, **settings), random.Random(1)

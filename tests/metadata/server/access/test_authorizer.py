@@ -1,4 +1,4 @@
-"""The settings of the authorizer: who is above ACLs, and what may stand in a configuration."""
+"""The authorizer's configuration: super users and the authorizer class."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_super_users_are_exact_principals_between_semicolons() -> None:
 
 
 @pytest.mark.parametrize("text", ["alice", "User:alice,bob;bob", ":alice", "User:"])
-def test_what_is_no_principal_is_refused(text: str) -> None:
+def test_super_users_rejects_text_that_is_not_a_principal(text: str) -> None:
     with pytest.raises(ValueError, match="not a principal"):
         parse_super_users(text)
 
@@ -40,7 +40,7 @@ def test_what_is_no_principal_is_refused(text: str) -> None:
         ("user:alice", "the type is case-sensitive, so write User:alice"),
     ],
 )
-def test_what_would_be_nobodys_principal_is_refused(text: str, why: str) -> None:
+def test_super_users_rejects_principals_that_no_client_can_have(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_super_users(text)
 
@@ -60,13 +60,13 @@ def test_a_node_has_an_authorizer_if_it_names_one() -> None:
     assert config.authorizer == Authorizer(super_users=frozenset({"User:a"}), allow_if_no_acl=True)
 
 
-def test_super_users_without_an_authorizer_are_warned_of() -> None:
+def test_super_users_without_an_authorizer_get_a_warning() -> None:
     config, warnings = BrokerConfig.from_raw(RawSettings.of(BROKER | {"super.users": "User:a"}))
 
     assert config.authorizer is None
     assert [warning.key for warning in warnings] == ["super.users"]
 
 
-def test_another_authorizer_is_never_ignored() -> None:
+def test_an_unknown_authorizer_class_is_a_configuration_error() -> None:
     with pytest.raises(InvalidSettings, match=r"authorizer\.class\.name"):
         BrokerConfig.of(BROKER | {"authorizer.class.name": "org.example.Mine"})

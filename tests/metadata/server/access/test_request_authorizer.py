@@ -1,4 +1,4 @@
-"""The authorizer, API by API from the request table: who gets past it, at a broker and at a controller."""
+"""The permission that each API of the request table requires, at a broker and at a controller."""
 
 from collections.abc import Iterable
 from functools import cache
@@ -36,8 +36,8 @@ ON_CLUSTER = [
 ALSO_BY = {Operation.DESCRIBE: {Operation.ALTER}, Operation.DESCRIBE_CONFIGS: {Operation.ALTER_CONFIGS}}
 
 
-class Asked:
-    """One call of somebody, and the answers that it got."""
+class RecordedCall:
+    """One call of a principal, and its responses."""
 
     def __init__(self, request: Any, version: int, principal: str) -> None:
         self.version = version
@@ -61,9 +61,9 @@ class Asked:
         return decode_response(self.call.api_key, self.version, frame[4:])
 
 
-def asked(api: Any, principal: str = ALICE) -> Asked:
+def asked(api: Any, principal: str = ALICE) -> RecordedCall:
     """Some request of the newest version."""
-    return Asked(_some_request(api.key), api.last, principal)
+    return RecordedCall(_some_request(api.key), api.last, principal)
 
 
 @cache
@@ -100,7 +100,7 @@ def demanded(api: Any, at_controller: bool) -> Operation | None:
 
 @pytest.mark.parametrize("at_controller", ROLES)
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
-def test_only_the_right_that_an_api_demands_lets_it_in(api: Any, at_controller: bool) -> None:
+def test_each_api_is_allowed_only_by_its_required_operation(api: Any, at_controller: bool) -> None:
     needed = demanded(api, at_controller)
     lets_in = {needed} | ALSO_BY.get(needed, set()) if needed else set(ON_CLUSTER)
 
@@ -135,14 +135,16 @@ def test_an_unauthorized_request_is_denied_and_one_line_is_logged(api: Any, at_c
 
 
 def _has_no_code_of_its_own(answer: Any) -> bool:
-    """Answers whose codes lie in their items, of which the request had none."""
+    """Responses that have error codes only in their items, of which the request had none."""
     return not hasattr(answer, "error_code")
 
 
 @pytest.mark.parametrize("at_controller", ROLES)
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
 @pytest.mark.parametrize("loaded", [True, False])
-def test_super_users_get_in_before_anything_is_loaded(api: Any, at_controller: bool, loaded: bool) -> None:
+def test_super_users_are_authorized_before_the_metadata_is_loaded(
+    api: Any, at_controller: bool, loaded: bool
+) -> None:
     one = asked(api, NODE)
 
     assert request_authorizer(at_controller=at_controller, loaded=loaded).authorize(one.call)
@@ -151,7 +153,7 @@ def test_super_users_get_in_before_anything_is_loaded(api: Any, at_controller: b
 
 @pytest.mark.parametrize("at_controller", ROLES)
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
-def test_nobody_else_does_whatever_the_settings(api: Any, at_controller: bool) -> None:
+def test_other_users_are_denied_before_the_metadata_is_loaded(api: Any, at_controller: bool) -> None:
     lenient = Authorizer(super_users=frozenset({NODE}), allow_if_no_acl=True)
     here = request_authorizer(at_controller=at_controller, authorizer=lenient, loaded=False)
     one = asked(api)
@@ -161,7 +163,7 @@ def test_nobody_else_does_whatever_the_settings(api: Any, at_controller: bool) -
 
 
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
-def test_without_an_authorizer_everything_is_open_and_acls_mean_nothing(api: Any) -> None:
+def test_without_an_authorizer_only_the_acl_apis_are_rejected(api: Any) -> None:
     one = asked(api)
     here = request_authorizer(at_controller=True, authorizer=None)
 
@@ -173,7 +175,7 @@ def test_without_an_authorizer_everything_is_open_and_acls_mean_nothing(api: Any
         assert here.permits(one.call) is permit_everything
 
 
-def test_a_denial_outweighs_and_is_named_in_the_log() -> None:
+def test_a_deny_acl_wins_and_is_named_in_the_log() -> None:
     denying = image([on_cluster(Operation.CLUSTER_ACTION)], Permission.DENY)
     lenient = Authorizer(allow_if_no_acl=True)
     one = asked(APIS[EnvelopeRequest.api_key])
@@ -184,7 +186,7 @@ def test_a_denial_outweighs_and_is_named_in_the_log() -> None:
     assert "permission_type=2" in lines[0]["because"]
 
 
-def test_what_is_only_left_out_is_not_logged() -> None:
+def test_a_denial_that_only_filters_a_list_is_not_logged() -> None:
     one = asked(APIS[ApiVersionsRequest.api_key])
     permits = request_authorizer(at_controller=True).permits(one.call)
     with capture_logs() as lines:
@@ -194,7 +196,7 @@ def test_what_is_only_left_out_is_not_logged() -> None:
     assert len(lines) == 1
 
 
-def test_rights_follow_the_image_while_a_request_waits() -> None:
+def test_permissions_follow_the_image_while_a_request_waits() -> None:
     now = [image([])]
     permits = RequestAuthorizer(AUTHORIZER, lambda: now[0], at_controller=True).permits(
         asked(APIS[ApiVersionsRequest.api_key]).call

@@ -1,7 +1,7 @@
 """What an operator reads when a configuration is wrong: golden texts, compared exactly.
 
 Each `golden/errors/config-*.txt` holds the role, a file and perhaps variables, and below the line everything that
-is said. After a change of wording `python -m tests.metadata.server.config.test_config_errors` writes the answers again;
+is said. After a change of wording `python -m tests.metadata.server.config.test_config_errors` rewrites the messages;
 the diff is what gets reviewed.
 """
 
@@ -46,13 +46,15 @@ def answer(script: str, directory: pathlib.Path) -> str:
 
 
 @pytest.mark.parametrize("golden", GOLDEN, ids=lambda path: path.stem)
-def test_what_an_operator_reads(golden: pathlib.Path, tmp_path: pathlib.Path) -> None:
+def test_an_invalid_configuration_produces_the_golden_message(
+    golden: pathlib.Path, tmp_path: pathlib.Path
+) -> None:
     script, _, expected = golden.read_text(errors="surrogateescape").partition(LINE)
 
     assert answer(script + "\n", tmp_path) == expected
 
 
-def test_there_are_golden_texts() -> None:
+def test_the_golden_files_are_found() -> None:
     assert len(GOLDEN) >= 20
 
 

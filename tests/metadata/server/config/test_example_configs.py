@@ -26,7 +26,7 @@ DEFAULT = re.compile(r"^#([a-z][a-z.]* = (?!\"\"|\[\]).*)$", re.MULTILINE)
 """A commented key that has a default."""
 
 
-def test_these_files_are_there() -> None:
+def test_configs_has_exactly_the_expected_files() -> None:
     assert {file.stem for file in CONFIGS.glob("*.toml")} == {*NODES, "reference"}
 
 
@@ -71,7 +71,7 @@ def _without_texts(config: NodeConfig) -> dict[str, object]:
     }
 
 
-def test_the_quorum_of_three_fits_together() -> None:
+def test_the_three_node_examples_have_distinct_ids_addresses_and_directories() -> None:
     controllers = [ControllerConfig.load(CONFIGS / f"controller-{n}.toml", {})[0] for n in (1, 2, 3)]
     brokers = [BrokerConfig.load(CONFIGS / f"broker-{n}.toml", {})[0] for n in (1, 2)]
     nodes: list[NodeConfig] = [*controllers, *brokers]

@@ -1,4 +1,4 @@
-"""Files become texts by key: what a clean file gives, or a problem that names the line."""
+"""Reading settings files: the values of a valid file, or a problem with its line number."""
 
 import pathlib
 from typing import Any
@@ -39,18 +39,18 @@ CLEAN = {"node.id": "1", "log.dirs": "/data/é"}
 )
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_every_encoding_that_marks_itself(
+def test_every_encoding_with_a_byte_order_mark_is_read(
     tmp_path: pathlib.Path, name: str, content: str, encoding: str, end: str
 ) -> None:
     assert read(tmp_path, name, content.replace("\n", end).encode(encoding)) == CLEAN
 
 
 @pytest.mark.parametrize("name", ["server.conf", "kraft.cfg", "server.properties.bak", "config"])
-def test_whatever_is_not_toml_is_in_kafkas_form(tmp_path: pathlib.Path, name: str) -> None:
+def test_a_file_not_named_toml_is_read_as_properties(tmp_path: pathlib.Path, name: str) -> None:
     assert read(tmp_path, name, PROPERTIES) == CLEAN
 
 
-def test_letters_of_another_encoding_count_only_outside_of_comments(tmp_path: pathlib.Path) -> None:
+def test_invalid_bytes_are_errors_only_outside_comments(tmp_path: pathlib.Path) -> None:
     comment, value = "# für\nnode.id = 1\n", "# x\nnode.id = 1\nbroker.rack = 'Zürich'\n"
 
     for name in ("a.properties", "a.toml"):
@@ -63,7 +63,7 @@ def test_letters_of_another_encoding_count_only_outside_of_comments(tmp_path: pa
     )
 
 
-def test_a_text_of_any_form_has_letters_that_are_known(tmp_path: pathlib.Path) -> None:
+def test_read_text_rejects_invalid_bytes(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.txt"
     path.write_bytes("one\nzwei: für\n".encode("utf-16"))
     assert config_files.read_text(path) == "one\nzwei: für\n"
@@ -98,7 +98,7 @@ def test_a_text_of_any_form_has_letters_that_are_known(tmp_path: pathlib.Path) -
         ("a, \\\n   b # c", "a, b # c", "a, b"),
     ],
 )
-def test_a_comment_and_quotation_marks_belong_to_the_value_and_are_noted(
+def test_trailing_comments_and_quotation_marks_stay_in_the_value_and_are_flagged(
     tmp_path: pathlib.Path, written: str, value: str, bare: str | None
 ) -> None:
     path = tmp_path / "a.properties"
@@ -108,7 +108,7 @@ def test_a_comment_and_quotation_marks_belong_to_the_value_and_are_noted(
     assert (text.value, text.bare) == (value, bare)
 
 
-def test_a_backslash_with_a_blank_behind_it_continues_nothing(tmp_path: pathlib.Path) -> None:
+def test_a_backslash_followed_by_a_space_is_reported(tmp_path: pathlib.Path) -> None:
     assert (
         "a.properties:2: servers\n    A backslash continues a value only if its line ends with it"
         in refusal(tmp_path, "a.properties", "a=1\nservers=one:1,\\ \n  two:2\n")
@@ -122,7 +122,7 @@ def test_invisible_characters_are_reported(tmp_path: pathlib.Path) -> None:
     assert "The file contains invisible characters" in refusal(tmp_path, "a.toml", "a = 1\nnode.id\u00a0= 1")
 
 
-def test_each_key_knows_its_line(tmp_path: pathlib.Path) -> None:
+def test_each_key_has_its_line_number(tmp_path: pathlib.Path) -> None:
     properties, toml = tmp_path / "a.properties", tmp_path / "a.toml"
     properties.write_text("\n# x\na=1,\\\n  2\n\nb=2\nc=3")
     toml.write_text('a = [\n  "[x]",\n]\n\n[b]\nc = """\n[d]\n"""\n# x\n"d" = 1 # y\n')
@@ -169,7 +169,9 @@ values = st.one_of(
 
 
 @given(st.dictionaries(names, st.one_of(values, st.dictionaries(names, values, max_size=3)), max_size=4))
-def test_a_key_is_the_path_to_it(tmp_path_factory: pytest.TempPathFactory, tables: dict[str, Any]) -> None:
+def test_a_toml_key_is_the_dotted_path_of_its_tables(
+    tmp_path_factory: pytest.TempPathFactory, tables: dict[str, Any]
+) -> None:
     def written(value: object) -> str:
         return f'"{value}"' if isinstance(value, str) else str(value).lower()
 
@@ -223,11 +225,11 @@ def test_properties_are_read_as_java_reads_them(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_every_kind_of_line_end(tmp_path: pathlib.Path, end: str) -> None:
+def test_properties_accept_every_kind_of_line_ending(tmp_path: pathlib.Path, end: str) -> None:
     assert read(tmp_path, "a.properties", f"#x{end}a=1{end}{end}b=2,\\{end}  3") == {"a": "1", "b": "2,3"}
 
 
-def test_the_last_of_equal_keys_counts_and_is_warned_of(tmp_path: pathlib.Path) -> None:
+def test_a_repeated_key_uses_the_last_value_and_gets_a_warning(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "a.properties"
     path.write_text("secret=one\nsecret=two\n")
     raw = config_files.read(path)
@@ -258,7 +260,7 @@ bmp = st.characters(max_codepoint=0xFFFF, exclude_categories=["Cs"])
 
 
 @given(st.dictionaries(st.text(bmp, min_size=1, max_size=8), st.text(bmp, max_size=12), max_size=5))
-def test_what_java_stores_is_read_back(
+def test_properties_stored_by_java_are_read_back(
     tmp_path_factory: pytest.TempPathFactory, properties: dict[str, str]
 ) -> None:
     lines = [
@@ -269,7 +271,7 @@ def test_what_java_stores_is_read_back(
 
 
 @given(st.text(max_size=60), st.sampled_from(["a.toml", "a.properties"]))
-def test_any_text_is_read_or_refused(
+def test_arbitrary_text_is_parsed_or_reported_as_invalid_settings(
     tmp_path_factory: pytest.TempPathFactory, content: str, name: str
 ) -> None:
     path = tmp_path_factory.mktemp("any") / name
@@ -280,6 +282,6 @@ def test_any_text_is_read_or_refused(
         assert error.problems  # noqa: PT017
 
 
-def test_a_file_that_is_not_there(tmp_path: pathlib.Path) -> None:
+def test_a_missing_file_is_reported(tmp_path: pathlib.Path) -> None:
     with pytest.raises(InvalidSettings, match="It cannot be read: No such file or directory"):
         config_files.read(tmp_path / "none.toml")

@@ -1,4 +1,4 @@
-"""What controllers and brokers make of a good configuration; the bad ones are in test_config_errors."""
+"""Valid configurations of controllers and brokers; the invalid ones are in test_config_errors."""
 
 import pathlib
 
@@ -23,7 +23,7 @@ CONTROLLER = {
 BROKER = CONTROLLER | {"process.roles": "broker", "node.id": "4", "listeners": "PLAINTEXT://four:9092"}
 
 
-def test_kafkas_defaults_of_a_controller() -> None:
+def test_a_controller_has_kafkas_defaults() -> None:
     config = ControllerConfig.of(CONTROLLER)
 
     assert config.node_id == 1
@@ -47,7 +47,7 @@ def test_kafkas_defaults_of_a_controller() -> None:
     assert config.delegation_token_expiry_check_interval_ms == 3_600_000
 
 
-def test_kafkas_defaults_of_a_broker() -> None:
+def test_a_broker_has_kafkas_defaults() -> None:
     config = BrokerConfig.of(BROKER)
 
     assert (config.heartbeat_interval_ms, config.session_timeout_ms) == (2000, 9000)
@@ -57,7 +57,7 @@ def test_kafkas_defaults_of_a_broker() -> None:
     assert (config.log_format, config.log_level, config.metrics_listener) == ("console", "info", None)
 
 
-def test_what_is_said_counts() -> None:
+def test_configured_values_override_the_defaults() -> None:
     config = BrokerConfig.of(
         BROKER
         | {
@@ -80,7 +80,7 @@ def test_what_is_said_counts() -> None:
     assert config.retention_bytes == -1
 
 
-def test_the_quorum_is_dialled_on_the_first_controller_listener() -> None:
+def test_bootstrap_endpoints_use_the_first_controller_listener() -> None:
     config = BrokerConfig.of(BROKER | {"controller.listener.names": "first,second"})
 
     assert config.bootstrap_endpoints == (Endpoint("FIRST", "one", 9093), Endpoint("FIRST", "two", 9093))
@@ -94,13 +94,13 @@ def test_the_quorum_is_dialled_on_the_first_controller_listener() -> None:
         ({"log.dir": "c"}, "c"),
     ],
 )
-def test_where_the_metadata_log_is(directories: dict[str, str], directory: str) -> None:
+def test_metadata_log_dir_defaults_to_the_first_log_dir(directories: dict[str, str], directory: str) -> None:
     values = {key: value for key, value in BROKER.items() if key != "metadata.log.dir"}
 
     assert BrokerConfig.of(values | directories).metadata_log_dir == pathlib.Path(directory).absolute()
 
 
-def test_broker_id_stands_for_node_id() -> None:
+def test_broker_id_is_a_synonym_of_node_id() -> None:
     values = {key: value for key, value in BROKER.items() if key != "node.id"}
     config = BrokerConfig.of(values | {"broker.id": "7"})
 
@@ -111,7 +111,7 @@ def test_broker_id_stands_for_node_id() -> None:
 # --- listeners
 
 
-def test_listeners_are_advertised_as_they_are() -> None:
+def test_advertised_listeners_default_to_the_listeners() -> None:
     config = BrokerConfig.of(
         BROKER
         | {
@@ -124,7 +124,7 @@ def test_listeners_are_advertised_as_they_are() -> None:
     assert config.listeners[1] == Endpoint("LOCAL", "127.0.0.1", 0)
 
 
-def test_only_what_is_advertised_is_advertised() -> None:
+def test_explicit_advertised_listeners_replace_the_default() -> None:
     config = BrokerConfig.of(
         BROKER
         | {
@@ -137,7 +137,7 @@ def test_only_what_is_advertised_is_advertised() -> None:
     assert config.advertised_listeners == (Endpoint("PLAINTEXT", "public.example.org", 19092),)
 
 
-def test_an_empty_host_is_advertised_as_this_machine() -> None:
+def test_an_empty_host_is_advertised_as_the_host_name() -> None:
     raw = RawSettings.of(BROKER | {"listeners": "PLAINTEXT://:9092"})
     config, _ = BrokerConfig.from_raw(raw, "machine.example.org")
 
@@ -145,14 +145,14 @@ def test_an_empty_host_is_advertised_as_this_machine() -> None:
     assert config.advertised_listeners == (Endpoint("PLAINTEXT", "machine.example.org", 9092),)
 
 
-def test_every_interface_needs_an_advertised_address_even_with_a_host_name() -> None:
+def test_a_wildcard_address_needs_an_advertised_address_even_with_a_host_name() -> None:
     raw = RawSettings.of(BROKER | {"listeners": "PLAINTEXT://0.0.0.0:9092"})
 
     with pytest.raises(InvalidSettings, match="has no host that others could connect to"):
         BrokerConfig.from_raw(raw, "machine.example.org")
 
 
-def test_a_controller_listener_needs_no_protocol_where_all_is_in_the_clear() -> None:
+def test_a_controller_listener_needs_no_protocol_if_all_listeners_are_plaintext() -> None:
     config = ControllerConfig.of(
         CONTROLLER | {"controller.listener.names": "ANY", "listeners": "any://one:9093"}
     )
@@ -168,7 +168,7 @@ def test_with_a_map_every_listener_needs_its_protocol() -> None:
 # --- what is kept for DescribeConfigs and decisions
 
 
-def test_static_keeps_what_has_an_effect_as_it_was_written() -> None:
+def test_static_keeps_the_original_text_of_the_keys_in_use() -> None:
     given = {
         "log.retention.hours": " 24",
         "min.insync.replicas": "2",
@@ -186,7 +186,7 @@ def test_static_keeps_what_has_an_effect_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("kind", [ControllerConfig, BrokerConfig])
-def test_our_own_keys_are_described_like_kafkas(kind: type[NodeConfig]) -> None:
+def test_quorates_own_keys_are_described_like_kafkas(kind: type[NodeConfig]) -> None:
     values = CONTROLLER if kind is ControllerConfig else BROKER
     config = kind.of(values | {"quorate.log.format": "json"})
     described = effective_broker_configs(NodeConfigs(static=config.static), None, kind.own_keys())
@@ -201,7 +201,7 @@ def test_our_own_keys_are_described_like_kafkas(kind: type[NodeConfig]) -> None:
     ("text", "roles"),
     [("broker", ("broker",)), (" controller ,broker", ("broker", "controller")), ("", ())],
 )
-def test_roles_of_a_file(text: str, roles: tuple[str, ...]) -> None:
+def test_process_roles_parses_the_roles_of_a_file(text: str, roles: tuple[str, ...]) -> None:
     assert process_roles(RawSettings.of({"process.roles": text})) == roles
     assert process_roles(RawSettings.of({})) == ()
 
@@ -210,14 +210,14 @@ def test_roles_of_a_file(text: str, roles: tuple[str, ...]) -> None:
     "name",
     ["max.connections", "zookeeper.max.in.flight.requests", "listener.name.absent.queued.max.requests"],
 )
-def test_a_key_without_effect_is_ignored_and_warned_of(name: str) -> None:
+def test_a_key_without_effect_is_ignored_with_a_warning(name: str) -> None:
     config, warnings = ControllerConfig.from_raw(RawSettings.of(CONTROLLER | {name: "anything"}))
 
     assert [warning.key for warning in warnings] == [name]
     assert name not in config.static
 
 
-def test_a_refused_key_may_stand_empty() -> None:
+def test_a_forbidden_key_is_accepted_if_it_is_empty() -> None:
     _, warnings = ControllerConfig.from_raw(RawSettings.of(CONTROLLER | {"authorizer.class.name": ""}))
 
     assert warnings == ()

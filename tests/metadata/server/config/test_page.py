@@ -33,7 +33,7 @@ def test_a_key_is_listed_for_every_role_that_reads_it() -> None:
     assert declared()["process.roles"][0].definition.required
 
 
-def test_no_sentence_is_about_a_key_that_is_gone() -> None:
+def test_every_description_belongs_to_an_existing_key() -> None:
     text = page()
 
     assert [key for key in _DESCRIPTIONS if f"| `{key}` | " not in text] == []

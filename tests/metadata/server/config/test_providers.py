@@ -24,35 +24,35 @@ def value(text: str, environ: dict[str, str] | None = None, **more: str) -> str:
 
 
 def problem(text: str, **more: str) -> str:
-    with pytest.raises(InvalidSettings) as refusal:
+    with pytest.raises(InvalidSettings) as raised:
         value(text, {"SECRET": "hush"}, **more)
-    return str(refusal.value)
+    return str(raised.value)
 
 
-def test_from_the_environment() -> None:
+def test_the_env_provider_replaces_placeholders() -> None:
     assert value("a ${env:SECRET} b ${env:SECRET}", {"SECRET": "hush"}) == "a hush b hush"
 
 
-def test_from_a_properties_file_whatever_its_name(tmp_path: pathlib.Path) -> None:
+def test_the_file_provider_reads_properties_whatever_the_file_name(tmp_path: pathlib.Path) -> None:
     (tmp_path / "secrets").write_text("key.password = hu:sh\n")
 
     assert value(f"${{file:{tmp_path}/secrets:key.password}}") == "hu:sh"
 
 
-def test_from_the_files_of_a_directory(tmp_path: pathlib.Path) -> None:
+def test_the_directory_provider_reads_the_content_of_a_file(tmp_path: pathlib.Path) -> None:
     for content in (b"hush", b"hush\n", b"\xef\xbb\xbfhush\r\n"):
         (tmp_path / "password").write_bytes(content)
 
         assert value(f"${{dir:{tmp_path}:password}}") == "hush"
 
 
-def test_other_placeholders_are_text() -> None:
+def test_placeholders_of_unknown_providers_stay_text() -> None:
     assert value("${vault:a:b} ${x} $ {}") == "${vault:a:b} ${x} $ {}"
     raw = resolved(RawSettings.of({"key": "${env:SECRET}"}), {"SECRET": "hush"})
     assert raw.texts["key"].value == "${env:SECRET}"
 
 
-def test_what_is_not_there_is_reported(tmp_path: pathlib.Path) -> None:
+def test_a_missing_value_is_reported(tmp_path: pathlib.Path) -> None:
     (tmp_path / "secrets").write_text("other = hush\n")
 
     assert "no variable NONE" in problem("${env:NONE}")
@@ -63,7 +63,7 @@ def test_what_is_not_there_is_reported(tmp_path: pathlib.Path) -> None:
     assert "has no path" in problem("${env:a:SECRET}")
 
 
-def test_places_and_variables_may_be_limited(tmp_path: pathlib.Path) -> None:
+def test_allowed_paths_and_allowlist_pattern_limit_the_providers(tmp_path: pathlib.Path) -> None:
     (tmp_path / "in").mkdir()
     (tmp_path / "in" / "s").write_text("a=1")
     (tmp_path / "out").write_text("a=2")
@@ -81,12 +81,12 @@ def test_places_and_variables_may_be_limited(tmp_path: pathlib.Path) -> None:
 @pytest.mark.parametrize(
     ("given", "why"), [({}, "It is missing"), ({"config.providers.x.class": "a.B"}, "a.B cannot")]
 )
-def test_a_provider_that_is_not_known_is_refused(given: dict[str, str], why: str) -> None:
+def test_an_unknown_provider_class_is_an_error(given: dict[str, str], why: str) -> None:
     with pytest.raises(InvalidSettings, match=why):
         resolved(RawSettings.of({"config.providers": "x", **given}), {})
 
 
-def test_a_node_reads_its_password_so_and_is_not_warned(tmp_path: pathlib.Path) -> None:
+def test_a_password_from_a_provider_loads_without_a_warning(tmp_path: pathlib.Path) -> None:
     (tmp_path / "secrets").write_text(
         "jaas = org.apache.kafka.common.security.plain.PlainLoginModule required "
         'username=\\"n\\" password=\\"p\\" user_n=\\"p\\";\n'
@@ -120,7 +120,7 @@ def test_a_node_reads_its_password_so_and_is_not_warned(tmp_path: pathlib.Path) 
         ({**PROVIDERS, "key": "${env:NESTED}"}, "within a provider's value"),
     ],
 )
-def test_a_placeholder_that_is_left_gets_a_warning_without_the_value(settings, why) -> None:
+def test_an_unresolved_placeholder_gets_a_warning_that_hides_the_value(settings, why) -> None:
     (warning,) = resolved(RawSettings.of(settings), {"SET": "a", "NESTED": "${env:HUSH}"}).warnings
 
     assert (warning.key, why in warning.why, "HUSH" in str(warning)) == ("key", True, False)
@@ -130,7 +130,7 @@ def test_a_placeholder_that_is_left_gets_a_warning_without_the_value(settings, w
     ("key", "text"),
     [("key", "${env:SET}"), ("key", "pa$$word{1}"), ("ssl.principal.mapping.rules", "RULE:(?<cn>.*)/${cn}/")],
 )
-def test_other_values_get_no_warning(key: str, text: str) -> None:
+def test_values_without_unresolved_placeholders_get_no_warning(key: str, text: str) -> None:
     assert resolved(RawSettings.of({**PROVIDERS, key: text}), {"SET": "a"}).warnings == ()
 
 

@@ -22,7 +22,7 @@ def texts_of(raw: RawSettings) -> dict[str, str]:
 # --- the environment
 
 
-def test_the_environment_overrides() -> None:
+def test_environment_variables_override_the_file() -> None:
     raw = RawSettings.of({"node.id": "1", "process.roles": "broker"}, file="a.toml")
     environ = {"QUORATE_NODE_ID": "2", "QUORATE_LOG_FORMAT": "json", "NODE_ID": "3", "PATH": "/bin"}
     over = settings.overlay(raw, environ, ["node.id", "process.roles", "quorate.log.format"])
@@ -33,7 +33,7 @@ def test_the_environment_overrides() -> None:
     assert over.warnings == ()
 
 
-def test_an_own_key_has_its_variable_before_kafkas() -> None:
+def test_an_ambiguous_variable_sets_quorates_key_rather_than_kafkas() -> None:
     over = settings.overlay(
         RawSettings.of({}), {"QUORATE_MAX_CONNECTIONS": "5"}, ["max.connections", "quorate.max.connections"]
     )
@@ -41,7 +41,7 @@ def test_an_own_key_has_its_variable_before_kafkas() -> None:
     assert texts_of(over) == {"quorate.max.connections": "5"}
 
 
-def test_a_variable_that_is_no_key_is_warned_of() -> None:
+def test_a_variable_that_names_no_key_gets_a_warning() -> None:
     over = settings.overlay(
         RawSettings.of({}),
         {"QUORATE_NODE_IDD": "1", "QUORATE_BOOTSTRAP": "x", "QUORATE_ZOOKEEPER": "x"},
@@ -67,7 +67,7 @@ class Example:
     size: int = own_setting("size", ConfigType.INT, "3", "How large.", allowed=at_least(1, 9))
 
 
-def test_defaults_are_kafkas() -> None:
+def test_fields_default_to_kafkas_values() -> None:
     example = Example(node_id=1)
 
     assert (example.session_ms, example.interval_ms, example.password, example.size) == (
@@ -80,11 +80,11 @@ def test_defaults_are_kafkas() -> None:
         Example()
 
 
-def test_a_secret_is_not_shown() -> None:
+def test_repr_hides_a_secret() -> None:
     assert "hunter2" not in repr(Example(node_id=1, password="hunter2"))
 
 
-def test_what_is_allowed_is_said_with_its_unit() -> None:
+def test_the_allowed_values_are_described_with_their_unit() -> None:
     allowed = {name: declared.allowed for name, declared in settings.settings_of(Example)}
 
     assert allowed == {
@@ -96,7 +96,7 @@ def test_what_is_allowed_is_said_with_its_unit() -> None:
     }
 
 
-def test_all_problems_come_at_once_and_the_first_word_about_a_key_stands() -> None:
+def test_all_problems_are_reported_at_once_with_the_first_of_each_key() -> None:
     reader = Reader(RawSettings.of({"broker.session.timeout.ms": "4", "quorate.size": "10"}, file="a.toml"))
     for _, declared in settings.settings_of(Example):
         reader.read(declared)

@@ -1,4 +1,4 @@
-"""The metrics over HTTP, in memory: what is answered, and what a stranger cannot do."""
+"""The HTTP endpoint of the metrics, over streams in memory: its responses and its limits."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -19,7 +19,7 @@ TYPE = "text/plain; version=0.0.4"
 
 
 class Pages:
-    """Makes a page of its own each time."""
+    """Renders a different page each time."""
 
     def __init__(self) -> None:
         self.made = 0
@@ -29,7 +29,7 @@ class Pages:
         return b"page %d\n" % self.made
 
 
-class Served:
+class ServedEndpoint:
     def __init__(self, endpoint: Endpoint, source: MemorySource, pages: Pages) -> None:
         self.endpoint = endpoint
         self.source = source
@@ -38,13 +38,13 @@ class Served:
     def connect(self) -> Client:
         return self.source.connect()
 
-    async def answers(self, data: bytes, *methods: str) -> list[tuple[int, bytes]]:
-        """What a new connection that sends all of this at once, and then no more, is answered."""
+    async def responses(self, data: bytes, *methods: str) -> list[tuple[int, bytes]]:
+        """The responses on a new connection that sends these bytes at once and then closes its side."""
         client = self.connect()
-        with trio.move_on_after(1):  # who is cut off in the middle does not take the rest
+        with trio.move_on_after(1):  # the server may close the connection before it has read everything
             await client.stream.send_all(data)
         await client.stream.send_stream.aclose()
-        return answers_in(await everything(client), *methods)
+        return statuses_and_bodies(await everything(client), *methods)
 
 
 async def everything(client: Client) -> bytes:
@@ -75,12 +75,12 @@ def responses_in(data: bytes, *methods: str) -> list[tuple[h11.Response, bytes]]
     return found
 
 
-def answers_in(data: bytes, *methods: str) -> list[tuple[int, bytes]]:
+def statuses_and_bodies(data: bytes, *methods: str) -> list[tuple[int, bytes]]:
     return [(response.status_code, body) for response, body in responses_in(data, *methods)]
 
 
-async def next_answer(client: Client, reader: h11.Connection) -> tuple[int, bytes]:
-    """The next one on a connection that stays."""
+async def next_response(client: Client, reader: h11.Connection) -> tuple[int, bytes]:
+    """The next response on a connection that stays open."""
     status, body = 0, b""
     while True:
         event = reader.next_event()
@@ -101,22 +101,22 @@ async def ask(client: Client, reader: h11.Connection) -> tuple[int, bytes]:
     data = reader.send(request)
     assert data is not None
     await client.stream.send_all(data + (reader.send(h11.EndOfMessage()) or b""))
-    return await next_answer(client, reader)
+    return await next_response(client, reader)
 
 
 @asynccontextmanager
 async def serving(
     render: Callable[[], bytes] | None = None, limits: HttpLimits | None = None
-) -> AsyncIterator[Served]:
+) -> AsyncIterator[ServedEndpoint]:
     pages, source = Pages(), MemorySource()
     endpoint = Endpoint(render or pages, readiness=lambda: CHECKS, content_type=TYPE, limits=limits)
     async with trio.open_nursery() as nursery:
         await nursery.start(endpoint.serve, [source])
-        yield Served(endpoint, source, pages)
+        yield ServedEndpoint(endpoint, source, pages)
         nursery.cancel_scope.cancel()
 
 
-async def test_a_page(autojump_clock: Clock) -> None:
+async def test_get_metrics_returns_the_page_with_its_headers(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.stream.send_all(GET.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
@@ -129,7 +129,7 @@ async def test_a_page(autojump_clock: Clock) -> None:
         assert b"date" in headers
 
 
-async def test_head_says_how_long_the_page_is_and_sends_none_of_it(autojump_clock: Clock) -> None:
+async def test_head_returns_the_length_of_the_page_without_a_body(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.stream.send_all(b"HEAD /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -167,11 +167,13 @@ async def test_head_says_how_long_the_page_is_and_sends_none_of_it(autojump_cloc
         (b"CONNECT /metrics", 405),
     ],
 )
-async def test_status_of_each_path_and_method(line: bytes, status: int, autojump_clock: Clock) -> None:
+async def test_each_path_and_method_gets_the_expected_status(
+    line: bytes, status: int, autojump_clock: Clock
+) -> None:
     async with serving() as served:
         method = line.split()[0].decode()
 
-        ((found, _),) = await served.answers(line + b" HTTP/1.1\r\nHost: x\r\n\r\n", method)
+        ((found, _),) = await served.responses(line + b" HTTP/1.1\r\nHost: x\r\n\r\n", method)
 
         assert found == status
         assert served.endpoint.cut == 0
@@ -179,7 +181,7 @@ async def test_status_of_each_path_and_method(line: bytes, status: int, autojump
 
 async def test_a_probe_lists_its_checks_with_reasons(autojump_clock: Clock) -> None:
     async with serving() as served:
-        found = await served.answers(GET.replace(b"metrics", b"readyz"))
+        found = await served.responses(GET.replace(b"metrics", b"readyz"))
 
     assert found == [(503, b"[+]disk ok\n[-]quorum failed: no leader\nreadyz check failed\n")]
 
@@ -194,7 +196,7 @@ async def test_an_unsupported_method_gets_the_allow_header(autojump_clock: Clock
         assert dict(response.headers)[b"allow"] == b"GET, HEAD"
 
 
-async def test_a_connection_is_kept_and_asked_again(autojump_clock: Clock) -> None:
+async def test_a_connection_is_kept_alive_for_further_requests(autojump_clock: Clock) -> None:
     async with serving() as served:
         client, reader = served.connect(), h11.Connection(h11.CLIENT)
 
@@ -206,19 +208,19 @@ async def test_a_connection_is_kept_and_asked_again(autojump_clock: Clock) -> No
         assert served.endpoint.connections == 1
 
 
-async def test_an_http_1_0_client_is_answered_and_let_go(autojump_clock: Clock) -> None:
+async def test_an_http_1_0_connection_is_closed_after_the_response(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.stream.send_all(b"GET /metrics HTTP/1.0\r\n\r\n")
 
-        assert answers_in(await everything(client)) == [(200, b"page 1\n")]
+        assert statuses_and_bodies(await everything(client)) == [(200, b"page 1\n")]
 
 
-async def test_pipelined_requests_are_answered_in_order(autojump_clock: Clock) -> None:
+async def test_pipelined_requests_get_their_responses_in_order(autojump_clock: Clock) -> None:
     async with serving() as served:
         other = b"GET /nothing HTTP/1.1\r\nHost: x\r\n\r\n"
 
-        found = await served.answers(GET + other + GET)
+        found = await served.responses(GET + other + GET)
 
         assert [status for status, _ in found] == [200, 404, 200]
 
@@ -232,14 +234,14 @@ async def test_a_request_may_come_byte_by_byte(autojump_clock: Clock) -> None:
             await client.stream.send_all(bytes([byte]))
             await trio.testing.wait_all_tasks_blocked()
 
-        assert await next_answer(client, reader) == (200, b"page 1\n")
+        assert await next_response(client, reader) == (200, b"page 1\n")
 
 
-async def test_asking_all_the_time_does_not_make_pages_all_the_time(autojump_clock: Clock) -> None:
+async def test_frequent_scrapes_reuse_the_page(autojump_clock: Clock) -> None:
     async with serving() as served:
-        assert [body for _, body in await served.answers(GET * 50)] == [b"page 1\n"] * 50
+        assert [body for _, body in await served.responses(GET * 50)] == [b"page 1\n"] * 50
         await trio.sleep(0.6)
-        assert await served.answers(GET) == [(200, b"page 2\n")]
+        assert await served.responses(GET) == [(200, b"page 2\n")]
         assert served.pages.made == 2
 
 
@@ -271,7 +273,7 @@ async def test_a_bad_client_gets_an_error_and_loses_only_its_own_connection(
         assert (await ask(kept, reader))[0] == 200
 
         with structlog.testing.capture_logs() as logs:
-            ((found, body),) = await served.answers(data)
+            ((found, body),) = await served.responses(data)
             await trio.testing.wait_all_tasks_blocked()
 
         assert found == status
@@ -285,14 +287,14 @@ async def test_a_bad_client_gets_an_error_and_loses_only_its_own_connection(
         assert (await ask(kept, reader))[0] == 200
 
 
-async def test_what_follows_a_bad_request_is_not_read(autojump_clock: Clock) -> None:
+async def test_input_after_a_bad_request_is_ignored(autojump_clock: Clock) -> None:
     async with serving() as served:
         smuggled = b"GET /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 40\r\n\r\n" + GET
 
-        assert [status for status, _ in await served.answers(smuggled)] == [413]
+        assert [status for status, _ in await served.responses(smuggled)] == [413]
 
 
-async def test_a_client_that_dawdles_is_cut_off(autojump_clock: Clock) -> None:
+async def test_a_slow_request_gets_408(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         began = trio.current_time()
@@ -311,12 +313,12 @@ async def test_a_client_that_dawdles_is_cut_off(autojump_clock: Clock) -> None:
             nursery.cancel_scope.cancel()
         await trio.sleep(1)
 
-        assert answers_in(data)[0][0] == 408
+        assert statuses_and_bodies(data)[0][0] == 408
         assert trio.current_time() - began < 12
         assert served.endpoint.cut == 1
 
 
-async def test_a_request_that_begins_late_must_not_dawdle_either(autojump_clock: Clock) -> None:
+async def test_the_request_timeout_also_applies_after_an_idle_period(autojump_clock: Clock) -> None:
     async with serving() as served:
         client, reader = served.connect(), h11.Connection(h11.CLIENT)
         await ask(client, reader)
@@ -324,21 +326,21 @@ async def test_a_request_that_begins_late_must_not_dawdle_either(autojump_clock:
         await client.stream.send_all(GET[:9])
         began = trio.current_time()
 
-        assert answers_in(await everything(client))[0][0] == 408
+        assert statuses_and_bodies(await everything(client))[0][0] == 408
         assert trio.current_time() - began == pytest.approx(10)
 
 
-async def test_a_refusal_after_a_head_has_its_text(autojump_clock: Clock) -> None:
+async def test_an_error_after_a_head_request_has_a_body(autojump_clock: Clock) -> None:
     async with serving() as served:
         head = GET.replace(b"GET", b"HEAD")
 
-        assert await served.answers(head + b"\x00\r\n\r\n", "HEAD") == [
+        assert await served.responses(head + b"\x00\r\n\r\n", "HEAD") == [
             (200, b""),
             (400, b"This is not HTTP/1.1: illegal request line\n"),
         ]
 
 
-async def test_a_silent_client_is_let_go_without_a_word(autojump_clock: Clock) -> None:
+async def test_a_connection_without_a_request_is_closed_without_a_response(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
@@ -349,7 +351,7 @@ async def test_a_silent_client_is_let_go_without_a_word(autojump_clock: Clock) -
         assert (served.endpoint.connections, served.endpoint.cut, logs) == (0, 0, [])
 
 
-async def test_an_idle_client_is_let_go_after_a_while(autojump_clock: Clock) -> None:
+async def test_an_idle_connection_is_closed_after_the_idle_timeout(autojump_clock: Clock) -> None:
     async with serving() as served:
         client, reader = served.connect(), h11.Connection(h11.CLIENT)
         await ask(client, reader)
@@ -360,7 +362,7 @@ async def test_an_idle_client_is_let_go_after_a_while(autojump_clock: Clock) -> 
         assert served.endpoint.cut == 0
 
 
-async def test_a_client_that_does_not_take_its_answer_is_cut_off(autojump_clock: Clock) -> None:
+async def test_a_client_that_does_not_read_its_response_is_disconnected(autojump_clock: Clock) -> None:
     async with serving() as served:
         client = served.connect()
         client.server_side.send_stream.send_all_hook = trio.sleep_forever
@@ -370,7 +372,7 @@ async def test_a_client_that_does_not_take_its_answer_is_cut_off(autojump_clock:
         assert (served.endpoint.connections, served.endpoint.cut) == (0, 1)
 
 
-async def test_a_client_that_leaves_in_the_middle_is_no_news(autojump_clock: Clock) -> None:
+async def test_a_client_that_disconnects_early_is_not_logged(autojump_clock: Clock) -> None:
     async with serving() as served:
         with structlog.testing.capture_logs() as logs:
             client = served.connect()
@@ -381,7 +383,7 @@ async def test_a_client_that_leaves_in_the_middle_is_no_news(autojump_clock: Clo
         assert (served.endpoint.connections, served.endpoint.cut, logs) == (0, 0, [])
 
 
-async def test_idle_connections_make_room_for_a_probe(autojump_clock: Clock) -> None:
+async def test_the_oldest_idle_connection_is_closed_for_a_probe(autojump_clock: Clock) -> None:
     async with serving(limits=HttpLimits(connections=2)) as served:
         first, reader = served.connect(), h11.Connection(h11.CLIENT)
         await ask(first, reader)
@@ -389,7 +391,7 @@ async def test_idle_connections_make_room_for_a_probe(autojump_clock: Clock) -> 
         await ask(second, other)
 
         with structlog.testing.capture_logs() as logs:
-            assert (await served.answers(GET.replace(b"metrics", b"livez")))[0][0] == 200
+            assert (await served.responses(GET.replace(b"metrics", b"livez")))[0][0] == 200
 
         assert served.endpoint.refused == 1
         assert [line["event"] for line in logs] == ["too many connections; the oldest are closed"]
@@ -398,13 +400,13 @@ async def test_idle_connections_make_room_for_a_probe(autojump_clock: Clock) -> 
         assert (await ask(second, other))[0] == 200
 
 
-async def test_a_bug_in_the_page_is_a_500_and_the_node_goes_on(autojump_clock: Clock) -> None:
+async def test_a_bug_in_the_page_returns_500_and_the_endpoint_keeps_serving(autojump_clock: Clock) -> None:
     def broken() -> bytes:
         raise ZeroDivisionError("a number that cannot be")
 
     async with serving(broken) as served:
         with structlog.testing.capture_logs() as logs:
-            ((status, body),) = await served.answers(GET)
+            ((status, body),) = await served.responses(GET)
 
         assert status == 500
         assert b"ZeroDivisionError" not in body
@@ -416,12 +418,12 @@ async def test_an_accept_that_fails_is_tried_again(autojump_clock: Clock) -> Non
     async with serving() as served:
         with structlog.testing.capture_logs() as logs:
             served.source.fail(OSError(24, "too many open files"))
-            assert (await served.answers(GET))[0][0] == 200
+            assert (await served.responses(GET))[0][0] == 200
 
         assert [line["event"] for line in logs] == ["cannot accept connections"]
 
 
-async def test_its_sources_are_closed_in_the_end(autojump_clock: Clock) -> None:
+async def test_the_sources_are_closed_when_serving_ends(autojump_clock: Clock) -> None:
     async with serving() as served:
         pass
 

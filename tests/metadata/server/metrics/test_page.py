@@ -37,35 +37,35 @@ def series(*sources: Source) -> dict[tuple[str, tuple[tuple[str, str], ...]], fl
     }
 
 
-def told(*samples: Sample) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
+def rendered(*samples: Sample) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
     return series(lambda: samples)
 
 
-def test_numbers_with_and_without_labels() -> None:
+def test_gauges_and_counters_are_rendered_with_and_without_labels() -> None:
     plain, labelled = gauge("a", "A."), counter("b", "B.", labels=("x", "y"))
 
-    assert told(plain.of(True), labelled.of(3, "1", 'a "b"\n'), labelled.of(2.5, "2", "")) == {
+    assert rendered(plain.of(True), labelled.of(3, "1", 'a "b"\n'), labelled.of(2.5, "2", "")) == {
         ("quorate_a", ()): 1,
         ("quorate_b_total", (("x", "1"), ("y", 'a "b"\n'))): 3,
         ("quorate_b_total", (("x", "2"), ("y", ""))): 2.5,
     }
 
 
-def test_a_state_is_one_of_its_set() -> None:
+def test_a_state_set_renders_one_series_for_each_state() -> None:
     state = state_set("s", "S.", ("up", "down"))
 
-    assert told(state.of("down")) == {
+    assert rendered(state.of("down")) == {
         ("quorate_s", (("quorate_s", "up"),)): 0,
         ("quorate_s", (("quorate_s", "down"),)): 1,
     }
 
 
-def test_a_histogram() -> None:
+def test_a_histogram_renders_its_buckets_count_and_sum() -> None:
     values = Histogram((0.5, 1.0))
     for value in (0.25, 0.5, 0.75, 8.0):
         values.add(value)
 
-    assert told(histogram("h", "H.", unit="seconds").of(values)) == {
+    assert rendered(histogram("h", "H.", unit="seconds").of(values)) == {
         ("quorate_h_bucket", (("le", "0.5"),)): 2,
         ("quorate_h_bucket", (("le", "1.0"),)): 3,
         ("quorate_h_bucket", (("le", "+Inf"),)): 4,
@@ -75,12 +75,12 @@ def test_a_histogram() -> None:
     assert values.count == 4
 
 
-def test_a_text_is_no_number() -> None:
+def test_a_gauge_with_a_text_value_raises() -> None:
     with pytest.raises(TypeError, match="quorate_a is a number, not 'x'"):
-        told(gauge("a", "A.").of("x"))
+        rendered(gauge("a", "A.").of("x"))
 
 
-def test_values_are_read_when_somebody_asks() -> None:
+def test_values_are_read_at_each_scrape() -> None:
     numbers = iter((1, 2))
     registry = registry_of([lambda: [gauge("a", "A.").of(next(numbers))]])
 
@@ -88,7 +88,7 @@ def test_values_are_read_when_somebody_asks() -> None:
     assert b"\nquorate_a 2.0\n" in render(registry)
 
 
-def test_the_process_tells_of_itself() -> None:
+def test_the_page_has_the_metrics_of_the_process() -> None:
     lag = LoopLag()
     lag.seconds.add(0.02)
     found = series(ProcessMetrics(lag).samples)
@@ -99,9 +99,7 @@ def test_the_process_tells_of_itself() -> None:
     assert b"\nprocess_resident_memory_bytes " in render(registry_of([]))
 
 
-async def test_a_loop_that_comes_late_is_measured(
-    mock_clock: trio.testing.MockClock, nursery: trio.Nursery
-) -> None:
+async def test_event_loop_lag_is_measured(mock_clock: trio.testing.MockClock, nursery: trio.Nursery) -> None:
     lag = LoopLag()
     nursery.start_soon(lag.run)
     await trio.testing.wait_all_tasks_blocked()
@@ -114,7 +112,7 @@ async def test_a_loop_that_comes_late_is_measured(
     assert (lag.seconds.count, lag.seconds.sum) == (2, pytest.approx(0.75))
 
 
-def test_what_an_image_tells() -> None:
+def test_image_metrics_count_topics_partitions_and_brokers() -> None:
     cluster = ClusterState()
     for broker_id in (1, 2, 3):
         cluster.add_broker(broker_id)
@@ -129,20 +127,20 @@ def test_what_an_image_tells() -> None:
     assert [found[BROKERS, state] for state in ("active", "fenced", "controlled_shutdown")] == [1, 1, 1]
 
 
-def test_an_empty_image_has_numbers_too() -> None:
+def test_an_empty_image_reports_zero_counts() -> None:
     found = {(s.family, *s.labels): s.value for s in image_samples(MetadataImage.EMPTY)}
 
     assert (found[TOPICS,], found[BROKERS, "active"]) == (0, 0)
 
 
-def test_the_page_of_metrics_is_what_the_code_declares() -> None:
+def test_the_documentation_matches_the_declared_metrics() -> None:
     assert PAGE.read_text() == page(), (
         "run python -m tests.metadata.server.metrics.page --rewrite, and review it"
     )
 
 
 @pytest.mark.parametrize("role", ["controller", "broker"])
-def test_names_are_as_prometheus_wants_them(role) -> None:  # type: ignore[no-untyped-def]
+def test_metric_names_follow_the_conventions_of_prometheus(role) -> None:  # type: ignore[no-untyped-def]
     declared = families(role)
 
     assert len({family.name for family in declared}) == len(declared)

@@ -1,4 +1,4 @@
-"""The quorum's numbers, after steps whose outcome is known."""
+"""The quorum's metrics after known events."""
 
 from collections import defaultdict
 
@@ -58,66 +58,79 @@ def directory(node: int) -> str:
     return uuid_to_text(found)
 
 
-def test_before_anything_happens() -> None:
-    told = values(CoreRig())
+def test_a_new_replica_reports_no_leader_and_no_elections() -> None:
+    metrics = values(CoreRig())
 
-    assert told[ROLE] == "unattached"
-    assert (told[VOTER], told[VOTERS], told[EPOCH], told[LEADER], told[VOTED]) == (1, 3, 3, -1, -1)
-    assert (told[LOG_END], told[LOG_END_EPOCH], told[FLUSHED_END], told[HIGH_WATERMARK]) == (10, 3, 10, -1)
-    assert (told[SNAPSHOT_END], told[SNAPSHOT_EPOCH]) == (-1, -1)
-    assert [told[one] for one in (PRE_VOTES, ELECTIONS_STARTED, ELECTIONS_WON, BATCHES, RECORDS)] == [0] * 5
-    assert OBSERVERS not in told
-    assert REPLICA_LAG not in told
+    assert metrics[ROLE] == "unattached"
+    assert (metrics[VOTER], metrics[VOTERS], metrics[EPOCH], metrics[LEADER], metrics[VOTED]) == (
+        1,
+        3,
+        3,
+        -1,
+        -1,
+    )
+    assert (metrics[LOG_END], metrics[LOG_END_EPOCH], metrics[FLUSHED_END], metrics[HIGH_WATERMARK]) == (
+        10,
+        3,
+        10,
+        -1,
+    )
+    assert (metrics[SNAPSHOT_END], metrics[SNAPSHOT_EPOCH]) == (-1, -1)
+    assert [metrics[one] for one in (PRE_VOTES, ELECTIONS_STARTED, ELECTIONS_WON, BATCHES, RECORDS)] == [
+        0
+    ] * 5
+    assert OBSERVERS not in metrics
+    assert REPLICA_LAG not in metrics
 
 
-def test_every_role_is_a_state() -> None:
+def test_the_role_metric_lists_every_role() -> None:
     assert set(ROLE.states) == {role.value for role in RoleName}
 
 
-def test_an_observer_is_no_voter() -> None:
+def test_the_voter_metric_is_0_on_an_observer() -> None:
     assert values(CoreRig(me=4))[VOTER] == 0
 
 
-def test_an_election_won() -> None:
+def test_a_won_election_is_counted() -> None:
     rig = CoreRig()
     rig.become_leader()
-    told = values(rig)
+    metrics = values(rig)
 
-    assert (told[ROLE], told[EPOCH], told[LEADER], told[VOTED]) == ("leader", 4, 1, 1)
-    assert [told[one] for one in (PRE_VOTES, ELECTIONS_STARTED, ELECTIONS_WON, ELECTIONS_LOST)] == [
+    assert (metrics[ROLE], metrics[EPOCH], metrics[LEADER], metrics[VOTED]) == ("leader", 4, 1, 1)
+    assert [metrics[one] for one in (PRE_VOTES, ELECTIONS_STARTED, ELECTIONS_WON, ELECTIONS_LOST)] == [
         1,
         1,
         1,
         0,
     ]
-    assert (told[LOG_END_EPOCH], told[BATCHES]) == (4, 1)
-    assert told[RECORDS] == rig.core.log.end.offset - 10
+    assert (metrics[LOG_END_EPOCH], metrics[BATCHES]) == (4, 1)
+    assert metrics[RECORDS] == rig.core.log.end.offset - 10
 
 
-def test_an_election_lost() -> None:
+def test_a_lost_election_is_counted() -> None:
     rig = CoreRig()
     rig.become_candidate()
     while rig.role == "candidate":
         rig.until_timeout()
         rig.answer_votes()
-    told = values(rig)
+    metrics = values(rig)
 
-    assert (told[ELECTIONS_STARTED], told[ELECTIONS_WON], told[ELECTIONS_LOST]) == (1, 0, 1)
-    assert told[PRE_VOTES] == 2
-    assert told[LEADERSHIPS_ENDED] == 0
+    assert (metrics[ELECTIONS_STARTED], metrics[ELECTIONS_WON], metrics[ELECTIONS_LOST]) == (1, 0, 1)
+    assert metrics[PRE_VOTES] == 2
+    assert metrics[LEADERSHIPS_ENDED] == 0
 
 
-def test_a_leadership_that_ended() -> None:
+def test_a_resignation_is_counted_as_an_ended_leadership() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.step(ResignRequested(rig.epoch, "a test"))
-    told = values(rig)
+    metrics = values(rig)
 
-    assert (told[ROLE], told[LEADERSHIPS_ENDED], told[LEADER]) == ("resigned", 1, -1)
-    assert OBSERVERS not in told
+    assert (metrics[ROLE], metrics[LEADERSHIPS_ENDED], metrics[LEADER]) == ("resigned", 1, -1)
+    assert OBSERVERS not in metrics
 
 
-def test_what_the_leader_knows_of_the_others() -> None:
+def test_the_leader_reports_the_lag_and_fetch_age_of_each_replica() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.flushed()
@@ -127,22 +140,22 @@ def test_what_the_leader_knows_of_the_others() -> None:
     rig.propose(5)
     rig.flushed()
     rig.fetch(4, offset=start, last_epoch=4)
-    told = values(rig)
+    metrics = values(rig)
     voter = ("2", directory(2), "voter")
     observer = ("4", directory(4), "observer")
 
-    assert told[REPLICA_LAG] == {voter: 5, observer: 5}
-    assert told[REPLICA_SILENCE] == {voter: 0.3, observer: 0.0}
-    assert told[OBSERVERS] == 1
-    assert (told[LOG_END], told[FLUSHED_END], told[HIGH_WATERMARK]) == (start + 5, start + 5, start)
+    assert metrics[REPLICA_LAG] == {voter: 5, observer: 5}
+    assert metrics[REPLICA_SILENCE] == {voter: 0.3, observer: 0.0}
+    assert metrics[OBSERVERS] == 1
+    assert (metrics[LOG_END], metrics[FLUSHED_END], metrics[HIGH_WATERMARK]) == (start + 5, start + 5, start)
 
     rig.fetch(2)
-    told = values(rig)
-    assert told[REPLICA_LAG] == {voter: 0, observer: 5}
-    assert told[HIGH_WATERMARK] == start + 5
+    metrics = values(rig)
+    assert metrics[REPLICA_LAG] == {voter: 0, observer: 5}
+    assert metrics[HIGH_WATERMARK] == start + 5
 
 
-def test_an_observer_that_is_gone_is_forgotten_and_a_voter_is_not() -> None:
+def test_a_silent_observer_loses_its_series_but_a_silent_voter_does_not() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.flushed()
@@ -151,30 +164,30 @@ def test_an_observer_that_is_gone_is_forgotten_and_a_voter_is_not() -> None:
     rig.now_ms += 300_000
     assert values(rig)[OBSERVERS] == 1
     rig.now_ms += 1
-    told = values(rig)
+    metrics = values(rig)
 
-    assert told[OBSERVERS] == 0
-    assert told[REPLICA_SILENCE] == {("2", directory(2), "voter"): 300.001}
+    assert metrics[OBSERVERS] == 0
+    assert metrics[REPLICA_SILENCE] == {("2", directory(2), "voter"): 300.001}
 
 
-def test_what_is_not_flushed_yet() -> None:
+def test_the_flushed_end_excludes_unflushed_records() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.flushed()
     end = rig.core.log.end.offset
     rig.propose(7)
-    told = values(rig)
+    metrics = values(rig)
 
-    assert (told[LOG_END], told[FLUSHED_END], told[BATCHES]) == (end + 7, end, 2)
-    assert told[RECORDS] == end + 7 - 10
+    assert (metrics[LOG_END], metrics[FLUSHED_END], metrics[BATCHES]) == (end + 7, end, 2)
+    assert metrics[RECORDS] == end + 7 - 10
 
 
-def test_a_snapshot() -> None:
+def test_the_newest_snapshot_is_reported() -> None:
     rig = CoreRig()
     rig.become_leader()
     rig.flushed()
     rig.fetch(2)
     rig.step(SnapshotCreated(OffsetAndEpoch(Offset(10), Epoch(3))))
-    told = values(rig)
+    metrics = values(rig)
 
-    assert (told[SNAPSHOT_END], told[SNAPSHOT_EPOCH]) == (10, 3)
+    assert (metrics[SNAPSHOT_END], metrics[SNAPSHOT_EPOCH]) == (10, 3)

@@ -1,6 +1,6 @@
-"""What clients should be told, worked out the slow way from a small cluster: the model that views are held against.
+"""A simple, slow model of the Metadata response, with which the real responses are compared.
 
-Written from Kafka's `KRaftMetadataCache`, partition by partition, without any of the views' code.
+Written from Kafka's `KRaftMetadataCache`, partition by partition, without any of the server's code.
 """
 
 from typing import Any
@@ -46,7 +46,7 @@ def offline(cluster: Cluster, one: Partition, listener: str, at_controller: bool
 def partition(
     cluster: Cluster, number: int, one: Partition, listener: str, at_controller: bool, version: int
 ) -> dict[str, Any]:
-    """One partition of a Metadata answer."""
+    """One partition of a Metadata response."""
     reached = {b for b in cluster.brokers if port(cluster, b, listener, at_controller) is not None}
     replicas, isr = list(one.replicas), list(one.isr)
     if version == 0:

@@ -1,4 +1,4 @@
-"""DescribeAcls: the ACLs that a filter means, by the resource that they are about."""
+"""DescribeAcls: the ACLs that match a filter, grouped by resource."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def asked(**conditions: object) -> DescribeAclsRequest:
     return DescribeAclsRequest(**(everything | conditions))  # type: ignore[arg-type]
 
 
-def told(image: MetadataImage, **conditions: object) -> list[tuple[str, list[tuple[str, int, int]]]]:
+def described(image: MetadataImage, **conditions: object) -> list[tuple[str, list[tuple[str, int, int]]]]:
     found = describe_acls_response(image, asked(**conditions))
     return [
         (one.resource_name, [(acl.principal, acl.operation, acl.permission_type) for acl in one.acls])
@@ -37,23 +37,23 @@ def told(image: MetadataImage, **conditions: object) -> list[tuple[str, list[tup
     ]
 
 
-def test_everything_by_resource_and_in_order(image: MetadataImage) -> None:
-    assert told(image) == [
+def test_describe_acls_groups_all_acls_by_resource_in_order(image: MetadataImage) -> None:
+    assert described(image) == [
         ("a", [("User:alice", 3, 3)]),
         ("b", [("User:alice", 3, 3), ("User:alice", 4, 3), ("User:bob", 3, 2)]),
         ("kafka-cluster", [("User:alice", 7, 3)]),
     ]
 
 
-def test_conditions(image: MetadataImage) -> None:
-    assert told(image, principal_filter="User:bob") == [("b", [("User:bob", 3, 2)])]
-    assert told(image, resource_name_filter="a") == [("a", [("User:alice", 3, 3)])]
-    assert told(image, resource_name_filter="nothing") == []
-    assert told(image, resource_type_filter=4) == [("kafka-cluster", [("User:alice", 7, 3)])]
+def test_describe_acls_returns_only_acls_that_match_the_filter(image: MetadataImage) -> None:
+    assert described(image, principal_filter="User:bob") == [("b", [("User:bob", 3, 2)])]
+    assert described(image, resource_name_filter="a") == [("a", [("User:alice", 3, 3)])]
+    assert described(image, resource_name_filter="nothing") == []
+    assert described(image, resource_type_filter=4) == [("kafka-cluster", [("User:alice", 7, 3)])]
 
 
-def test_a_number_that_kafka_does_not_have(image: MetadataImage) -> None:
-    with pytest.raises(RequestRejected) as refusal:
+def test_describe_acls_rejects_an_unknown_enum_value(image: MetadataImage) -> None:
+    with pytest.raises(RequestRejected) as raised:
         describe_acls_response(image, asked(operation=77))
 
-    assert refusal.value.code is ErrorCode.invalid_request
+    assert raised.value.code is ErrorCode.invalid_request

@@ -1,4 +1,4 @@
-"""ApiVersions: only what works is shown, and the features of the image with its offset."""
+"""ApiVersions: the supported APIs, and the image's features with its offset."""
 
 import pytest
 
@@ -24,50 +24,50 @@ def shown(answer: ApiVersionsResponse) -> dict[int, tuple[int, int]]:
     return {one.api_key: (one.min_version, one.max_version) for one in answer.api_keys}
 
 
-def test_a_service_shows_what_it_serves_in_the_versions_of_the_table() -> None:
-    answer = api_versions_response(IMAGE, [CREATE_TOPICS, METADATA], kraft_version=1)
-    assert list(shown(answer)) == [METADATA, CREATE_TOPICS]
-    assert shown(answer)[METADATA] == (APIS[METADATA].first, APIS[METADATA].last)
+def test_api_versions_lists_the_served_apis_with_their_versions() -> None:
+    response = api_versions_response(IMAGE, [CREATE_TOPICS, METADATA], kraft_version=1)
+    assert list(shown(response)) == [METADATA, CREATE_TOPICS]
+    assert shown(response)[METADATA] == (APIS[METADATA].first, APIS[METADATA].last)
 
 
-def test_what_is_forwarded_is_shown_as_far_as_the_controller_goes() -> None:
+def test_forwarded_apis_are_limited_to_the_controllers_versions() -> None:
     keys = [METADATA, CREATE_TOPICS, DELETE_TOPICS, ELECT_LEADERS]
-    answer = api_versions_response(
+    response = api_versions_response(
         IMAGE,
         keys,
         kraft_version=1,
         controller=controller((CREATE_TOPICS, 5, 99), (DELETE_TOPICS, 90, 99), (METADATA, 0, 0)),
     )
-    assert shown(answer) == {
+    assert shown(response) == {
         METADATA: (
             APIS[METADATA].first,
             APIS[METADATA].last,
-        ),  # answered here: the controller does not matter
+        ),  # served here: the controller does not matter
         CREATE_TOPICS: (5, APIS[CREATE_TOPICS].last),
-        # DeleteTopics has no version in common, ElectLeaders is not spoken there: both hidden
+        # DeleteTopics has no version in common, ElectLeaders is not supported there: both hidden
     }
 
 
-def test_features_are_those_supported_here_and_finalized_at_the_image() -> None:
-    answer = api_versions_response(IMAGE, [METADATA], kraft_version=1)
-    assert {f.name: (f.min_version, f.max_version) for f in answer.supported_features} == {
+def test_api_versions_lists_the_supported_and_finalized_features() -> None:
+    response = api_versions_response(IMAGE, [METADATA], kraft_version=1)
+    assert {f.name: (f.min_version, f.max_version) for f in response.supported_features} == {
         name: (levels.lowest, levels.highest) for name, levels in SUPPORTED.items()
     }
-    assert [(f.name, f.min_version_level, f.max_version_level) for f in answer.finalized_features] == [
+    assert [(f.name, f.min_version_level, f.max_version_level) for f in response.finalized_features] == [
         ("kraft.version", 1, 1),
         ("metadata.version", 21, 21),
     ]
-    assert answer.finalized_features_epoch == IMAGE.offset
+    assert response.finalized_features_epoch == IMAGE.offset
 
 
 def test_before_there_is_an_image_nothing_is_finalized() -> None:
-    answer = api_versions_response(MetadataImage.EMPTY, [METADATA], kraft_version=1)
-    assert (answer.finalized_features, answer.finalized_features_epoch) == ((), -1)
+    response = api_versions_response(MetadataImage.EMPTY, [METADATA], kraft_version=1)
+    assert (response.finalized_features, response.finalized_features_epoch) == ((), -1)
 
 
 def test_kraft_version_0_is_not_a_finalized_feature() -> None:
-    answer = api_versions_response(IMAGE, [METADATA], kraft_version=0)
-    assert [f.name for f in answer.finalized_features] == ["metadata.version"]
+    response = api_versions_response(IMAGE, [METADATA], kraft_version=0)
+    assert [f.name for f in response.finalized_features] == ["metadata.version"]
 
 
 @pytest.mark.parametrize(
@@ -79,12 +79,12 @@ def test_kraft_version_0_is_not_a_finalized_feature() -> None:
         ("theirs", 1, ErrorCode.rebootstrap_required),
     ],
 )
-def test_a_client_that_has_come_to_another_broker_starts_over(
+def test_a_client_that_reached_another_broker_gets_rebootstrap_required(
     cluster_id: str | None, node_id: int, code: ErrorCode | None
 ) -> None:
     """KIP-1242, as `KafkaApis` of 4.4 judges; no API is listed then."""
     request = ApiVersionsRequest(cluster_id=cluster_id, node_id=node_id)
 
-    answer = rebootstrap_response(request, broker=("ours", 1))
+    response = rebootstrap_response(request, broker=("ours", 1))
 
-    assert answer == (None if code is None else ApiVersionsResponse(error_code=code))
+    assert response == (None if code is None else ApiVersionsResponse(error_code=code))

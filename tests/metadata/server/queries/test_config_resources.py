@@ -50,11 +50,13 @@ def listed(*types: int) -> list[tuple[int, str]]:
         ((LOGGER,), [(LOGGER, "1"), (LOGGER, "2")]),
     ],
 )
-def test_what_there_is_of_a_type(types: tuple[int, ...], expected: list[tuple[int, str]]) -> None:
+def test_list_config_resources_lists_the_resources_of_each_type(
+    types: tuple[int, ...], expected: list[tuple[int, str]]
+) -> None:
     assert listed(*types) == expected
 
 
-def test_no_type_means_all_of_them() -> None:
+def test_list_config_resources_without_types_lists_all() -> None:
     assert listed() == listed(TOPIC, BROKER, LOGGER, METRICS, GROUP)
 
 
@@ -64,8 +66,8 @@ def test_version_0_asks_for_client_metrics() -> None:
     assert decode_request(frame).body.resource_types == (METRICS,)
 
 
-def test_a_type_that_nobody_knows() -> None:
-    with pytest.raises(RequestRejected) as refusal:
+def test_list_config_resources_rejects_an_unknown_type() -> None:
+    with pytest.raises(RequestRejected) as raised:
         listed(TOPIC, 3)
 
-    assert refusal.value.code is ErrorCode.unsupported_version
+    assert raised.value.code is ErrorCode.unsupported_version

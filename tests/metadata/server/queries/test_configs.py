@@ -1,7 +1,4 @@
-"""DescribeConfigs: who may be asked what, and how a config is shown.
-
-Which value counts is tested in tests/metadata/configs.
-"""
+"""DescribeConfigs: the resources that a node describes. tests/metadata/configs tests which value is in effect."""
 
 import attrs
 import pytest
@@ -104,13 +101,13 @@ def test_a_node_describes_itself_and_the_clusters_defaults() -> None:
     assert (default.name, default.value) == ("log.segment.bytes", "3000000")
 
 
-def test_our_own_keys_are_reported_with_their_defaults() -> None:
+def test_quorates_own_keys_are_reported_with_their_defaults() -> None:
     config = one(ResourceType.BROKER, "1", "quorate.controlled.shutdown.grace.ms", docs=True)
     assert (config.value, config.config_source, config.read_only) == ("30000", ConfigSource.DEFAULT, True)
     assert config.documentation
 
 
-def test_what_the_node_has_seen_of_itself_is_reported_by_name_only() -> None:
+def test_observations_are_reported_only_if_requested_by_name() -> None:
     (name,) = SEEN
     seen = one(ResourceType.BROKER, "1", name)
     assert (seen.value, seen.read_only) == ("7", True)
@@ -119,7 +116,7 @@ def test_what_the_node_has_seen_of_itself_is_reported_by_name_only() -> None:
 
 
 @pytest.mark.parametrize("name", ["2", "01", "x"])
-def test_another_node_must_be_asked_itself(name: str) -> None:
+def test_describing_another_node_is_rejected(name: str) -> None:
     result = describe(ResourceType.BROKER, name)
     assert result.error_code is ErrorCode.invalid_request
     assert result.error_message is not None
@@ -145,13 +142,13 @@ def test_groups_and_metrics_subscriptions_need_not_exist() -> None:
         (77, "x", ErrorCode.invalid_request),
     ],
 )
-def test_what_cannot_be_described_says_why(kind: int, name: str, code: ErrorCode) -> None:
+def test_an_invalid_resource_gets_an_error_with_a_reason(kind: int, name: str, code: ErrorCode) -> None:
     result = describe(kind, name)
     assert result.error_code is code
     assert result.error_message
 
 
-def test_a_node_tells_the_log_levels_that_can_be_changed_there() -> None:
+def test_a_node_describes_its_log_levels() -> None:
     node = attrs.evolve(NODE, log_levels=lambda: {"raft": "DEBUG", "root": "INFO"})
 
     def told(name: str, keys: tuple[str, ...] | None = None) -> DescribeConfigsResult:

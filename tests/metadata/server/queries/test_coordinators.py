@@ -1,4 +1,4 @@
-"""FindCoordinator at a broker that coordinates nothing: it points to those that do, or asks for patience."""
+"""FindCoordinator at a lightweight broker: it names a broker with data, or returns a retriable error."""
 
 from typing import Any
 
@@ -41,7 +41,7 @@ def ask(key_type: int, *keys: str, version: int = 6, listener: str = "PLAINTEXT"
 
 
 def group_on(partition: int) -> str:
-    """A group whose offsets lie there."""
+    """A group whose offsets are in this partition."""
     return next(name for name in map("g{}".format, range(100)) if partition_of(name, 3) == partition)
 
 
@@ -56,7 +56,7 @@ def group_on(partition: int) -> str:
         ("polygenelubricants", 0),  # its hash code is -2**31
     ],
 )
-def test_a_key_falls_where_java_says(key: str, code: int) -> None:
+def test_partition_of_matches_javas_hash_code(key: str, code: int) -> None:
     assert [partition_of(key, count) for count in (50, 7, 1)] == [code % 50, code % 7, 0]
 
 
@@ -65,7 +65,7 @@ def test_a_negative_hash_code_is_made_positive_not_masked() -> None:
     assert partition_of("consumer", 50) == 567770122 % 50
 
 
-def test_each_group_has_the_leader_of_its_partition() -> None:
+def test_a_groups_coordinator_is_the_leader_of_its_partition() -> None:
     first, second, fenced = (group_on(number) for number in range(3))
     assert ask(GROUP, second, first, fenced).coordinators == (
         Coordinator(key=second, node_id=2, host="b2", port=1),
@@ -83,12 +83,12 @@ def test_the_client_gets_only_endpoints_of_its_own_listener() -> None:
     ]
 
 
-def test_below_v4_the_one_coordinator_is_the_answer() -> None:
+def test_below_v4_the_coordinator_is_in_the_top_level_fields() -> None:
     found = ask(GROUP, group_on(1), version=3)
     assert (found.node_id, found.host, found.port, found.coordinators) == (2, "b2", 1, ())
 
 
-def test_until_the_topic_is_made_clients_are_sent_to_those_who_make_it() -> None:
+def test_without_the_internal_topic_clients_are_sent_to_brokers_that_can_create_it() -> None:
     """Not to one that is fenced, stores no data, or cannot be reached; all of the others have their share."""
     found = ask(TRANSACTION, *"abcdefgh").coordinators
     assert {(one.node_id, one.host, one.error_code) for one in found} == {
@@ -99,12 +99,12 @@ def test_until_the_topic_is_made_clients_are_sent_to_those_who_make_it() -> None
     assert {one.node_id for one in ask(TRANSACTION, *"abcdefgh", listener="EXTERNAL").coordinators} == {1}
 
 
-def test_where_nobody_can_make_the_topic_the_client_asks_again() -> None:
+def test_the_coordinator_is_not_available_if_no_broker_can_create_the_topic() -> None:
     found = ask(TRANSACTION, "t", version=2, listener="INTERNAL")
     assert (found.error_code, found.node_id) == (ErrorCode.coordinator_not_available, -1)
 
 
-def test_shared_partitions_are_for_nodes_and_have_keys_of_their_own() -> None:
+def test_share_keys_need_cluster_action_and_a_valid_format() -> None:
     (found, broken, unknown) = ask(SHARE, A_SHARE, "g:7", "g:no-id:7").coordinators
     assert (found.node_id, broken.error_code, unknown.error_code) == (
         1,
@@ -117,7 +117,7 @@ def test_shared_partitions_are_for_nodes_and_have_keys_of_their_own() -> None:
 
 
 @pytest.mark.parametrize(("key_type", "version"), [(3, 6), (-1, 6), (SHARE, 5)])
-def test_a_type_of_keys_that_does_not_exist_is_refused(key_type: int, version: int) -> None:
+def test_an_unknown_key_type_is_rejected(key_type: int, version: int) -> None:
     with pytest.raises(RequestRejected) as refused:
         ask(key_type, "k", version=version)
     assert refused.value.code is ErrorCode.invalid_request

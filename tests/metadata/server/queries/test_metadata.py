@@ -70,12 +70,12 @@ def test_every_topic_is_reported_as_the_model_has_it(
 ) -> None:
     at: Viewpoint = at_controller(3001, listener) if controller else at_broker(1, listener)
     asked = MetadataRequest(topics=() if version == 0 else None)
-    answer = metadata_response(cluster.image(), asked, at, api_version=version)
+    response = metadata_response(cluster.image(), asked, at, api_version=version)
 
-    told = [(n.node_id, n.host, n.port, n.rack) for n in answer.brokers if n.node_id < 3000]
+    told = [(n.node_id, n.host, n.port, n.rack) for n in response.brokers if n.node_id < 3000]
     assert told == naive.brokers(cluster, listener, controller)
-    assert [topic.name for topic in answer.topics] == sorted(cluster.topics)
-    for topic in answer.topics:
+    assert [topic.name for topic in response.topics] == sorted(cluster.topics)
+    for topic in response.topics:
         assert topic.name is not None
         assert (topic.error_code, topic.topic_id) == (ErrorCode.none, cluster.topic_id(topic.name))
         assert topic.is_internal == (topic.name == "__consumer_offsets")
@@ -87,12 +87,12 @@ def test_every_topic_is_reported_as_the_model_has_it(
 
 
 @given(clusters(), st.lists(st.sampled_from([*TOPIC_NAMES, "nowhere", "not legal"])))
-def test_named_topics_are_those_of_the_whole_answer(cluster: Cluster, names: list[str]) -> None:
+def test_a_named_topic_is_described_as_in_the_list_of_all_topics(cluster: Cluster, names: list[str]) -> None:
     image = cluster.image()
     whole = {t.name: t for t in metadata_response(image, ALL, at_broker(), api_version=NEWEST).topics}
-    answer = ask(cluster, *names)
-    assert [topic.name for topic in answer.topics] == list(dict.fromkeys(names))
-    for topic in answer.topics:
+    response = ask(cluster, *names)
+    assert [topic.name for topic in response.topics] == list(dict.fromkeys(names))
+    for topic in response.topics:
         if topic.name in whole:
             assert topic == whole[topic.name]
         else:
@@ -104,13 +104,13 @@ def test_named_topics_are_those_of_the_whole_answer(cluster: Cluster, names: lis
 
 
 @given(clusters(), st.sampled_from([0, 1, 4, 8, 9, 10, 12, NEWEST]))
-def test_every_version_can_carry_the_answer(cluster: Cluster, version: int) -> None:
+def test_the_response_can_be_encoded_in_every_version(cluster: Cluster, version: int) -> None:
     request = MetadataRequest(topics=() if version == 0 else None)
-    answer = metadata_response(cluster.image(), request, at_broker(), api_version=version)
-    data = encode_response(MetadataRequest.api_key, version, 1, answer)
+    response = metadata_response(cluster.image(), request, at_broker(), api_version=version)
+    data = encode_response(MetadataRequest.api_key, version, 1, response)
     read = decode_response(MetadataRequest.api_key, version, data[4:])
     assert [(t.name, len(t.partitions)) for t in read.topics] == [
-        (t.name, len(t.partitions)) for t in answer.topics
+        (t.name, len(t.partitions)) for t in response.topics
     ]
 
 
@@ -122,9 +122,9 @@ def test_topics_are_found_by_id_since_version_12() -> None:
     found, missing = metadata_response(image, request, at_broker(), api_version=12).topics
     assert (found.name, found.error_code) == ("a", ErrorCode.none)
     assert (missing.name, missing.topic_id, missing.error_code) == (None, unknown, ErrorCode.unknown_topic_id)
-    with pytest.raises(RequestRejected, match="by id") as refusal:
+    with pytest.raises(RequestRejected, match="by id") as raised:
         metadata_response(image, request, at_broker(), api_version=11)
-    assert refusal.value.code is ErrorCode.invalid_request
+    assert raised.value.code is ErrorCode.invalid_request
 
 
 def test_an_empty_list_asks_for_no_topic_but_in_version_0_for_all() -> None:
@@ -132,40 +132,40 @@ def test_an_empty_list_asks_for_no_topic_but_in_version_0_for_all() -> None:
     assert len(ask(TWO, version=0).topics) == 2
 
 
-def test_the_answering_broker_is_the_controller_because_it_forwards() -> None:
+def test_a_broker_names_itself_as_the_controller() -> None:
     assert ask(TWO, at=at_broker(2)).controller_id == 2
 
 
-def test_while_the_answering_broker_is_fenced_another_one_is_named() -> None:
+def test_a_fenced_broker_names_another_broker_as_the_controller() -> None:
     fenced = Cluster(
         brokers={1: Broker(listeners={"PLAINTEXT": 1}, fenced=True), 2: Broker(listeners={"PLAINTEXT": 2})},
         topics={},
     )
-    answer = ask(fenced, at=at_broker(1))
-    assert [node.node_id for node in answer.brokers] == [2]
-    assert answer.controller_id == 2
+    response = ask(fenced, at=at_broker(1))
+    assert [node.node_id for node in response.brokers] == [2]
+    assert response.controller_id == 2
 
 
-def test_with_nobody_to_name_the_controller_is_unknown() -> None:
+def test_the_controller_id_is_minus_one_without_a_reachable_node() -> None:
     nobody = Cluster(brokers={}, topics={})
     assert ask(nobody, at=at_broker(1)).controller_id == -1
     assert ask(nobody, at=at_controller(None)).controller_id == -1
 
 
-def test_a_controller_tells_of_the_unfenced_brokers_and_the_active_controller() -> None:
-    answer = ask(TWO, at=at_controller(3002))
-    assert [(n.node_id, n.host, n.port) for n in answer.brokers] == [
+def test_a_controller_lists_the_unfenced_brokers_and_the_active_controller() -> None:
+    response = ask(TWO, at=at_controller(3002))
+    assert [(n.node_id, n.host, n.port) for n in response.brokers] == [
         (1, "b1", 1),
         (2, "b2", 2),
         (3002, "quorum-side", 9093),
     ]
-    assert answer.controller_id == 3002
-    assert answer.cluster_id == CLUSTER_ID
+    assert response.controller_id == 3002
+    assert response.cluster_id == CLUSTER_ID
 
 
-def test_an_active_controller_that_is_not_registered_yet_is_found_where_the_quorum_finds_it() -> None:
-    answer = ask(attrs.evolve(TWO, controllers={}), at=at_controller(3002))
-    assert [(n.node_id, n.host) for n in answer.brokers][-1] == (3002, "quorum-side")
+def test_an_unregistered_active_controller_is_listed_with_its_voter_endpoint() -> None:
+    response = ask(attrs.evolve(TWO, controllers={}), at=at_controller(3002))
+    assert [(n.node_id, n.host) for n in response.brokers][-1] == (3002, "quorum-side")
 
 
 def test_operations_are_reported_only_if_asked_for() -> None:
@@ -179,12 +179,12 @@ def test_operations_are_reported_only_if_asked_for() -> None:
         ALL, include_topic_authorized_operations=True, include_cluster_authorized_operations=True
     )
     told = metadata_response(image, asked, at_broker(), api_version=8)
-    # What Kafka without an authorizer answers.
+    # What Kafka without an authorizer returns.
     assert told.cluster_authorized_operations == 8096
     assert {topic.topic_authorized_operations for topic in told.topics} == {3576}
 
 
-def test_only_names_that_could_be_topics_are_worth_making() -> None:
+def test_only_valid_topic_names_are_auto_created() -> None:
     request = MetadataRequest(
         topics=tuple(
             MetadataRequestTopic(name=name) for name in ("a", "new", "new", "not legal", "..", "n" * 250)

@@ -1,4 +1,4 @@
-"""DescribeQuorum: everything that the leader knows arrives; who does not lead refuses, and says who votes."""
+"""DescribeQuorum: the leader describes all replicas; other nodes return an error with the voters."""
 
 import uuid
 
@@ -46,11 +46,11 @@ def request(*places: tuple[str, int]) -> DescribeQuorumRequest:
     )
 
 
-def test_the_leader_tells_what_it_knows() -> None:
-    answer = describe_quorum_response(STATUS, request((METADATA_TOPIC, 0)))
-    data = encode_response(DescribeQuorumRequest.api_key, 2, 1, answer)
-    assert decode_response(DescribeQuorumRequest.api_key, 2, data[4:]) == answer
-    (topic,) = answer.topics
+def test_the_leader_describes_its_voters_and_observers() -> None:
+    response = describe_quorum_response(STATUS, request((METADATA_TOPIC, 0)))
+    data = encode_response(DescribeQuorumRequest.api_key, 2, 1, response)
+    assert decode_response(DescribeQuorumRequest.api_key, 2, data[4:]) == response
+    (topic,) = response.topics
     (partition,) = topic.partitions
     assert (topic.topic_name, partition.partition_index) == (METADATA_TOPIC, 0)
     assert (partition.leader_id, partition.leader_epoch, partition.high_watermark) == (1, 4, 90)
@@ -71,34 +71,38 @@ def test_the_leader_tells_what_it_knows() -> None:
         ),
     )
     assert [one.replica_id for one in partition.observers] == [101]
-    assert [(node.node_id, node.listeners) for node in answer.nodes] == [
+    assert [(node.node_id, node.listeners) for node in response.nodes] == [
         (1, ()),
         (2, (Listener(name="CONTROLLER", host="two", port=9093),)),
     ]
 
 
 def test_a_high_watermark_that_is_not_known_yet_is_minus_one() -> None:
-    answer = describe_quorum_response(attrs.evolve(STATUS, high_watermark=None), request((METADATA_TOPIC, 0)))
-    assert answer.topics[0].partitions[0].high_watermark == -1
+    response = describe_quorum_response(
+        attrs.evolve(STATUS, high_watermark=None), request((METADATA_TOPIC, 0))
+    )
+    assert response.topics[0].partitions[0].high_watermark == -1
 
 
-def test_who_does_not_lead_says_so() -> None:
+def test_a_follower_returns_not_leader_with_the_voters() -> None:
     status = attrs.evolve(
         STATUS, leads=False, leader_id=NodeId(-1), observers=(), remarks=("Controller 1 takes no part.",)
     )
-    answer = describe_quorum_response(status, request((METADATA_TOPIC, 0)))
-    partition = answer.topics[0].partitions[0]
+    response = describe_quorum_response(status, request((METADATA_TOPIC, 0)))
+    partition = response.topics[0].partitions[0]
 
-    assert answer.error_code is ErrorCode.not_leader_or_follower
+    assert response.error_code is ErrorCode.not_leader_or_follower
     assert (partition.leader_id, [one.replica_id for one in partition.current_voters]) == (-1, [1, 2])
-    assert [node.node_id for node in answer.nodes] == [1, 2]
-    assert answer.error_message == (
+    assert [node.node_id for node in response.nodes] == [1, 2]
+    assert response.error_message == (
         "This node does not lead the metadata quorum; ask its leader. Controller 1 takes no part."
     )
 
 
-def test_no_other_partition_has_a_quorum() -> None:
+def test_describe_quorum_rejects_other_partitions() -> None:
     for places in ([("t", 0)], [(METADATA_TOPIC, 1)], [(METADATA_TOPIC, 0), ("t", 0)]):
-        answer = describe_quorum_response(STATUS, request(*places))
-        told = [(t.topic_name, p.partition_index, p.error_code) for t in answer.topics for p in t.partitions]
+        response = describe_quorum_response(STATUS, request(*places))
+        told = [
+            (t.topic_name, p.partition_index, p.error_code) for t in response.topics for p in t.partitions
+        ]
         assert told == [(name, index, ErrorCode.unknown_topic_or_partition) for name, index in places]

@@ -1,4 +1,4 @@
-"""What a replica tells of its quorum: times by the wall clock, who follows, and who votes where nobody leads."""
+"""The status of the quorum that a replica reports: timestamps, observers, voters and remarks."""
 
 import uuid
 
@@ -22,7 +22,7 @@ WALL_MS = 1_700_000_000_000
 FIRST, SECOND = uuid.UUID(int=1), uuid.UUID(int=2)
 
 
-def test_no_time_lies_in_the_future_wherever_the_wall_clock_stands_now() -> None:
+def test_no_timestamp_is_in_the_future_after_the_wall_clock_is_set_back() -> None:
     """`kafka-metadata-quorum describe --replication --human-readable` stops at a time after its own now."""
     rig = CoreRig()
     rig.become_leader()
@@ -38,7 +38,7 @@ def test_no_time_lies_in_the_future_wherever_the_wall_clock_stands_now() -> None
         assert by_id[3].last_fetch_ms == -1  # type: ignore[index]
 
 
-def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_reported_no_more() -> None:
+def test_a_silent_old_disk_is_omitted_once_its_node_fetches_with_a_new_one() -> None:
     rig = CoreRig()
     rig.become_leader()
     role = rig.core.role
@@ -53,10 +53,12 @@ def test_the_old_disk_of_a_node_that_follows_with_a_new_one_is_reported_no_more(
     assert observers((KEYS[3], now), (old_3, silent_since)) == []
     assert observers((KEYS[3], silent_since), (old_3, now)) == [old_3]  # the new one, which is no voter yet
     assert observers((KEYS[3], now), (old_3, now - 1)) == [old_3]  # two disks at the same time
-    assert observers((KEYS[4], silent_since), (KEYS[5], None)) == [KEYS[4]]  # who never came does not follow
+    assert observers((KEYS[4], silent_since), (KEYS[5], None)) == [
+        KEYS[4]
+    ]  # a replica that never fetched is omitted
 
 
-def test_who_does_not_lead_knows_who_votes_and_names_a_leader_that_it_hears() -> None:
+def test_a_follower_reports_the_voters_and_a_leader_that_it_is_in_contact_with() -> None:
     rig = CoreRig()
     status = quorum_status(rig.core, rig.now_ms, WALL_MS)
     assert (status.leads, status.leader_id, status.epoch) == (False, -1, 3)
@@ -69,25 +71,25 @@ def test_who_does_not_lead_knows_who_votes_and_names_a_leader_that_it_hears() ->
     assert quorum_status(rig.core, late, WALL_MS).leader_id == -1
 
 
-def test_a_leader_that_only_the_disk_remembers_is_not_named() -> None:
+def test_a_leader_known_only_from_the_election_file_is_not_reported() -> None:
     """An old voter of a quorum that was recovered without it would speak for a quorum that is no more."""
     rig = CoreRig(election=ElectionState(LOG.epoch, KEYS[2].id))
     assert isinstance(rig.core.role, Follower)
     assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == -1
     (asked, _), *_ = rig.sent(FetchRequest)
-    answer = FetchResponse(leader=LeaderAndEpoch(LOG.epoch, KEYS[2].id))
-    rig.step(ResponseReceived(asked.correlation, answer))
+    response = FetchResponse(leader=LeaderAndEpoch(LOG.epoch, KEYS[2].id))
+    rig.step(ResponseReceived(asked.correlation, response))
     assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == 2
 
     while rig.role != "prospective":  # it is missed
         rig.until_timeout()
-    while rig.role == "prospective":  # nobody answers, so it is followed again
+    while rig.role == "prospective":  # nobody responds, so it is followed again
         rig.until_timeout()
     assert isinstance(rig.core.role, Follower)
     assert quorum_status(rig.core, rig.now_ms, WALL_MS).leader_id == -1
 
 
-def test_a_copied_voter_says_why_it_takes_no_part() -> None:
+def test_a_copied_voter_reports_why_it_is_inactive() -> None:
     rig = CoreRig()
     assert quorum_status(rig.core, rig.now_ms, WALL_MS).remarks == ()
 
@@ -96,7 +98,7 @@ def test_a_copied_voter_says_why_it_takes_no_part() -> None:
     assert remark.startswith(f"Controller 1 takes no part: another process at {endpoint(1)} is")
 
 
-def test_the_original_of_a_copy_names_it_as_long_as_it_is_heard() -> None:
+def test_the_original_voter_reports_its_copy_while_the_copy_sends_requests() -> None:
     copy = CoreRig(endpoints=(endpoint(5),), incarnation_id=FIRST)
     copy.find(KEYS[1], endpoint(1), incarnation_id=SECOND)
     ((told, request),) = copy.sent(UpdateVoterRequest)

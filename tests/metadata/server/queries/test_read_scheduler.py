@@ -1,4 +1,4 @@
-"""Slow reads: answered from a thread, with the loop free meanwhile; limits, refusals and bugs as anywhere."""
+"""The read scheduler: the cost of reads, the worker thread, the cache and the limits."""
 
 import gc
 import itertools
@@ -45,7 +45,7 @@ VERSION = 13
 ALL = MetadataRequest(topics=None)
 
 
-class Answers:
+class ResponseSink:
     """A sink that keeps what arrives."""
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ def asking_for(*names: str | None) -> MetadataRequest:
     return MetadataRequest(topics=tuple(MetadataRequestTopic(name=name) for name in names))
 
 
-def test_slow_is_what_tells_of_many_partitions() -> None:
+def test_metadata_of_many_partitions_is_a_slow_read() -> None:
     image = LARGE.image()
     assert is_slow(MetadataRequest(topics=None), image)
     assert is_slow(asking_for("large", "small"), image)
@@ -94,7 +94,7 @@ def test_slow_is_what_tells_of_many_partitions() -> None:
     assert not is_slow(MetadataRequest(topics=None), Cluster(brokers={}, topics={"t": (ONE,)}).image())
 
 
-def test_the_configs_of_many_topics_are_slow() -> None:
+def test_the_configs_of_many_topics_are_a_slow_read() -> None:
     one = DescribeConfigsResource(resource_type=2, resource_name="t")
     image = LARGE.image()
     assert not is_slow(DescribeConfigsRequest(resources=(one,) * SLOW_RESOURCES), image)
@@ -102,7 +102,7 @@ def test_the_configs_of_many_topics_are_slow() -> None:
 
 
 @pytest.mark.parametrize("more", [0, 1])
-def test_reassignments_are_slow_by_the_partitions_that_are_looked_at(more: int) -> None:
+def test_the_cost_of_listing_reassignments_grows_with_the_partitions_visited(more: int) -> None:
     image = Cluster(brokers={}, topics={"t": (ONE,) * (SLOW_PARTITIONS + more)}).image()
     named = ListPartitionReassignmentsTopics(name="t", partition_indexes=(0,) * (SLOW_PARTITIONS + more))
 
@@ -118,22 +118,22 @@ async def reads(nursery: trio.Nursery) -> ReadScheduler:
     return reads
 
 
-async def test_the_loop_goes_on_while_a_thread_works(reads: ReadScheduler) -> None:
-    answers, may_end = Answers(), threading.Event()
-    arrived = answers.arrived
+async def test_the_event_loop_runs_during_a_slow_read(reads: ReadScheduler) -> None:
+    sink, may_end = ResponseSink(), threading.Event()
+    arrived = sink.arrived
 
     def work() -> MetadataResponse:
         assert may_end.wait(20)
         return MetadataResponse(cluster_id="worked out")
 
-    reads.submit_slow(answers.call(), work)
+    reads.submit_slow(sink.call(), work)
     for _ in range(10):
         await trio.lowlevel.checkpoint()
-    assert answers.values == []
+    assert sink.values == []
     may_end.set()
     with trio.fail_after(20):
         await arrived.wait()
-    assert [value.cluster_id for value in answers.values] == ["worked out"]
+    assert [value.cluster_id for value in sink.values] == ["worked out"]
 
 
 def raising(error: Exception) -> Callable[[], Any]:
@@ -143,65 +143,65 @@ def raising(error: Exception) -> Callable[[], Any]:
     return work
 
 
-async def test_a_refusal_is_an_answer(reads: ReadScheduler) -> None:
-    answers = Answers()
-    arrived = answers.arrived
-    reads.submit_slow(answers.call(), raising(RequestRejected(ErrorCode.invalid_request, "no")))
+async def test_a_rejected_slow_read_gets_an_error_response(reads: ReadScheduler) -> None:
+    sink = ResponseSink()
+    arrived = sink.arrived
+    reads.submit_slow(sink.call(), raising(RequestRejected(ErrorCode.invalid_request, "no")))
     with trio.fail_after(20):
         await arrived.wait()
-    assert answers.values[0].error_code is ErrorCode.invalid_request
+    assert sink.values[0].error_code is ErrorCode.invalid_request
     assert reads.faults == 0
 
 
-async def test_an_internal_error_is_answered_and_logged(reads: ReadScheduler) -> None:
-    answers = Answers()
-    arrived = answers.arrived
+async def test_a_bug_in_a_slow_read_is_logged_and_gets_unknown_server_error(reads: ReadScheduler) -> None:
+    sink = ResponseSink()
+    arrived = sink.arrived
     with structlog.testing.capture_logs() as logs, trio.fail_after(20):
-        reads.submit_slow(answers.call(), raising(ValueError("odd")))
+        reads.submit_slow(sink.call(), raising(ValueError("odd")))
         await arrived.wait()
-    assert answers.values[0].error_code is ErrorCode.unknown_server_error
+    assert sink.values[0].error_code is ErrorCode.unknown_server_error
     assert [line["event"] for line in logs] == ["unexpected error"]
     assert reads.faults == 1
 
 
-async def test_who_has_gone_is_not_worked_for(reads: ReadScheduler) -> None:
-    answers, worked = Answers(), []
-    call = answers.call()
+async def test_the_read_of_a_disconnected_client_is_skipped(reads: ReadScheduler) -> None:
+    sink, worked = ResponseSink(), []
+    call = sink.call()
     reads.submit_slow(call, lambda: worked.append(1))
     call.gone()
     await trio.testing.wait_all_tasks_blocked()
-    assert (answers.values, worked) == ([], [])
+    assert (sink.values, worked) == ([], [])
 
 
-async def test_an_answer_that_cannot_be_written_is_a_bug_too(reads: ReadScheduler) -> None:
-    answers = Answers()
+async def test_an_unencodable_response_counts_as_a_bug(reads: ReadScheduler) -> None:
+    sink = ResponseSink()
     with structlog.testing.capture_logs(), trio.fail_after(20):
-        arrived = answers.arrived
-        reads.submit_slow(answers.call(), lambda: MetadataResponse(controller_id=2**40))
+        arrived = sink.arrived
+        reads.submit_slow(sink.call(), lambda: MetadataResponse(controller_id=2**40))
         await arrived.wait()
-    assert answers.values[0].error_code is ErrorCode.unknown_server_error
+    assert sink.values[0].error_code is ErrorCode.unknown_server_error
     assert reads.faults == 1
 
 
-class Asker:
-    """Asks again and again; each answer that is worked out has another number."""
+class RepeatingClient:
+    """Repeats a request; each newly computed response has a new number."""
 
     def __init__(self, reads: ReadScheduler) -> None:
         self._reads = reads
-        self._answers = Answers()
+        self._answers = ResponseSink()
         self._numbers = itertools.count(1)
         self._correlation_ids = itertools.count(-2)
 
     def work(self) -> MetadataResponse:
         return MetadataResponse(controller_id=next(self._numbers))
 
-    async def told(
+    async def number_returned(
         self,
         sources: Sources | None,
         work: Callable[[], Any] | None = None,
         request: MetadataRequest = ALL,
     ) -> int:
-        """The number that the answer holds."""
+        """The number in the response."""
         arrived = self._answers.arrived
         call = self._answers.call(request, next(self._correlation_ids))
         self._reads.submit_slow(call, work or self.work, sources)
@@ -211,101 +211,101 @@ class Asker:
         return number
 
 
-async def test_the_same_question_of_the_same_image_is_worked_out_once(reads: ReadScheduler) -> None:
-    asker = Asker(reads)
+async def test_an_equal_request_on_the_same_image_is_served_from_the_cache(reads: ReadScheduler) -> None:
+    client = RepeatingClient(reads)
     image = LARGE.image()
     here = sources_of(ALL, image, "here")
-    assert await asker.told(here) == 1
-    assert await asker.told(here) == 1
-    # Equal is not the same: a new image may hold another truth that was not compared.
-    assert await asker.told(sources_of(ALL, LARGE.image(), "here")) == 2
-    assert await asker.told(here) == 3
+    assert await client.number_returned(here) == 1
+    assert await client.number_returned(here) == 1
+    # Equal is not the same: the cache compares the parts of images by identity.
+    assert await client.number_returned(sources_of(ALL, LARGE.image(), "here")) == 2
+    assert await client.number_returned(here) == 3
     # A record that touches neither topics nor brokers leaves those parts as they are.
     moved = attrs.evolve(image, provenance=attrs.evolve(image.provenance, offset=image.offset + 1))
-    assert await asker.told(sources_of(ALL, moved, "here")) == 3
-    # Who asks from elsewhere, or something else, is told something else.
-    assert await asker.told(sources_of(ALL, image, "there")) == 4
+    assert await client.number_returned(sources_of(ALL, moved, "here")) == 3
+    # Another viewpoint or another request misses the cache.
+    assert await client.number_returned(sources_of(ALL, image, "there")) == 4
     with_operations = MetadataRequest(include_topic_authorized_operations=True)
-    assert await asker.told(here, request=with_operations) == 5
-    assert await asker.told(None) == 6
-    assert await asker.told(None) == 7
+    assert await client.number_returned(here, request=with_operations) == 5
+    assert await client.number_returned(None) == 6
+    assert await client.number_returned(None) == 7
 
 
-async def test_refusals_and_bugs_are_not_reported_again(reads: ReadScheduler) -> None:
-    asker = Asker(reads)
+async def test_error_responses_are_not_cached(reads: ReadScheduler) -> None:
+    client = RepeatingClient(reads)
     here = sources_of(ALL, LARGE.image(), "here")
     with structlog.testing.capture_logs():
-        assert await asker.told(here, raising(ValueError("odd"))) == -1
-    assert await asker.told(here, raising(RequestRejected(ErrorCode.invalid_request, "no"))) == -1
-    assert await asker.told(here) == 1
+        assert await client.number_returned(here, raising(ValueError("odd"))) == -1
+    assert await client.number_returned(here, raising(RequestRejected(ErrorCode.invalid_request, "no"))) == -1
+    assert await client.number_returned(here) == 1
 
 
-async def test_kept_answers_do_not_grow_without_bound(reads: ReadScheduler) -> None:
-    asker = Asker(reads)
+async def test_the_cache_evicts_the_oldest_response_at_its_size_limit(reads: ReadScheduler) -> None:
+    client = RepeatingClient(reads)
     image = LARGE.image()
 
     brokers = MAX_CACHED_BYTES // 30_100 // 3
 
     def large() -> MetadataResponse:
         node = MetadataResponseBroker(node_id=1, host="h" * 30_000, port=1)
-        return attrs.evolve(asker.work(), brokers=(node,) * brokers)
+        return attrs.evolve(client.work(), brokers=(node,) * brokers)
 
     def at(asked_from: int) -> Sources:
         return Sources(asked_from=asked_from, parts=(image.topics,))
 
-    assert [await asker.told(at(n), large) for n in (1, 2, 3)] == [1, 2, 3]
-    assert await asker.told(at(1), large) == 1
-    assert await asker.told(at(4), large) == 4  # the oldest makes room
-    assert await asker.told(at(2), large) == 2
-    assert await asker.told(at(1), large) == 5
+    assert [await client.number_returned(at(n), large) for n in (1, 2, 3)] == [1, 2, 3]
+    assert await client.number_returned(at(1), large) == 1
+    assert await client.number_returned(at(4), large) == 4  # the oldest makes room
+    assert await client.number_returned(at(2), large) == 2
+    assert await client.number_returned(at(1), large) == 5
 
 
-async def test_the_cache_keeps_a_limited_number_of_small_answers(reads: ReadScheduler) -> None:
-    asker, image = Asker(reads), LARGE.image()
+async def test_the_cache_keeps_a_limited_number_of_small_responses(reads: ReadScheduler) -> None:
+    client, image = RepeatingClient(reads), LARGE.image()
     for place in range(MAX_CACHED_RESPONSES + 1):
-        await asker.told(sources_of(ALL, image, place))
+        await client.number_returned(sources_of(ALL, image, place))
 
-    assert await asker.told(sources_of(ALL, image, 1)) == 2
-    assert await asker.told(sources_of(ALL, image, 0)) == MAX_CACHED_RESPONSES + 2
+    assert await client.number_returned(sources_of(ALL, image, 1)) == 2
+    assert await client.number_returned(sources_of(ALL, image, 0)) == MAX_CACHED_RESPONSES + 2
 
 
 async def test_the_cache_keeps_neither_the_request_nor_the_image_alive(reads: ReadScheduler) -> None:
-    answers, image = Answers(), LARGE.image()
-    call, arrived = answers.call(asking_for("large")), answers.arrived
+    sink, image = ResponseSink(), LARGE.image()
+    call, arrived = sink.call(asking_for("large")), sink.arrived
     alive = [weakref.ref(call.request), weakref.ref(image.topics)]
     reads.submit_slow(call, MetadataResponse, sources_of(call.request, image, "here"))
     await arrived.wait()
 
     del call, image
-    await Asker(reads).told(None)  # the worker thread drops its last job
+    await RepeatingClient(reads).number_returned(None)  # the worker thread drops its last job
     gc.collect()
 
     assert [one() for one in alive] == [None, None]
 
 
-async def test_beyond_the_limit_reads_are_refused_early() -> None:
-    reads = ReadScheduler()  # nobody works
-    answers = Answers()
+async def test_slow_reads_beyond_the_queue_limit_are_rejected_at_once() -> None:
+    reads = ReadScheduler()  # not running
+    sink = ResponseSink()
     for _ in range(MAX_WAITING):
-        reads.submit_slow(answers.call(), MetadataResponse)
-    assert answers.values == []
-    reads.submit_slow(answers.call(), MetadataResponse)
-    assert [value.error_code for value in answers.values] == [ErrorCode.request_timed_out]
+        reads.submit_slow(sink.call(), MetadataResponse)
+    assert sink.values == []
+    reads.submit_slow(sink.call(), MetadataResponse)
+    assert [value.error_code for value in sink.values] == [ErrorCode.request_timed_out]
 
 
 async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads: ReadScheduler) -> None:
-    answers = Answers()
-    calls = [answers.call() for _ in range(10)]
+    sink = ResponseSink()
+    calls = [sink.call() for _ in range(10)]
     for call in calls:
         reads.submit_quick(call, lambda _: MetadataResponse(), SLOW_PARTITIONS)
     calls[-1].gone()
-    counts = [len(answers.values)]
+    counts = [len(sink.values)]
 
     class Counting(trio.abc.Instrument):
         """A task would miss steps: trio runs the tasks of one turn in a random order."""
 
         def after_task_step(self, task: trio.lowlevel.Task) -> None:
-            counts.append(len(answers.values))
+            counts.append(len(sink.values))
 
     trio.lowlevel.add_instrument(Counting())
     await trio.testing.wait_all_tasks_blocked()

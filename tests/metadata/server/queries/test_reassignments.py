@@ -1,4 +1,4 @@
-"""ListPartitionReassignments: only what moves, only what was asked for."""
+"""ListPartitionReassignments: the requested partitions that are being reassigned."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def cluster() -> ClusterState:
 
 
 def asked(cluster: ClusterState, *wanted: tuple[str, tuple[int, ...]] | None) -> list[tuple[str, list[int]]]:
-    """(topic, numbers) of the answer; None asks for all."""
+    """(topic, numbers) of the response; None asks for all."""
     topics = tuple(
         ListPartitionReassignmentsTopics(name=one[0], partition_indexes=one[1]) for one in wanted if one
     )
@@ -32,11 +32,11 @@ def asked(cluster: ClusterState, *wanted: tuple[str, tuple[int, ...]] | None) ->
     return [(topic.name, [one.partition_index for one in topic.partitions]) for topic in found]
 
 
-def test_all_that_move(cluster: ClusterState) -> None:
+def test_all_reassignments_are_listed_without_a_filter(cluster: ClusterState) -> None:
     assert asked(cluster, None) == [("a", [0]), ("b", [0, 1])]
 
 
-def test_partitions_with_hundreds_of_replicas_have_rows_of_another_form(cluster: ClusterState) -> None:
+def test_reassignments_of_partitions_with_hundreds_of_replicas_are_listed(cluster: ClusterState) -> None:
     many = tuple(range(300))
     cluster.add_topic("c", many)
     cluster.add_topic("d", many, many, removing_replicas=(299,))
@@ -45,12 +45,12 @@ def test_partitions_with_hundreds_of_replicas_have_rows_of_another_form(cluster:
     assert asked(cluster, None)[2:] == [("d", [0, 1]), ("e", [0])]
 
 
-def test_those_that_are_named(cluster: ClusterState) -> None:
+def test_only_the_requested_partitions_are_listed(cluster: ClusterState) -> None:
     assert asked(cluster, ("b", (1, 7)), ("still", (0,)), ("nowhere", (0,))) == [("b", [1])]
     assert asked(cluster) == []
 
 
-def test_each_with_its_lists(cluster: ClusterState) -> None:
+def test_a_reassignment_lists_its_adding_and_removing_replicas(cluster: ClusterState) -> None:
     request = ListPartitionReassignmentsRequest()
     added, removed = (topic.partitions[0] for topic in reversed(answer_of(cluster, request)))
     assert (added.replicas, added.adding_replicas, added.removing_replicas) == ((3, 1), (3,), ())

@@ -1,4 +1,4 @@
-"""DescribeClientQuotas and DescribeUserScramCredentials: which entities and users a question means."""
+"""DescribeClientQuotas and DescribeUserScramCredentials: the entities and users that a request selects."""
 
 import pytest
 
@@ -59,7 +59,7 @@ def in_order(*parts: Parts) -> set[Parts]:
     return {tuple(sorted(one, key=lambda part: part[0])) for one in parts}
 
 
-def test_no_component_means_everything(image: MetadataImage) -> None:
+def test_an_empty_quota_filter_matches_all_entities(image: MetadataImage) -> None:
     assert asked(image) == in_order(*ENTITIES)
 
 
@@ -74,7 +74,7 @@ def test_no_component_means_everything(image: MetadataImage) -> None:
         (("user", EXACT, "nobody"), (), ()),
     ],
 )
-def test_a_component_is_satisfied_by_entities_that_have_it(
+def test_a_quota_filter_matches_the_entities_that_have_its_component(
     image: MetadataImage,
     component: tuple[str, int, str | None],
     loose: tuple[int, ...],
@@ -84,7 +84,7 @@ def test_a_component_is_satisfied_by_entities_that_have_it(
     assert asked(image, component, strict=True) == in_order(*(ENTITIES[n] for n in strict))
 
 
-def test_several_components_must_all_be_satisfied(image: MetadataImage) -> None:
+def test_a_quota_filter_needs_all_components_to_match(image: MetadataImage) -> None:
     both = (("user", SPECIFIED, None), ("client-id", DEFAULT, None))
     assert asked(image, *both) == in_order(ENTITIES[4])
 
@@ -101,7 +101,7 @@ def test_several_components_must_all_be_satisfied(image: MetadataImage) -> None:
         ((("user", DEFAULT, "a"),), ErrorCode.invalid_request),
     ],
 )
-def test_questions_that_mean_nothing(
+def test_an_invalid_quota_filter_is_rejected(
     image: MetadataImage, components: tuple[tuple[str, int, str | None], ...], code: ErrorCode
 ) -> None:
     with pytest.raises(RequestRejected) as refused:
@@ -110,7 +110,9 @@ def test_questions_that_mean_nothing(
 
 
 @pytest.mark.parametrize("users", [None, ()])
-def test_nobody_named_means_every_user(image: MetadataImage, users: tuple[UserName, ...] | None) -> None:
+def test_describe_scram_credentials_without_users_lists_all_users(
+    image: MetadataImage, users: tuple[UserName, ...] | None
+) -> None:
     found = user_scram_credentials_response(image, DescribeUserScramCredentialsRequest(users=users)).results
 
     assert [(r.user, [(c.mechanism, c.iterations) for c in r.credential_infos]) for r in found] == [
@@ -120,7 +122,7 @@ def test_nobody_named_means_every_user(image: MetadataImage, users: tuple[UserNa
     assert "secret" not in repr(found)
 
 
-def test_each_user_is_answered_by_itself(image: MetadataImage) -> None:
+def test_describe_scram_credentials_reports_errors_for_each_user(image: MetadataImage) -> None:
     users = tuple(UserName(name=name) for name in ("nobody", "bob", "alice", "alice"))
 
     found = user_scram_credentials_response(image, DescribeUserScramCredentialsRequest(users=users)).results

@@ -56,20 +56,20 @@ def seen(
     return [token.token_id for token in response.tokens]
 
 
-def test_ones_own_and_those_that_one_may_renew(image: MetadataImage) -> None:
+def test_a_client_sees_the_tokens_that_it_owns_or_may_renew(image: MetadataImage) -> None:
     assert seen(image, everybody=True) == ["1", "2"]
     assert seen(image, everybody=True, principal="User:bob") == ["2", "3"]
     assert seen(image, everybody=True, principal="User:dave") == []
 
 
-def test_of_named_owners_or_renewers_only(image: MetadataImage) -> None:
+def test_the_owners_filter_matches_owners_and_renewers(image: MetadataImage) -> None:
     assert seen(image, "bob") == ["2"]
     assert seen(image, "alice") == ["1", "2"]
     assert seen(image, "carol") == []
     assert seen(image) == []
 
 
-def test_rights_show_those_of_others(image: MetadataImage) -> None:
+def test_acls_let_a_client_see_the_tokens_of_others(image: MetadataImage) -> None:
     on_token = permit_only((Operation.DESCRIBE, Resource.DELEGATION_TOKEN, "3"))
     on_owner = permit_only((Operation.DESCRIBE_TOKENS, Resource.USER, "User:bob"))
 
@@ -104,10 +104,10 @@ def test_a_described_token_has_all_its_fields(image: MetadataImage) -> None:
         ({"secret": None}, ErrorCode.delegation_token_auth_disabled),
     ],
 )
-def test_describe_tokens_rejects_these_callers(
+def test_describe_tokens_rejects_anonymous_and_token_logins_and_a_missing_secret(
     image: MetadataImage, asks: dict[str, str], code: ErrorCode
 ) -> None:
-    with pytest.raises(RequestRejected) as refusal:
+    with pytest.raises(RequestRejected) as raised:
         seen(image, everybody=True, **asks)  # type: ignore[arg-type]
 
-    assert refusal.value.code is code
+    assert raised.value.code is code

@@ -56,7 +56,7 @@ def read_all(
 
 
 @given(clusters(), st.integers(1, 4))
-def test_pages_of_any_size_hold_everything_once_and_in_order(cluster: Cluster, size: int) -> None:
+def test_pages_of_any_size_list_every_partition_once_in_order(cluster: Cluster, size: int) -> None:
     pages = read_all(cluster.image(), attrs.evolve(ALL, response_partition_limit=size))
     everything = [(name, i) for name in sorted(cluster.topics) for i in range(len(cluster.topics[name]))]
     assert [place for one in pages for place in places(one)] == everything
@@ -86,15 +86,15 @@ def test_a_cursor_is_a_place_in_the_order_of_names(
     cluster: Cluster, names: list[str], cursor: Cursor
 ) -> None:
     request = attrs.evolve(ALL, topics=tuple(TopicRequest(name=n) for n in names), cursor=cursor)
-    answer = page(cluster, request)
+    response = page(cluster, request)
     begin = (cursor.topic_name, cursor.partition_index)
-    assert places(answer) == [
+    assert places(response) == [
         (name, i)
         for name in sorted(set(names))
         for i in range(len(cluster.topics.get(name, ())))
         if (name, i) >= begin
     ]
-    refused = [t.name for t in answer.topics if t.error_code is ErrorCode.unknown_topic_or_partition]
+    refused = [t.name for t in response.topics if t.error_code is ErrorCode.unknown_topic_or_partition]
     assert refused == [n for n in sorted(set(names)) if n not in cluster.topics and n >= cursor.topic_name]
 
 
@@ -108,7 +108,7 @@ def test_a_page_may_end_between_topics_or_within_one() -> None:
     assert page(SIX, attrs.evolve(ALL, response_partition_limit=6)).next_cursor is None
 
 
-def test_no_page_is_larger_than_the_limit_of_the_server_or_smaller_than_one() -> None:
+def test_the_page_size_is_clamped_between_one_and_the_servers_limit() -> None:
     many = Cluster(brokers={}, topics={"a": (ONE,) * (MAX_PARTITIONS_PER_PAGE + 1)})
     assert (
         len(places(page(many, attrs.evolve(ALL, response_partition_limit=10**9)))) == MAX_PARTITIONS_PER_PAGE
@@ -116,12 +116,12 @@ def test_no_page_is_larger_than_the_limit_of_the_server_or_smaller_than_one() ->
     assert len(places(page(many, attrs.evolve(ALL, response_partition_limit=0)))) == 1
 
 
-def test_a_name_that_cannot_be_a_topic_is_said_to_be_one() -> None:
+def test_an_illegal_topic_name_gets_invalid_topic() -> None:
     (topic,) = page(SIX, attrs.evolve(ALL, topics=(TopicRequest(name="not legal"),))).topics
     assert topic.error_code is ErrorCode.invalid_topic_exception
 
 
-def test_a_cursor_before_the_first_partition_is_refused() -> None:
-    with pytest.raises(RequestRejected, match="negative") as refusal:
+def test_a_cursor_before_the_first_partition_is_rejected() -> None:
+    with pytest.raises(RequestRejected, match="negative") as raised:
         page(SIX, attrs.evolve(ALL, cursor=Cursor(topic_name="a", partition_index=-1)))
-    assert refusal.value.code is ErrorCode.invalid_request
+    assert raised.value.code is ErrorCode.invalid_request
