@@ -17,87 +17,95 @@ class Row:
     kind: str
     zookeeper: str
     log: str
-    verdict: str
+    digest: str | None = None
+    """The digest, if it is the same on both sides."""
+    note: str = ""
+
+    @property
+    def verdict(self) -> str:
+        return self.note if self.digest is None else f"equal {self.digest}"
 
 
 def table(rows: Sequence[Row]) -> Table:
     """A table that compares the two sides."""
-    return Table(("", "ZOOKEEPER", "QUORUM", ""), [attrs.astuple(row) for row in rows])
+    return Table(
+        ("", "ZOOKEEPER", "QUORUM", ""), [(row.kind, row.zookeeper, row.log, row.verdict) for row in rows]
+    )
 
 
 @attrs.define
-class _Scene:
+class _Step:
     title: str
     at_s: float
-    words: list[str] = attrs.Factory(list)
-    sides: list[Row] = attrs.Factory(list)
+    lines: list[str] = attrs.Factory(list)
+    comparison: list[Row] = attrs.Factory(list)
 
 
 @attrs.define
-class Story:
+class DemoReport:
     """Chapters with their steps, in order of time."""
 
-    chapters: list[tuple[str, list[_Scene]]] = attrs.Factory(list)
+    chapters: list[tuple[str, list[_Step]]] = attrs.Factory(list)
 
-    def chapter(self, title: str) -> None:
+    def add_chapter(self, title: str) -> None:
         self.chapters.append((title, []))
 
-    def scene(self, title: str, at_s: float) -> None:
-        self.chapters[-1][1].append(_Scene(title, at_s))
+    def add_step(self, title: str, at_s: float) -> None:
+        self.chapters[-1][1].append(_Step(title, at_s))
 
-    def say(self, words: str) -> None:
-        self.chapters[-1][1][-1].words.append(words)
+    def add_text(self, text: str) -> None:
+        self.chapters[-1][1][-1].lines.append(text)
 
-    def sides(self, rows: Sequence[Row]) -> None:
-        self.chapters[-1][1][-1].sides = list(rows)
+    def add_comparison(self, rows: Sequence[Row]) -> None:
+        self.chapters[-1][1][-1].comparison = list(rows)
 
     def html(self, took_s: float) -> str:
         """The whole page."""
-        ends = [scenes[0].at_s if scenes else took_s for _, scenes in self.chapters[1:]]
+        ends = [steps[0].at_s if steps else took_s for _, steps in self.chapters[1:]]
         chapters = "".join(
-            _chapter(number, title, scenes, end)
-            for number, ((title, scenes), end) in enumerate(
+            _chapter(number, title, steps, end)
+            for number, ((title, steps), end) in enumerate(
                 zip(self.chapters, [*ends, took_s], strict=True), start=1
             )
         )
         return _PAGE.replace("%TOOK%", f"{took_s:.0f}").replace("%CHAPTERS%", chapters)
 
 
-def _chapter(number: int, title: str, scenes: Sequence[_Scene], end_s: float) -> str:
-    items = "".join(_scene(f"s{number}-{index}", scene) for index, scene in enumerate(scenes))
-    return f"<section><h2>{html.escape(title)}</h2>{_times(number, scenes, end_s)}<ol>{items}</ol></section>"
+def _chapter(number: int, title: str, steps: Sequence[_Step], end_s: float) -> str:
+    items = "".join(_step(f"s{number}-{index}", step) for index, step in enumerate(steps))
+    return f"<section><h2>{html.escape(title)}</h2>{_times(number, steps, end_s)}<ol>{items}</ol></section>"
 
 
-def _times(number: int, scenes: Sequence[_Scene], end_s: float) -> str:
+def _times(number: int, steps: Sequence[_Step], end_s: float) -> str:
     """The duration of each step, as a bar of links."""
-    ends = [*(scene.at_s for scene in scenes[1:]), end_s]
+    ends = [*(step.at_s for step in steps[1:]), end_s]
     parts = "".join(
-        f'<a href="#s{number}-{index}" style="flex-grow:{max(end - scene.at_s, 0.1):.1f}" '
-        f'title="{html.escape(scene.title)}: {end - scene.at_s:.1f} s"><span>{html.escape(scene.title)}</span></a>'
-        for index, (scene, end) in enumerate(zip(scenes, ends, strict=True))
+        f'<a href="#s{number}-{index}" style="flex-grow:{max(end - step.at_s, 0.1):.1f}" '
+        f'title="{html.escape(step.title)}: {end - step.at_s:.1f} s"><span>{html.escape(step.title)}</span></a>'
+        for index, (step, end) in enumerate(zip(steps, ends, strict=True))
     )
     return f"<nav>{parts}</nav>"
 
 
-def _scene(name: str, scene: _Scene) -> str:
-    words = "".join(f"<p>{_marked(line.strip())}</p>" for line in scene.words)
+def _step(name: str, step: _Step) -> str:
+    text = "".join(f"<p>{_marked(line.strip())}</p>" for line in step.lines)
     return (
-        f'<li id="{name}"><div class="when">{scene.at_s:.1f} s</div><div class="what">'
-        f"<h3>{html.escape(scene.title)}</h3>{words}{_sides(scene.sides)}</div></li>"
+        f'<li id="{name}"><div class="when">{step.at_s:.1f} s</div><div class="what">'
+        f"<h3>{html.escape(step.title)}</h3>{text}{_comparison(step.comparison)}</div></li>"
     )
 
 
-def _marked(words: str) -> str:
+def _marked(text: str) -> str:
     """Commands, states, keys and znodes in monospace."""
-    return _CODE.sub(lambda found: f"<code>{found[0].strip('`')}</code>", html.escape(words))
+    return _CODE.sub(lambda found: f"<code>{found[0].strip('`')}</code>", html.escape(text))
 
 
-def _sides(rows: Sequence[Row]) -> str:
+def _comparison(rows: Sequence[Row]) -> str:
     if not rows:
         return ""
     lines = "".join(
         f"<tr><th>{html.escape(row.kind)}</th><td>{html.escape(row.zookeeper)}</td>"
-        f'<td class="sign">{"=" if row.verdict.startswith("equal") else ""}</td><td>{html.escape(row.log)}</td>'
+        f'<td class="sign">{"" if row.digest is None else "="}</td><td>{html.escape(row.log)}</td>'
         f'<td class="verdict">{html.escape(row.verdict)}</td></tr>'
         for row in rows
     )

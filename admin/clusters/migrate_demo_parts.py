@@ -40,8 +40,8 @@ FIRST_CONTROLLER: Final = 3000
 TOPICS: Final = {TOPIC: 6, "payments": 3, "audit": 1}
 _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 15_000
-_COMPARED_AT_MOST: Final = 100
-_TRIED_AT_MOST: Final = 100
+_MAX_COMPARISONS: Final = 100
+_MAX_ATTEMPTS: Final = 100
 _READY_S: Final = 30.0
 _PAUSE_S: Final = 0.03
 _RETRIABLE: Final = frozenset({
@@ -52,13 +52,13 @@ _RETRIABLE: Final = frozenset({
     ErrorCode.unknown_topic_or_partition,
 })  # fmt: skip
 """Requests with these errors are retried: there was no active controller at that moment."""
-_LOCK: Final = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
-_EVERYBODY: Final = {"super.users": "User:ANONYMOUS"}
+_AUTHORIZER: Final = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+_SUPER_USERS: Final = {"super.users": "User:ANONYMOUS"}
 
 
 @attrs.define
-class Scene:
-    """All processes of one demo."""
+class Deployment:
+    """All processes of one demo: ZooKeeper, the brokers and, later, the controllers."""
 
     directory: pathlib.Path
     ports: HeldPorts
@@ -79,7 +79,7 @@ class Scene:
         async with connected(ConnectSettings(hosts=self.zookeeper)) as zookeeper:
             return await read_tree(zookeeper)
 
-    async def seat(self) -> tuple[int, int] | None:
+    async def controller_znode(self) -> tuple[int, int] | None:
         """(id, quorum epoch) of the holder of /controller; epoch -1: a broker in ZooKeeper mode."""
         async with connected(ConnectSettings(hosts=self.zookeeper)) as zookeeper:
             try:
@@ -94,7 +94,7 @@ class Scene:
         async with controller_session(self.controllers.files, _TIMEOUT_MS) as session:
             return await ClusterSource(session).image(last)
 
-    async def both_sides(self) -> Verification:
+    async def compare_metadata(self) -> Verification:
         """Compares as `quorate migrate verify` does. Repeated if something was written while both were read."""
         assert self.controllers is not None
         facts = Facts(cluster_id=self.controllers.files.cluster_id, brokers_registered=False)
@@ -104,7 +104,7 @@ class Scene:
             before = await self.image()
             found = compare(await self.tree(), before, options)
             tries += 1
-            if found.is_equal or tries == _COMPARED_AT_MOST:
+            if found.is_equal or tries == _MAX_COMPARISONS:
                 return found
             await trio.sleep(0.1)
 
@@ -118,7 +118,7 @@ class Scene:
             while response.error_code is ErrorCode.request_timed_out:
                 response = await client.call_controller(request, _TIMEOUT_MS)
         if response.error_code is not ErrorCode.none:
-            raise Refused(f"The step {step} was refused.", why=response.error_message)
+            raise Refused(f"The step {step} was rejected.", why=response.error_message)
         found: dict[str, Any] = json.loads(response.status)
         return found
 
@@ -139,33 +139,33 @@ class Scene:
 
 
 @contextlib.asynccontextmanager
-async def staged(directory: pathlib.Path, ports: HeldPorts) -> AsyncIterator[Scene]:
+async def running_deployment(directory: pathlib.Path, ports: HeldPorts) -> AsyncIterator[Deployment]:
     """A ZooKeeper server and three brokers in ZooKeeper mode, started and ready. All are stopped at the end."""
-    settings = {**_LOCK, **_EVERYBODY}
+    settings = {**_AUTHORIZER, **_SUPER_USERS}
     files = lay_out_on_zookeeper(
         directory, ports, random.SystemRandom(), brokers=len(BROKERS), settings=settings
     )
     async with running_on_zookeeper(files) as (server, brokers):
-        scene = Scene(directory, ports, server, brokers)
+        deployment = Deployment(directory, ports, server, brokers)
         await brokers.ready(within_s=_READY_S)
         try:
-            yield scene
+            yield deployment
         finally:
-            if scene.controllers is not None:
+            if deployment.controllers is not None:
                 with trio.CancelScope(shield=True):
                     await brokers.stop()
-                    await scene.controllers.stop()
+                    await deployment.controllers.stop()
 
 
-def zookeeper_mode(scene: Scene, node: NodeFiles, *, controllers: str | None) -> dict[str, str]:
+def zookeeper_mode(deployment: Deployment, node: NodeFiles, *, controllers: str | None) -> dict[str, str]:
     """The configuration of a broker in ZooKeeper mode; `controllers`: the new quorum's addresses, for the migration."""
     values = {
         "broker.id": str(node.id),
         "listeners": f"PLAINTEXT://{node.address}",
-        "zookeeper.connect": scene.zookeeper,
+        "zookeeper.connect": deployment.zookeeper,
         "zookeeper.session.timeout.ms": str(SESSION_MS),
-        **_LOCK,
-        **_EVERYBODY,
+        **_AUTHORIZER,
+        **_SUPER_USERS,
     }
     if controllers is not None:
         values |= {
@@ -186,34 +186,34 @@ def kraft_mode(node: NodeFiles, controllers: str) -> dict[str, str]:
         "controller.quorum.bootstrap.servers": controllers,
         "controller.listener.names": "CONTROLLER",
         "metadata.log.dir": str(node.data),
-        **_LOCK,
-        **_EVERYBODY,
+        **_AUTHORIZER,
+        **_SUPER_USERS,
     }
 
 
-async def restart(scene: Scene, node: NodeProcess, values: Mapping[str, str]) -> None:
+async def restart(deployment: Deployment, node: NodeProcess, values: Mapping[str, str]) -> None:
     """Restarts a broker with another configuration."""
     await node.stop()
     node.files.config.write_text(toml_text(values))
     await node.start()
-    await scene.brokers.ready(within_s=_READY_S)
+    await deployment.brokers.ready(within_s=_READY_S)
 
 
-async def start_quorum(scene: Scene, name: str = "controllers") -> None:
+async def start_quorum(deployment: Deployment, name: str = "controllers") -> None:
     """Three controllers, formatted with the cluster id in ZooKeeper, in a folder of that name."""
-    tree = await scene.tree()
+    tree = await deployment.tree()
     cluster_id = decode_cluster_id(tree[paths.CLUSTER_ID].data)
     settings = {
         "zookeeper.metadata.migration.enable": "true",
-        "zookeeper.connect": scene.zookeeper,
+        "zookeeper.connect": deployment.zookeeper,
         "zookeeper.session.timeout.ms": str(SESSION_MS),
         "broker.session.timeout.ms": str(SESSION_MS),
-        **_LOCK,
-        **_EVERYBODY,
+        **_AUTHORIZER,
+        **_SUPER_USERS,
     }
     files = lay_out(
-        scene.directory / name,
-        scene.ports,
+        deployment.directory / name,
+        deployment.ports,
         random.SystemRandom(),
         ClusterSpec(
             controllers=3,
@@ -223,20 +223,20 @@ async def start_quorum(scene: Scene, name: str = "controllers") -> None:
             first_controller_id=FIRST_CONTROLLER,
         ),
     )
-    scene.controllers = Cluster(files, NodeProcess)
-    await scene.controllers.start()
-    await scene.controllers.ready(within_s=_READY_S)
+    deployment.controllers = Cluster(files, NodeProcess)
+    await deployment.controllers.start()
+    await deployment.controllers.ready(within_s=_READY_S)
 
 
-async def fill(scene: Scene) -> None:
+async def create_metadata(deployment: Deployment) -> None:
     """Creates some metadata of each kind with ordinary requests to the brokers."""
-    async with open_client(scene.addresses) as client:
+    async with open_client(deployment.addresses) as client:
         wanted = tuple(
             topics.CreatableTopic(name=name, num_partitions=count, replication_factor=2)
             for name, count in TOPICS.items()
         )
-        await _all_done(client, topics.CreateTopicsRequest(topics=wanted), lambda response: response.topics)
-        await _all_done(
+        await _write_all(client, topics.CreateTopicsRequest(topics=wanted), lambda response: response.topics)
+        await _write_all(
             client,
             config_request("payments", "cleanup.policy", "compact"),
             lambda response: response.responses,
@@ -245,7 +245,7 @@ async def fill(scene: Scene) -> None:
         entry = quotas.AlteredEntry(
             entity=entity, ops=(quotas.OpData(key="producer_byte_rate", value=1048576.0),)
         )
-        await _all_done(
+        await _write_all(
             client, quotas.AlterClientQuotasRequest(entries=(entry,)), lambda response: response.entries
         )
         creation = acls.AclCreation(
@@ -257,39 +257,39 @@ async def fill(scene: Scene) -> None:
             operation=3,
             permission_type=3,
         )
-        await _all_done(
+        await _write_all(
             client, acls.CreateAclsRequest(creations=(creation,)), lambda response: response.results
         )
 
 
-async def write_once(scene: Scene) -> None:
+async def write_once(deployment: Deployment) -> None:
     """A change that must succeed."""
-    async with open_client(scene.addresses) as client:
-        await _all_done(
+    async with open_client(deployment.addresses) as client:
+        await _write_all(
             client, config_request(TOPIC, KEY, str(_FIRST_VALUE)), lambda response: response.responses
         )
 
 
-async def _all_done(client: ClusterClient, request: Any, items: Callable[[Any], Any]) -> None:
+async def _write_all(client: ClusterClient, request: Any, items: Callable[[Any], Any]) -> None:
     tries = 0
     while True:
         response = await client.call_controller(request, _TIMEOUT_MS)
-        wrong = [one for one in items(response) if one.error_code is not ErrorCode.none]
-        if not wrong:
+        failed = [one for one in items(response) if one.error_code is not ErrorCode.none]
+        if not failed:
             return
-        why = f"{wrong[0].error_code.name.upper()}: {wrong[0].error_message}"
-        if any(one.error_code not in _RETRIABLE for one in wrong):
-            raise Refused("A request was refused.", why=why)
+        why = f"{failed[0].error_code.name.upper()}: {failed[0].error_message}"
+        if any(one.error_code not in _RETRIABLE for one in failed):
+            raise Refused("A request was rejected.", why=why)
         tries += 1
-        if tries == _TRIED_AT_MOST:
+        if tries == _MAX_ATTEMPTS:
             raise TimedOut("There was no active controller.", why=why)
         await trio.sleep(0.1)
 
 
 @contextlib.asynccontextmanager
-async def writing(scene: Scene) -> AsyncIterator[Writer]:
+async def writing(deployment: Deployment) -> AsyncIterator[Writer]:
     """A client that continuously changes a config and reads the topics, whichever node is the controller."""
-    files = scene.brokers.files
+    files = deployment.brokers.files
     async with Writer.writing(files, retriable=_RETRIABLE, pause_s=_PAUSE_S, reads_topics=True) as writer:
         writer.go()
         yield writer

@@ -47,7 +47,7 @@ from quorate.metadata.zookeeper.znodes import Tree
 
 _TIMEOUT_MS: Final = 30_000
 _POLL_INTERVAL_S: Final = 0.05
-_GUEST: Final = "quorate-rehearsal"
+_QUOTA_USER: Final = "quorate-rehearsal"
 """The user whose quota is set and removed, so that something is written to both sides."""
 _SESSION_MS: Final = 3_600_000
 _ANY_LEVEL: Final = 1_000
@@ -66,7 +66,7 @@ class Step:
 
     @property
     def title(self) -> str:
-        """The name for people; the JSON document keeps `name`."""
+        """The name in the text output; the JSON document keeps `name`."""
         return {"both sides": "dual write", "give back": "rollback"}.get(self.name, self.name)
 
 
@@ -83,23 +83,23 @@ class Rehearsal:
     """Znodes that differ from the original after the rollback."""
     removed: tuple[str, ...]
     """Deleted znodes, as announced by `plan`: completed topic deletions, and configs without a topic."""
-    led: tuple[str, ...]
+    changed_states: tuple[str, ...]
     """Partition states that changed because unregistered brokers leave the ISR, and live ones rejoin it."""
 
     @property
-    def went_well(self) -> bool:
+    def succeeded(self) -> bool:
         return not self.blockers and not self.changed and self.status["state"] == "ROLLED_BACK"
 
     def document(self) -> dict[str, Any]:
         return {
-            "went_well": self.went_well,
+            "went_well": self.succeeded,
             "steps": [attrs.asdict(step) for step in self.steps],
             "copied": self.copied,
             "verified": self.status["verified"],
             "blockers": list(self.blockers),
             "changed_znodes": list(self.changed),
             "removed_as_planned": list(self.removed),
-            "changed_states": list(self.led),
+            "changed_states": list(self.changed_states),
             "last_error": self.status["last_error"],
         }
 
@@ -109,10 +109,10 @@ async def rehearse_migration(
     *,
     secret: str | None,
     replaces: uuid.UUID | None = None,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
     within_s: float,
 ) -> Rehearsal:
-    """Migrates and rolls back a copy of a tree; `tell` is called with every step. `replaces`: see `run --replace`.
+    """Migrates and rolls back a copy of a tree; `report` is called with every step. `replaces`: see `run --replace`.
 
     Raises:
         Refused: timeout.
@@ -138,7 +138,9 @@ async def rehearse_migration(
         result: list[Rehearsal] = []
         async with _controller(files, server), _client(files) as client:
             with trio.move_on_after(within_s) as limit:
-                result.append(await _Rehearsing(tree, files.cluster_id, server, client, tell).go(replaces))
+                result.append(
+                    await _RehearsalRun(tree, files.cluster_id, server, client, report).run(replaces)
+                )
         if limit.cancelled_caught or not result:
             raise Refused(
                 "The rehearsal timed out.",
@@ -148,24 +150,24 @@ async def rehearse_migration(
         return result[0]
 
 
-class _Rehearsing:
+class _RehearsalRun:
     def __init__(
         self,
         tree: Tree,
         cluster_id: str,
         server: EmbeddedServer,
         client: ClusterClient,
-        tell: Callable[[str], None],
+        report: Callable[[str], None],
     ) -> None:
         self._tree = tree
         self._cluster_id = cluster_id
         self._live = _live_brokers(tree)
         self._server = server
         self._client = client
-        self._tell = tell
+        self._report = report
         self._steps: list[Step] = []
 
-    async def go(self, replaces: uuid.UUID | None) -> Rehearsal:
+    async def run(self, replaces: uuid.UUID | None) -> Rehearsal:
         began = time.monotonic()
         await self._register_brokers()
         await (self._steer(RUN) if replaces is None else self._steer(REPLACE, replaces))
@@ -184,7 +186,7 @@ class _Rehearsing:
                 blockers=blockers,
                 changed=(),
                 removed=(),
-                led=(),
+                changed_states=(),
             )
         self._done("copy", began, f"{plural(copied['records'], 'record')}, up to offset {copied['offset']}")
         began = time.monotonic()
@@ -199,13 +201,13 @@ class _Rehearsing:
         every = self._changed()
         planned = plan(self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)) if every else None
         removed = tuple(path for path in every if planned is not None and planned.removes(path))
-        led = tuple(path for path in every if path.endswith("/state") and path not in removed)
-        changed = tuple(path for path in every if path not in {*led, *removed})
+        changed_states = tuple(path for path in every if path.endswith("/state") and path not in removed)
+        changed = tuple(path for path in every if path not in {*changed_states, *removed})
         words = "all znodes are unchanged" if not changed else f"{plural(len(changed), 'znode')} changed"
         if removed:
             words += f", except {plural(len(removed), 'znode')} deleted as announced by `plan`"
-        if led:
-            words += f"; {plural(len(led), 'partition')} changed because brokers left or rejoined the ISR"
+        if changed_states:
+            words += f"; {plural(len(changed_states), 'partition')} changed because brokers left or rejoined the ISR"
         self._done("compare", time.monotonic(), words)
         return Rehearsal(
             steps=tuple(self._steps),
@@ -214,7 +216,7 @@ class _Rehearsing:
             blockers=(),
             changed=changed,
             removed=removed,
-            led=led,
+            changed_states=changed_states,
         )
 
     async def _register_brokers(self) -> None:
@@ -247,25 +249,25 @@ class _Rehearsing:
     def _done(self, name: str, began: float, words: str) -> None:
         step = Step(name=name, seconds=round(time.monotonic() - began, 2), words=words)
         self._steps.append(step)
-        self._tell(f"{step.title}: {step.words} ({step.seconds} s)")
+        self._report(f"{step.title}: {step.words} ({step.seconds} s)")
 
     async def _steer(self, step: str, attempt: uuid.UUID = ZERO_UUID) -> dict[str, Any]:
         response = await self._client.call_controller(
             SteerMigrationRequest(step=step, forced=True, attempt=attempt), _TIMEOUT_MS
         )
         if response.error_code is not ErrorCode.none:
-            raise Refused("The rehearsal's own controller refused a step.", why=response.error_message)
+            raise Refused("The rehearsal's own controller rejected a step.", why=response.error_message)
         found: dict[str, Any] = json.loads(response.status)
         return found
 
-    async def _until(self, is_there: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
-        while not is_there(found := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
+    async def _until(self, is_reached: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
+        while not is_reached(found := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
             await trio.sleep(_POLL_INTERVAL_S)
         return found
 
     async def _quota(self, value: float | None) -> None:
         op = OpData(key="producer_byte_rate", value=value or 0.0, remove=value is None)
-        entity = EntityData(entity_type="user", entity_name=_GUEST)
+        entity = EntityData(entity_type="user", entity_name=_QUOTA_USER)
         request = AlterClientQuotasRequest(entries=(AlteredEntry(entity=(entity,), ops=(op,)),))
         response = await self._client.call_controller(request, _TIMEOUT_MS)
         [entry] = response.entries

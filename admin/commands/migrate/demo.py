@@ -21,7 +21,7 @@ from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import migrate_demo_page as page
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.demo_parts import KEY, TOPIC, Writer
-from quorate.admin.clusters.migrate_demo_parts import Scene
+from quorate.admin.clusters.migrate_demo_parts import Deployment
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
 from quorate.admin.commands.demo import run_until_stopped
 from quorate.controller.migration.plan import Plan, PlanOptions, planned
@@ -33,7 +33,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import Tree
 
-_AT_MOST_S: Final = 300.0
+_TIMEOUT_S: Final = 300.0
 _PAGE: Final = pathlib.Path("quorate-migrate-demo.html")
 
 PageOption = Annotated[
@@ -47,7 +47,7 @@ def demo(page: PageOption = _PAGE) -> None:
     Needs no setup, and takes a minute or two. All processes and data are removed at the end, also after Ctrl-C. The
     report stays.
     """
-    trio.run(run_until_stopped, _Demo(page).tell, _AT_MOST_S)
+    trio.run(run_until_stopped, _Demo(page).run, _TIMEOUT_S)
 
 
 @attrs.define
@@ -55,201 +55,207 @@ class _Demo:
     """The two demos."""
 
     path: pathlib.Path
-    story: page.Story = attrs.Factory(page.Story)
+    report: page.DemoReport = attrs.Factory(page.DemoReport)
     began: float = attrs.Factory(time.monotonic)
 
-    async def tell(self) -> None:
+    async def run(self) -> None:
         self._chapter("From ZooKeeper to the quorum")
         with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
-            async with parts.staged(pathlib.Path(directory), ports) as scene:
-                await self._migrate(scene)
+            async with parts.running_deployment(pathlib.Path(directory), ports) as deployment:
+                await self._migrate(deployment)
         self._chapter("Migration and rollback to ZooKeeper")
         with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
-            async with parts.staged(pathlib.Path(directory), ports) as scene:
-                await self._migrate_and_roll_back(scene)
-        self._sum_up()
+            async with parts.running_deployment(pathlib.Path(directory), ports) as deployment:
+                await self._migrate_and_roll_back(deployment)
+        self._summarize()
 
     # --- the two demos
 
-    async def _migrate(self, scene: Scene) -> None:
-        await self._begin(scene)
-        async with parts.writing(scene) as client:
+    async def _migrate(self, deployment: Deployment) -> None:
+        await self._begin(deployment)
+        async with parts.writing(deployment) as client:
             await client.more_changes()
-            await self._plan(scene)
-            await self._quorum(scene)
-            await self._copy(scene, client)
-            await self._kill_controller(scene, client)
-            await self._lose_session(scene, client)
-            await self._move_brokers(scene, client, parts.BROKERS)
+            await self._plan(deployment)
+            await self._quorum(deployment)
+            await self._copy(deployment, client)
+            await self._kill_controller(deployment, client)
+            await self._lose_session(deployment, client)
+            await self._move_brokers(deployment, client, parts.BROKERS)
             await client.more_changes()
-        await self._compare(scene, client)
-        await self._finalize(scene)
+        await self._compare(deployment, client)
+        await self._finalize(deployment)
 
-    async def _migrate_and_roll_back(self, scene: Scene) -> None:
-        await self._begin(scene)
-        async with parts.writing(scene) as client:
+    async def _migrate_and_roll_back(self, deployment: Deployment) -> None:
+        await self._begin(deployment)
+        async with parts.writing(deployment) as client:
             await client.more_changes()
-            await self._quorum(scene)
-            await self._copy(scene, client)
-            await self._move_brokers(scene, client, (1,))
+            await self._quorum(deployment)
+            await self._copy(deployment, client)
+            await self._move_brokers(deployment, client, (1,))
             await client.more_changes()
-            await self._roll_back(scene, client)
+            await self._roll_back(deployment, client)
             await client.more_changes()
-        await self._check_written(scene, client, in_quorum=False)
-        seat = await scene.seat()
-        self._say(
-            f"/controller is held by broker {None if seat is None else seat[0]}, in ZooKeeper mode, as at the "
+        await self._check_written(deployment, client, in_quorum=False)
+        holder = await deployment.controller_znode()
+        self._print(
+            f"/controller is held by broker {None if holder is None else holder[0]}, in ZooKeeper mode, as at the "
             "beginning."
         )
 
     # --- their steps
 
-    async def _begin(self, scene: Scene) -> None:
-        self._scene("A cluster with its metadata in ZooKeeper")
-        self._say("A ZooKeeper server and three brokers in ZooKeeper mode, four processes.")
-        await parts.fill(scene)
-        seat = await scene.seat()
-        self._say(
+    async def _begin(self, deployment: Deployment) -> None:
+        self._step("A cluster with its metadata in ZooKeeper")
+        self._print("A ZooKeeper server and three brokers in ZooKeeper mode, four processes.")
+        await parts.create_metadata(deployment)
+        holder = await deployment.controller_znode()
+        self._print(
             "Topics, a config, a quota and an ACL were created through the brokers. Broker "
-            f"{None if seat is None else seat[0]} holds /controller."
+            f"{None if holder is None else holder[0]} holds /controller."
         )
-        await self._sides(scene)
+        await self._compare_sides(deployment)
 
-    async def _plan(self, scene: Scene) -> None:
-        self._scene("Plan (read-only)")
-        tree = await scene.tree()
+    async def _plan(self, deployment: Deployment) -> None:
+        self._step("Plan (read-only)")
+        tree = await deployment.tree()
         made = _planned(tree)
-        self._say(f"{plural(made.znodes, 'znode')}; the copy will write {plural(made.total, 'record')}.")
+        self._print(f"{plural(made.znodes, 'znode')}; the copy will write {plural(made.total, 'record')}.")
         for issue in made.issues:
-            self._say(f"  {issue.severity.value}: {issue.path}: {issue.words}")
+            self._print(f"  {issue.severity.value}: {issue.path}: {issue.words}")
         if not made.can_run:
             raise Refused("The plan found blockers in a new cluster.")
 
-    async def _quorum(self, scene: Scene) -> None:
-        self._scene("A new quorum")
-        await parts.start_quorum(scene)
-        assert scene.controllers is not None
-        bootstrap = scene.controllers.files.bootstrap_controllers
-        self._say(
+    async def _quorum(self, deployment: Deployment) -> None:
+        self._step("A new quorum")
+        await parts.start_quorum(deployment)
+        assert deployment.controllers is not None
+        bootstrap = deployment.controllers.files.bootstrap_controllers
+        self._print(
             "Three controllers start with zookeeper.metadata.migration.enable. They wait and change nothing."
         )
-        for node in scene.brokers.brokers:
-            await parts.restart(scene, node, parts.zookeeper_mode(scene, node.files, controllers=bootstrap))
-        self._say(
+        for node in deployment.brokers.brokers:
+            await parts.restart(
+                deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+            )
+        self._print(
             "The brokers are restarted one by one with the same key. They stay in ZooKeeper mode and register with "
             "the quorum."
         )
-        status = await scene.until("WAIT_FOR_ORDER")
-        self._say(f"The driver: {status['state']}. {status['what_to_do']}")
+        status = await deployment.until("WAIT_FOR_ORDER")
+        self._print(f"The driver: {status['state']}. {status['what_to_do']}")
 
-    async def _copy(self, scene: Scene, client: Writer) -> None:
-        self._scene("Run: copy under load")
+    async def _copy(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Run: copy under load")
         began = time.monotonic()
-        await scene.steer(migration.RUN)
-        status = await scene.until("DUAL_WRITE")
+        await deployment.steer(migration.RUN)
+        status = await deployment.until("DUAL_WRITE")
         copied = status["copied"]
-        seat = await scene.seat()
-        self._say(
+        holder = await deployment.controller_znode()
+        self._print(
             f"After {time.monotonic() - began:.1f} s: {copied['records']} records copied in one transaction; "
-            f"dual write is on. /controller is held by controller {None if seat is None else seat[0]}."
+            f"dual write is on. /controller is held by controller {None if holder is None else holder[0]}."
         )
         await client.more_changes()
         async with (
             client.paused()
         ):  # on a slow machine, a write during the comparison makes both sides differ
-            await self._sides(scene)
+            await self._compare_sides(deployment)
 
-    async def _kill_controller(self, scene: Scene, client: Writer) -> None:
-        self._scene("A controller is killed")
-        assert scene.controllers is not None
-        seat = await scene.seat()
-        active = scene.controllers.node(-1 if seat is None else seat[0])
+    async def _kill_controller(self, deployment: Deployment, client: Writer) -> None:
+        self._step("A controller is killed")
+        assert deployment.controllers is not None
+        holder = await deployment.controller_znode()
+        active = deployment.controllers.node(-1 if holder is None else holder[0])
         active.kill()
         await active.wait()
         before = len(client.acknowledged)
-        await scene.until("DUAL_WRITE")
+        await deployment.until("DUAL_WRITE")
         await client.more_changes()
-        now = await scene.seat()
-        self._say(
+        now = await deployment.controller_znode()
+        self._print(
             f"SIGKILL to controller {active.files.id}: controller {None if now is None else now[0]} leads, has claimed "
             f"/controller again and synchronized ZooKeeper; {len(client.acknowledged) - before} changes were "
             "acknowledged meanwhile."
         )
         await active.start()
 
-    async def _lose_session(self, scene: Scene, client: Writer) -> None:
-        self._scene("A ZooKeeper session expires")
-        broker = scene.brokers.node(2)
+    async def _lose_session(self, deployment: Deployment, client: Writer) -> None:
+        self._step("A ZooKeeper session expires")
+        broker = deployment.brokers.node(2)
         broker.suspend()
         try:
             await trio.sleep(SESSION_MS * 1.6 / 1000)
         finally:
             broker.resume()
-        await scene.brokers.ready(within_s=30.0)
+        await deployment.brokers.ready(within_s=30.0)
         await client.more_changes()
-        self._say(
+        self._print(
             "Broker 2 was paused for longer than its session timeout: its znodes were deleted, then created again. The "
             f"client waited {client.longest_latency_s:.1f} s at most so far."
         )
 
-    async def _move_brokers(self, scene: Scene, client: Writer, broker_ids: tuple[int, ...]) -> None:
-        self._scene("Brokers move to KRaft mode" if len(broker_ids) > 1 else "One broker moves to KRaft mode")
-        assert scene.controllers is not None
-        bootstrap = scene.controllers.files.bootstrap_controllers
+    async def _move_brokers(
+        self, deployment: Deployment, client: Writer, broker_ids: tuple[int, ...]
+    ) -> None:
+        self._step("Brokers move to KRaft mode" if len(broker_ids) > 1 else "One broker moves to KRaft mode")
+        assert deployment.controllers is not None
+        bootstrap = deployment.controllers.files.bootstrap_controllers
         for broker_id in broker_ids:
-            node = scene.brokers.node(broker_id)
-            await parts.restart(scene, node, parts.kraft_mode(node.files, bootstrap))
+            node = deployment.brokers.node(broker_id)
+            await parts.restart(deployment, node, parts.kraft_mode(node.files, bootstrap))
             await client.more_changes(3)
-        status = await scene.until("DUAL_WRITE")
+        status = await deployment.until("DUAL_WRITE")
         modes = ", ".join(f"{one['id']}: {one['mode']}" for one in status["brokers"])
-        self._say(
+        self._print(
             f"Restarted one by one with another configuration; the client kept working. Modes now: {modes}."
         )
 
-    async def _compare(self, scene: Scene, client: Writer) -> None:
-        self._scene("Verify: compare both sides")
-        await self._sides(scene)
-        await self._check_written(scene, client, in_quorum=True)
+    async def _compare(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Verify: compare both sides")
+        await self._compare_sides(deployment)
+        await self._check_written(deployment, client, in_quorum=True)
 
-    async def _finalize(self, scene: Scene) -> None:
-        self._scene("Finalize")
-        await scene.steer(migration.FINALIZE)
-        status = await scene.until("FINISHED")
-        self._say(f"The log says {status['log']['migration_state']}: the migration is final.")
-        await scene.server.stop()
-        await parts.write_once(scene)
-        self._say("The ZooKeeper server was stopped; the cluster still accepts changes.")
+    async def _finalize(self, deployment: Deployment) -> None:
+        self._step("Finalize")
+        await deployment.steer(migration.FINALIZE)
+        status = await deployment.until("FINISHED")
+        self._print(f"The log says {status['log']['migration_state']}: the migration is final.")
+        await deployment.server.stop()
+        await parts.write_once(deployment)
+        self._print("The ZooKeeper server was stopped; the cluster still accepts changes.")
 
-    async def _roll_back(self, scene: Scene, client: Writer) -> None:
-        self._scene("Rollback")
-        assert scene.controllers is not None
-        await scene.steer(migration.ROLL_BACK)
-        status = await scene.until("ROLLBACK_WAIT_FOR_BROKERS")
-        self._say(f"The rollback was requested; the driver waits for: {', '.join(status['waiting_for'])}.")
-        node = scene.brokers.node(1)
-        bootstrap = scene.controllers.files.bootstrap_controllers
-        await parts.restart(scene, node, parts.zookeeper_mode(scene, node.files, controllers=bootstrap))
-        status = await scene.until("ROLLED_BACK")
+    async def _roll_back(self, deployment: Deployment, client: Writer) -> None:
+        self._step("Rollback")
+        assert deployment.controllers is not None
+        await deployment.steer(migration.ROLL_BACK)
+        status = await deployment.until("ROLLBACK_WAIT_FOR_BROKERS")
+        self._print(f"The rollback was requested; the driver waits for: {', '.join(status['waiting_for'])}.")
+        node = deployment.brokers.node(1)
+        bootstrap = deployment.controllers.files.bootstrap_controllers
+        await parts.restart(
+            deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+        )
+        status = await deployment.until("ROLLED_BACK")
         verified = status["verified"]
-        self._say(
+        self._print(
             f"Broker 1 was restarted in ZooKeeper mode. ZooKeeper was synchronized, compared with the log at offset "
             f"{verified['offset']} ({'equal' if verified['equal'] else 'NOT equal'}), and released."
         )
         await client.more_changes()
-        await scene.controllers.stop()
-        self._say(
+        await deployment.controllers.stop()
+        self._print(
             "The controllers are stopped. One of the brokers is the controller again, and the client keeps working."
         )
 
     # --- output
 
-    async def _check_written(self, scene: Scene, client: Writer, *, in_quorum: bool) -> None:
-        there = decode_config((await scene.tree())[topic_config(TOPIC)].data).get(KEY)
+    async def _check_written(self, deployment: Deployment, client: Writer, *, in_quorum: bool) -> None:
+        there = decode_config((await deployment.tree())[topic_config(TOPIC)].data).get(KEY)
         last = client.acknowledged[-1].value
         values = [("ZooKeeper", there)]
         if in_quorum:
             values.append(
-                ("the quorum", (await scene.image()).configs.of(ResourceType.TOPIC, TOPIC).get(KEY))
+                ("the quorum", (await deployment.image()).configs.of(ResourceType.TOPIC, TOPIC).get(KEY))
             )
         for side, value in values:
             if value != last:
@@ -257,20 +263,20 @@ class _Demo:
                     "An acknowledged change is missing.",
                     why=f"{side} has {value}, the client wrote {last}",
                 )
-        self._say(
+        self._print(
             f"The client had {plural(len(client.acknowledged), 'change')} acknowledged and read the topics "
             f"{client.reads} times. The last value, {last}, is in {' and in '.join(side for side, _ in values)}. "
             f"It never waited longer than {client.longest_latency_s:.1f} s."
         )
 
-    async def _sides(self, scene: Scene) -> None:
+    async def _compare_sides(self, deployment: Deployment) -> None:
         """Compares ZooKeeper with the log."""
-        if scene.controllers is None:
-            tree = await scene.tree()
+        if deployment.controllers is None:
+            tree = await deployment.tree()
             made = _planned(tree)
-            rows = [page.Row(kind, str(count), "-", "") for kind, count in made.records.items()]
+            rows = [page.Row(kind, str(count), "-") for kind, count in made.records.items()]
         else:
-            found = await scene.both_sides()
+            found = await deployment.compare_metadata()
             if not found.is_equal:
                 raise Refused("ZooKeeper and the log differ.", why=str(found.differences[:1]))
             rows = [
@@ -278,33 +284,32 @@ class _Demo:
                     one.category.value,
                     str(one.zookeeper),
                     str(one.log),
-                    f"equal {one.digest_log[:8]}"
-                    if one.digest_log == one.digest_zookeeper
-                    else "as expected",
+                    digest=one.digest_log[:8] if one.digest_log == one.digest_zookeeper else None,
+                    note="as expected",
                 )
                 for one in found.categories
                 if one.zookeeper or one.log
             ]
-        self.story.sides(rows)
+        self.report.add_comparison(rows)
         for line in page.table(rows).lines():
             typer.echo(f"    {line}")
 
     def _chapter(self, title: str) -> None:
-        self.story.chapter(title)
+        self.report.add_chapter(title)
         typer.echo(f"\n{title.upper()}")
 
-    def _scene(self, title: str) -> None:
+    def _step(self, title: str) -> None:
         at = time.monotonic() - self.began
-        self.story.scene(title, at)
+        self.report.add_step(title, at)
         typer.echo(f"\n{title}  ({at:.1f} s)")
 
-    def _say(self, words: str) -> None:
-        self.story.say(words)
-        typer.echo(f"  {words}")
+    def _print(self, text: str) -> None:
+        self.report.add_text(text)
+        typer.echo(f"  {text}")
 
-    def _sum_up(self) -> None:
+    def _summarize(self) -> None:
         took = time.monotonic() - self.began
-        self.path.write_text(self.story.html(took), encoding="utf-8")
+        self.path.write_text(self.report.html(took), encoding="utf-8")
         typer.echo(
             f"\nMigration and rollback succeeded, in {took:.0f} s. No acknowledged change was lost. Report: {self.path}"
         )

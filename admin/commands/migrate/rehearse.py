@@ -30,21 +30,21 @@ def rehearse(
     process and a temporary directory. Nothing is written to the source. Exit code 10 if the rehearsal fails.
     """
 
-    def tell(words: str) -> None:
+    def report(words: str) -> None:
         if found.printer.for_people:
             typer.echo(words, err=True)
 
     secret = next(iter(found.secrets), None)
     claim = claim_named(replace)
     result = trio.run(
-        partial(rehearse_migration, found.tree, secret=secret, replaces=claim, tell=tell, within_s=within)
+        partial(rehearse_migration, found.tree, secret=secret, replaces=claim, report=report, within_s=within)
     )
     document = {"source": found.source, "changed_while_read": list(found.changed_znodes), **result.document()}
     found.printer.show(document, *changed_tree_notes(found), *_as_text(result))
-    if result.went_well and (ids := kafka_znodes(found.tree)):
+    if result.succeeded and (ids := kafka_znodes(found.tree)):
         named = ", ".join(map(str, sorted(ids)))
         found.printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
-    if not result.went_well:
+    if not result.succeeded:
         raise _failure(result)
 
 
@@ -59,7 +59,7 @@ def _as_text(result: Rehearsal) -> list[str | Table]:
         rows = [(one["path"], one["words"], one["remedy"] or None) for one in result.blockers[:_SHOWN]]
         parts.append(Table(("ZNODE", "WHAT", "REMEDY"), rows))
     parts += [f"changed: {path}" for path in result.changed[:_SHOWN]]
-    if result.went_well:
+    if result.succeeded:
         parts.append("The rehearsal succeeded. Nothing was written to the source.")
     return parts
 

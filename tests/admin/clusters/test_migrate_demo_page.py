@@ -2,23 +2,23 @@
 
 import re
 
-from quorate.admin.clusters.migrate_demo_page import Row, Story, table
+from quorate.admin.clusters.migrate_demo_page import DemoReport, Row, table
 
 
-def story():
-    result = Story()
-    result.chapter("There")
-    result.scene("Begin & <wait>", 0.5)
-    result.say("  The driver: WAIT_FOR_ORDER. Give `quorate migrate run`; /controller is free.")
-    result.sides([Row("topics", "3", "3", "equal c459f3e0"), Row("acls", "1", "-", "")])
-    result.scene("End", 2.5)
-    result.chapter("Back")
-    result.scene("Rollback", 6.5)
+def report():
+    result = DemoReport()
+    result.add_chapter("There")
+    result.add_step("Begin & <wait>", 0.5)
+    result.add_text("  The driver: WAIT_FOR_ORDER. Give `quorate migrate run`; /controller is free.")
+    result.add_comparison([Row("topics", "3", "3", "c459f3e0"), Row("acls", "1", "-")])
+    result.add_step("End", 2.5)
+    result.add_chapter("Back")
+    result.add_step("Rollback", 6.5)
     return result
 
 
 def test_the_table_shows_zookeeper_and_the_quorum_side_by_side():
-    assert list(table([Row("topics", "3", "3", "equal"), Row("acls", "1", "-", "")]).lines()) == [
+    assert list(table([Row("topics", "3", "3", note="equal"), Row("acls", "1", "-")]).lines()) == [
         "        ZOOKEEPER  QUORUM",
         "topics  3          3       equal",
         "acls    1          -",
@@ -26,7 +26,7 @@ def test_the_table_shows_zookeeper_and_the_quorum_side_by_side():
 
 
 def test_the_page_shows_all_steps_in_order_and_escaped():
-    page = story().html(10.4)
+    page = report().html(10.4)
 
     assert re.findall(r"<h[123]>(.*?)</h", page)[1:] == [
         "There", "Begin &amp; &lt;wait&gt;", "End", "Back", "Rollback",
@@ -41,11 +41,11 @@ def test_the_page_shows_all_steps_in_order_and_escaped():
 
 
 def test_the_page_loads_no_external_resources():
-    assert not re.search(r"https?:|\bsrc=|<script|<link|@import|url\(", story().html(1))
+    assert not re.search(r"https?:|\bsrc=|<script|<link|@import|url\(", report().html(1))
 
 
 def test_the_bar_of_a_chapter_shows_the_duration_of_each_step():
-    page = story().html(10.5)
+    page = report().html(10.5)
     assert re.findall(r'href="#(.*?)" style="flex-grow:(.*?)"', page) == [
         ("s1-0", "2.0"), ("s1-1", "4.0"), ("s2-0", "4.0"),
     ]  # fmt: skip

@@ -6,7 +6,7 @@ import stat
 
 import pytest
 
-from quorate.admin.commands.zookeeper.look import _write as write_dump
+from quorate.admin.commands.zookeeper.tree import _write as write_dump
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.restore import write_backup
 from quorate.admin.entry import main

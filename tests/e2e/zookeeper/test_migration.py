@@ -16,7 +16,7 @@ from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles
 from quorate.admin.clusters.demo_parts import KEY, TOPIC
-from quorate.admin.clusters.migrate_demo_parts import Scene
+from quorate.admin.clusters.migrate_demo_parts import Deployment
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, ServerProcess, node_files
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import migration
@@ -76,7 +76,7 @@ async def test_the_migration_demo_migrates_rolls_back_and_writes_its_page(tmp_pa
 
 
 @contextlib.asynccontextmanager
-async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
+async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Deployment]:
     """Stages the demo on Apache ZooKeeper instead of Quorate's server. That ZooKeeper is never stopped."""
     (directory / "zookeeper").mkdir()
     with real_zookeeper(directory / "zookeeper") as port, HeldPorts() as ports:
@@ -86,50 +86,50 @@ async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Scene]:
         )
         files = ClusterFiles(directory=directory, cluster_id="", controllers=(), brokers=nodes)
         server = ServerProcess(node_files(directory, "zookeeper", NodeId(0), port))
-        scene = Scene(directory, ports, server, Cluster(files, NodeProcess))
+        deployment = Deployment(directory, ports, server, Cluster(files, NodeProcess))
         settings = ConnectSettings(hosts=f"127.0.0.1:{port}", session_timeout_ms=SESSION_MS)
         async with connected(settings) as session:
             await session.create(CHROOT)
         for node in nodes:
-            node.config.write_text(toml_text(parts.zookeeper_mode(scene, node, controllers=None)))
+            node.config.write_text(toml_text(parts.zookeeper_mode(deployment, node, controllers=None)))
         try:
-            await scene.brokers.start()
-            await scene.brokers.ready(within_s=WITHIN_S)
-            yield scene
+            await deployment.brokers.start()
+            await deployment.brokers.ready(within_s=WITHIN_S)
+            yield deployment
         finally:
             with trio.CancelScope(shield=True):
-                await scene.brokers.stop()
-                if scene.controllers is not None:
-                    await scene.controllers.stop()
+                await deployment.brokers.stop()
+                if deployment.controllers is not None:
+                    await deployment.controllers.stop()
 
 
 if full():  # it takes minutes
 
     async def test_a_migration_and_its_rollback_succeed_on_a_real_zookeeper(tmp_path: pathlib.Path) -> None:
-        async with on_a_real_zookeeper(tmp_path) as scene:
-            await parts.fill(scene)
-            async with parts.writing(scene) as client:
+        async with on_a_real_zookeeper(tmp_path) as deployment:
+            await parts.create_metadata(deployment)
+            async with parts.writing(deployment) as client:
                 await client.more_changes()
-                await parts.start_quorum(scene)
-                assert scene.controllers is not None
-                bootstrap = scene.controllers.files.bootstrap_controllers
-                for node in scene.brokers.brokers:
-                    values = parts.zookeeper_mode(scene, node.files, controllers=bootstrap)
-                    await parts.restart(scene, node, values)
-                await scene.until("WAIT_FOR_ORDER", within_s=WITHIN_S)
-                await scene.steer(migration.RUN)
-                await scene.until("DUAL_WRITE", within_s=WITHIN_S)
+                await parts.start_quorum(deployment)
+                assert deployment.controllers is not None
+                bootstrap = deployment.controllers.files.bootstrap_controllers
+                for node in deployment.brokers.brokers:
+                    values = parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+                    await parts.restart(deployment, node, values)
+                await deployment.until("WAIT_FOR_ORDER", within_s=WITHIN_S)
+                await deployment.steer(migration.RUN)
+                await deployment.until("DUAL_WRITE", within_s=WITHIN_S)
                 await client.more_changes()
-                assert (await scene.both_sides()).is_equal
-                seat = await scene.seat()
-                assert seat is not None
-                assert seat[0] >= parts.FIRST_CONTROLLER
-                await scene.steer(migration.ROLL_BACK)
-                await scene.until("ROLLED_BACK", within_s=WITHIN_S)
-                await scene.controllers.stop()
+                assert (await deployment.compare_metadata()).is_equal
+                holder = await deployment.controller_znode()
+                assert holder is not None
+                assert holder[0] >= parts.FIRST_CONTROLLER
+                await deployment.steer(migration.ROLL_BACK)
+                await deployment.until("ROLLED_BACK", within_s=WITHIN_S)
+                await deployment.controllers.stop()
                 await client.more_changes()
-            seat = await scene.seat()
-            assert seat is not None
-            assert seat[0] in parts.BROKERS
-            stored = decode_config((await scene.tree())[topic_config(TOPIC)].data)
+            holder = await deployment.controller_znode()
+            assert holder is not None
+            assert holder[0] in parts.BROKERS
+            stored = decode_config((await deployment.tree())[topic_config(TOPIC)].data)
             assert stored[KEY] == client.acknowledged[-1].value

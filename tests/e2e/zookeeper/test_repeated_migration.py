@@ -22,7 +22,7 @@ import trio
 from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.clusters.migrate_demo_parts import Scene
+from quorate.admin.clusters.migrate_demo_parts import Deployment
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.verify import Phase, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
@@ -46,7 +46,7 @@ _DONE = (ErrorCode.none, ErrorCode.topic_already_exists)
 class TopicCreator:
     """Creates one topic after the other, and retries each until a controller confirms that it exists."""
 
-    scene: Scene
+    deployment: Deployment
     acknowledged: list[str] = attrs.Factory(list)
     longest_s: float = 0.0
 
@@ -58,7 +58,7 @@ class TopicCreator:
             nursery.cancel_scope.cancel()
 
     async def _run(self) -> None:
-        async with open_client(self.scene.addresses) as client:
+        async with open_client(self.deployment.addresses) as client:
             while True:
                 name, began = f"made-{len(self.acknowledged)}", time.monotonic()
                 request = CreateTopicsRequest(
@@ -82,7 +82,7 @@ class TopicCreator:
 
 
 @contextlib.asynccontextmanager
-async def second_quorum(scene: Scene, is_there: bool) -> AsyncIterator[list[str]]:
+async def second_quorum(deployment: Deployment, is_there: bool) -> AsyncIterator[list[str]]:
     """Keeps starting and killing a one-voter quorum with the migration flag. Yields the cluster's owner as each run saw
     it.
     """
@@ -95,12 +95,12 @@ async def second_quorum(scene: Scene, is_there: bool) -> AsyncIterator[list[str]
         brokers=0,
         controller_settings={
             "zookeeper.metadata.migration.enable": "true",
-            "zookeeper.connect": scene.zookeeper,
+            "zookeeper.connect": deployment.zookeeper,
         },
-        cluster_id=decode_cluster_id((await scene.tree())[paths.CLUSTER_ID].data),
+        cluster_id=decode_cluster_id((await deployment.tree())[paths.CLUSTER_ID].data),
         first_controller_id=3100,
     )
-    files = lay_out(scene.directory / "intruder", scene.ports, random.SystemRandom(), wanted)
+    files = lay_out(deployment.directory / "intruder", deployment.ports, random.SystemRandom(), wanted)
 
     async def come_and_go() -> None:
         while True:
@@ -108,7 +108,7 @@ async def second_quorum(scene: Scene, is_there: bool) -> AsyncIterator[list[str]
             try:
                 await cluster.start()
                 await cluster.ready(within_s=_WITHIN_S)
-                found = await attrs.evolve(scene, controllers=cluster).until(
+                found = await attrs.evolve(deployment, controllers=cluster).until(
                     "WAIT_FOR_BROKERS", "WAIT_FOR_ORDER", within_s=_WITHIN_S
                 )
                 lives.append(found["claim"]["standing"])
@@ -124,24 +124,24 @@ async def second_quorum(scene: Scene, is_there: bool) -> AsyncIterator[list[str]
 
 
 @contextlib.asynccontextmanager
-async def leader_killed(scene: Scene) -> AsyncIterator[None]:
+async def leader_killed(deployment: Deployment) -> AsyncIterator[None]:
     """Kills the leader for the time of the block."""
-    assert scene.controllers is not None
-    leader = (await scene.controllers.ready(within_s=_WITHIN_S)).active
+    assert deployment.controllers is not None
+    leader = (await deployment.controllers.ready(within_s=_WITHIN_S)).active
     assert leader is not None
-    active = scene.controllers.node(leader)
+    active = deployment.controllers.node(leader)
     active.kill()
     yield
     await active.wait()
     await active.start()
-    await scene.controllers.ready(within_s=_WITHIN_S)
+    await deployment.controllers.ready(within_s=_WITHIN_S)
 
 
 @contextlib.asynccontextmanager
-async def ordered(scene: Scene, *words: str, waits_for: str, until: str) -> AsyncIterator[None]:
+async def ordered(deployment: Deployment, *words: str, waits_for: str, until: str) -> AsyncIterator[None]:
     """Gives an order. The block begins when the command reports what it waits for; the order outlasts failovers."""
-    assert scene.controllers is not None
-    where = ("--bootstrap", scene.controllers.files.bootstrap_controllers)
+    assert deployment.controllers is not None
+    where = ("--bootstrap", deployment.controllers.files.bootstrap_controllers)
     command = [sys.executable, "-P", "-m", "quorate.admin", "migrate", *words, *where]
     run = partial(trio.run_process, command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     said = b""
@@ -162,45 +162,47 @@ async def ordered(scene: Scene, *words: str, waits_for: str, until: str) -> Asyn
     assert f"\n{until}: " in text
 
 
-async def migrate(scene: Scene, name: str) -> None:
+async def migrate(deployment: Deployment, name: str) -> None:
     """Migrates to a newly formatted quorum. The order is given before any broker has registered."""
-    await parts.start_quorum(scene, name)
-    assert scene.controllers is not None
-    bootstrap = scene.controllers.files.bootstrap_controllers
+    await parts.start_quorum(deployment, name)
+    assert deployment.controllers is not None
+    bootstrap = deployment.controllers.files.bootstrap_controllers
     waits_for = "broker 3 is in ZooKeeper and has not registered with the quorum"
-    async with ordered(scene, "run", waits_for=waits_for, until="DUAL_WRITE"), leader_killed(scene):
-        for node in scene.brokers.brokers:
-            await parts.restart(scene, node, parts.zookeeper_mode(scene, node.files, controllers=bootstrap))
+    async with ordered(deployment, "run", waits_for=waits_for, until="DUAL_WRITE"), leader_killed(deployment):
+        for node in deployment.brokers.brokers:
+            await parts.restart(
+                deployment, node, parts.zookeeper_mode(deployment, node.files, controllers=bootstrap)
+            )
 
 
-async def to_kraft_mode(scene: Scene, node: NodeProcess) -> None:
-    assert scene.controllers is not None
-    bootstrap = scene.controllers.files.bootstrap_controllers
-    await parts.restart(scene, node, parts.kraft_mode(node.files, bootstrap))
+async def to_kraft_mode(deployment: Deployment, node: NodeProcess) -> None:
+    assert deployment.controllers is not None
+    bootstrap = deployment.controllers.files.bootstrap_controllers
+    await parts.restart(deployment, node, parts.kraft_mode(node.files, bootstrap))
 
 
-async def roll_back(scene: Scene) -> None:
+async def roll_back(deployment: Deployment) -> None:
     """Rolls back. The order is given while a broker still needs the quorum."""
-    assert scene.controllers is not None
-    one = scene.brokers.brokers[0]
-    await to_kraft_mode(scene, one)
+    assert deployment.controllers is not None
+    one = deployment.brokers.brokers[0]
+    await to_kraft_mode(deployment, one)
     waits_for = "broker 1 runs in KRaft mode"
     async with (
-        ordered(scene, "rollback", "--yes", waits_for=waits_for, until="ROLLED_BACK"),
-        leader_killed(scene),
+        ordered(deployment, "rollback", "--yes", waits_for=waits_for, until="ROLLED_BACK"),
+        leader_killed(deployment),
     ):
-        await parts.restart(scene, one, parts.zookeeper_mode(scene, one.files, controllers=None))
-    await scene.controllers.stop()
+        await parts.restart(deployment, one, parts.zookeeper_mode(deployment, one.files, controllers=None))
+    await deployment.controllers.stop()
 
 
-async def finalize(scene: Scene) -> None:
+async def finalize(deployment: Deployment) -> None:
     """Finalizes. The order is given while the quorum has no leader."""
-    for node in scene.brokers.brokers:
-        await to_kraft_mode(scene, node)
+    for node in deployment.brokers.brokers:
+        await to_kraft_mode(deployment, node)
     waits_for = "until ZooKeeper has the whole log"
     async with (
-        leader_killed(scene),
-        ordered(scene, "finalize", "--yes", waits_for=waits_for, until="FINISHED"),
+        leader_killed(deployment),
+        ordered(deployment, "finalize", "--yes", waits_for=waits_for, until="FINISHED"),
     ):
         pass
 
@@ -215,26 +217,26 @@ if full():
     async def test_writes_survive_a_migration_a_rollback_and_a_final_migration(
         tmp_path: Path, beside: bool
     ) -> None:
-        async with on_a_real_zookeeper(tmp_path) as scene:
-            await parts.fill(scene)
-            creator = TopicCreator(scene)
-            async with creator.working(), second_quorum(scene, beside) as lives:
-                await migrate(scene, "first")
+        async with on_a_real_zookeeper(tmp_path) as deployment:
+            await parts.create_metadata(deployment)
+            creator = TopicCreator(deployment)
+            async with creator.working(), second_quorum(deployment, beside) as lives:
+                await migrate(deployment, "first")
                 await creator.some_more()
-                await roll_back(scene)
+                await roll_back(deployment)
                 await creator.some_more()
-                await migrate(scene, "second")
+                await migrate(deployment, "second")
                 await creator.some_more()
-                await finalize(scene)
+                await finalize(deployment)
                 await creator.some_more()
             assert bool(lives) is beside
 
             acknowledged = set(creator.acknowledged)
-            assert acknowledged <= topics(await scene.image()), "the log has all that was acknowledged"
-            tree = await scene.tree()
+            assert acknowledged <= topics(await deployment.image()), "the log has all that was acknowledged"
+            tree = await deployment.tree()
             note = decode_migration(tree[paths.MIGRATION].data)
             assert "finished" in note.extra
-            at_the_end = await scene.image(Offset(note.offset))
+            at_the_end = await deployment.image(Offset(note.offset))
             sides = compare(tree, at_the_end, VerifyOptions(phase=Phase.DUAL_WRITE, facts=Facts()))
             assert sides.is_equal, sides.differences
             written = len(acknowledged & topics(at_the_end))
