@@ -220,8 +220,8 @@ class _Broker:
 
     def _last_controller_results(self) -> str:
         bootstrap = (Address(one.host, one.port) for one in self._config.bootstrap_endpoints)
-        said = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
-        lines = [f"    {address}: {what}\n" for address, what in said.items()]
+        results = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
+        lines = [f"    {address}: {what}\n" for address, what in results.items()]
         return "".join(["  the last result from each controller:\n", *lines])
 
     async def _serve_when_running(self) -> None:
@@ -248,8 +248,8 @@ class _Broker:
     def _versions_of_controller(self) -> ApiVersionsResponse | None:
         """Those of the active controller; until this broker has connected to it, those of the previous one."""
         if self._leader_endpoint is not None:
-            said = self._heartbeats.versions(self._leader_endpoint)
-            self._controller_versions = said or self._controller_versions
+            versions = self._heartbeats.versions(self._leader_endpoint)
+            self._controller_versions = versions or self._controller_versions
         return self._controller_versions
 
 

@@ -31,7 +31,7 @@ from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
-from quorate.metadata.server.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
@@ -133,7 +133,7 @@ async def _run(
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
     snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
-    kafka = KafkaServing(parts.node, snapshots, parts.cluster_id)
+    kafka = KafkaBrokerService(parts.node, snapshots, parts.cluster_id)
     server = ControllerServer(
         config=config,
         machine=machine,

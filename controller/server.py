@@ -24,7 +24,7 @@ from quorate.metadata.protocol import brokers, cluster, configs, envelope, migra
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
-from quorate.metadata.server.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.log_levels import LOG_LEVELS
 from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.configs import DescribingNode
@@ -67,7 +67,7 @@ class ControllerServer:
         machine: ControllerMachine,
         node: RaftNode,
         scheduler: ReadScheduler,
-        kafka: KafkaServing,
+        kafka: KafkaBrokerService,
         cluster_id: str,
         migration_requests: "MigrationRequests | None" = None,
     ) -> None:
@@ -130,7 +130,7 @@ class ControllerServer:
             respond_to_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.id, request, permits))
         elif type(request) in HANDLERS:
             self._to_active_controller(call)
-        elif self._kafka.is_meant(request):
+        elif self._kafka.handles(request):
             self._kafka.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest) and (
             why := self._voter_id_conflict(request.voter_id)

@@ -10,7 +10,7 @@ from typing import Any, Final
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.records.features import METADATA_VERSIONS, parse_metadata_version
-from quorate.metadata.server.config.node import check_listeners, process_roles
+from quorate.metadata.server.config.node_checks import check_listeners, process_roles
 from quorate.metadata.server.config.settings import RawSettings, Reader, plugin_setting
 
 CONNECT: Final = "zookeeper.connect"

@@ -9,7 +9,8 @@ from quorate.admin.cli.output import warn
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.files import read
-from quorate.metadata.server.config.node import NodeConfig, process_roles
+from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import RawSettings, overlay
 
 Kind = TypeVar("Kind", bound=NodeConfig)

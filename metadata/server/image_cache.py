@@ -120,7 +120,7 @@ class ImageCache:
                 frames = _read_frames(file)
                 header = next(frames, b"")
                 if header[_POSITION.size :] != self._label:
-                    raise ValueError("it is of another log or another release")
+                    raise ValueError("it belongs to another log or another release")
                 offset, epoch, time_ms, bytes_since, snapshot_end = _POSITION.unpack_from(header)
                 end = OffsetAndEpoch(Offset(offset + 1), Epoch(epoch))
                 _check_in_log(log, end)
@@ -196,7 +196,7 @@ class CachedStart:
             return None
         end = OffsetAndEpoch(Offset(cached.image.offset + 1), Epoch(cached.image.provenance.epoch))
         self._machine.load_image(end, cached.image)
-        _log.info(f"has loaded its image cache, which ends at {end}")
+        _log.info(f"loaded the image cache, which ends at {end}")
         return Resumed(end.offset, cached.bytes_since((log.newest_snapshot or LOG_START).offset))
 
     async def run(self, replica: Replica) -> None:

@@ -66,7 +66,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         "controller.partition_health.PartitionHealth.run",
         "metadata.server.kafka_brokers.snapshots.KafkaSnapshots.run",
         "metadata.server.image_cache.ImageCache.keep_current",
-        "metadata.raft.node.freeze_as_topics_change",
+        "metadata.server.image_cache.freeze_as_topics_change",
     ]
     planted = [plant(monkeypatch, name) for name in names]
 

@@ -19,7 +19,7 @@ from quorate.metadata.protocol import cluster, topics
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, Access, holds_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
-from quorate.metadata.server.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.test_server import CLUSTER, FakeBackend, Sent
 from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case
@@ -56,7 +56,7 @@ class Controller:
             machine=stands,
             node=stands,
             scheduler=stands,
-            kafka=KafkaServing(stands, stands, CLUSTER),
+            kafka=KafkaBrokerService(stands, stands, CLUSTER),
             cluster_id=CLUSTER,
         ).handle(sent.call)
         return backend
@@ -104,7 +104,7 @@ def test_the_cases_cover_every_api_that_the_controller_authorizes_by_resource() 
         machine=backend,
         node=backend,
         scheduler=backend,
-        kafka=KafkaServing(backend, backend, CLUSTER),
+        kafka=KafkaBrokerService(backend, backend, CLUSTER),
         cluster_id=CLUSTER,
     ).serves
     per_resource = {key for key in served if APIS[key].access_at_controllers is Access.PER_RESOURCE}

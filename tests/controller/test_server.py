@@ -26,7 +26,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_brokers.service import KafkaServing
+from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import config
 from tests.metadata.protocol.messages import values
 from tests.metadata.raft.node_rig import ReplicaQueries
@@ -135,7 +135,7 @@ def serving(backend: FakeBackend) -> ControllerServer:
         machine=stands,
         node=stands,
         scheduler=stands,
-        kafka=KafkaServing(stands, stands, CLUSTER),
+        kafka=KafkaBrokerService(stands, stands, CLUSTER),
         cluster_id=CLUSTER,
     )
 

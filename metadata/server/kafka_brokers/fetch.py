@@ -46,7 +46,7 @@ _BYTES_PER_RECORD: Final = 128
 """Converting a record costs about as much as converting this many bytes of long lists."""
 
 
-def asks_in_kafkas_form(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> bool:
+def is_in_kafkas_form(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> bool:
     """Whether a request fetches only the log in Kafka's format."""
     if isinstance(request, wire.FetchSnapshotRequest):
         return bool(request.topics) and all(topic.name == METADATA_TOPIC for topic in request.topics)
@@ -62,7 +62,7 @@ def fetch_from_kafka(request: wire.FetchRequest) -> raft.FetchRequest:
     topics = tuple(attrs.evolve(topic, topic_id=QUORATE_TOPIC_ID) for topic in request.topics)
     asked = _from_wire(attrs.evolve(request, topics=topics))
     if not isinstance(asked, raft.FetchRequest):
-        raise InvariantViolated("a Fetch became something else")
+        raise InvariantViolated("a Fetch was decoded as another request")
     return asked
 
 
@@ -75,15 +75,15 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
     topics = tuple(attrs.evolve(topic, name=QUORATE_TOPIC) for topic in request.topics)
     asked = _from_wire(attrs.evolve(request, topics=topics))
     if not isinstance(asked, raft.FetchSnapshotRequest):
-        raise InvariantViolated("a FetchSnapshot became something else")
+        raise InvariantViolated("a FetchSnapshot was decoded as another request")
     return asked
 
 
 def _from_wire(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> raft.Request:
     try:
         return request_from_wire(request)
-    except RequestRejected as refusal:
-        raise RequestRejected(_never_fatal(refusal.code), refusal.message) from None
+    except RequestRejected as rejection:
+        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
 
 
 class KafkaBatches:
@@ -112,9 +112,9 @@ class KafkaBatches:
         """Puts a batch into the cache, in steps."""
         if batch in self:
             return
-        for made in encode_batch_in_steps(_kafka_batch(batch)):
-            if made:
-                self._keep(batch, made)
+        for data in encode_batch_in_steps(_kafka_batch(batch)):
+            if data:
+                self._keep(batch, data)
             else:
                 yield
 
@@ -126,11 +126,11 @@ class KafkaBatches:
         self._kept.move_to_end(key)
         return self._kept[key]
 
-    def _keep(self, batch: RecordBatch, made: bytes) -> None:
+    def _keep(self, batch: RecordBatch, data: bytes) -> None:
         key = (batch.base_offset, batch.epoch)
         self.translated += 1
-        self._size += len(made) - len(self._kept.pop(key, b""))
-        self._kept[key] = made
+        self._size += len(data) - len(self._kept.pop(key, b""))
+        self._kept[key] = data
         while (self._size > self._limit or len(self._kept) > CACHE_BATCHES) and len(self._kept) > 1:
             _, dropped = self._kept.popitem(last=False)
             self._size -= len(dropped)
@@ -175,13 +175,13 @@ def fetched_to_kafka(
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
         response = attrs.evolve(response, error=ErrorCode.offset_out_of_range, read=None)
         found = ()
-    said = response_to_wire(attrs.evolve(response, error=_never_fatal(response.error), batches=()))
-    if not isinstance(said, wire.FetchResponse):
-        raise InvariantViolated("a Fetch was answered with something else")
+    converted = response_to_wire(attrs.evolve(response, error=_never_fatal(response.error), batches=()))
+    if not isinstance(converted, wire.FetchResponse):
+        raise InvariantViolated("the response to a Fetch is not a FetchResponse")
     records = b"".join([batches.bytes_of(batch) for batch in found])
-    partition = attrs.evolve(said.responses[0].partitions[0], records=records)
+    partition = attrs.evolve(converted.responses[0].partitions[0], records=records)
     topic = wire.FetchableTopicResponse(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
-    return attrs.evolve(said, responses=(topic,))
+    return attrs.evolve(converted, responses=(topic,))
 
 
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:
@@ -189,16 +189,16 @@ def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> 
     response = attrs.evolve(
         response, leader=_reachable(response.leader, replica), error=_never_fatal(response.error)
     )
-    said = response_to_wire(response)
-    if not isinstance(said, wire.FetchSnapshotResponse):
-        raise InvariantViolated("a FetchSnapshot was answered with something else")
-    topic = attrs.evolve(said.topics[0], name=METADATA_TOPIC)
-    return attrs.evolve(said, topics=(topic,))
+    converted = response_to_wire(response)
+    if not isinstance(converted, wire.FetchSnapshotResponse):
+        raise InvariantViolated("the response to a FetchSnapshot is not a FetchSnapshotResponse")
+    topic = attrs.evolve(converted.topics[0], name=METADATA_TOPIC)
+    return attrs.evolve(converted, topics=(topic,))
 
 
-def _reachable(leader: raft.LeaderAndEpoch, asking: NodeId) -> raft.LeaderAndEpoch:
+def _reachable(leader: raft.LeaderAndEpoch, broker_id: NodeId) -> raft.LeaderAndEpoch:
     """Removes a leader without endpoint, and the broker itself as leader: either would end a broker."""
-    if leader.endpoint is None or leader.leader_id == asking:
+    if leader.endpoint is None or leader.leader_id == broker_id:
         return raft.LeaderAndEpoch(leader.epoch)
     return leader
 

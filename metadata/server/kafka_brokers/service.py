@@ -33,10 +33,10 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.kafka_brokers.fetch import (
     KafkaBatches,
-    asks_in_kafkas_form,
     fetch_from_kafka,
     fetch_snapshot_from_kafka,
     fetched_to_kafka,
+    is_in_kafkas_form,
     snapshot_to_kafka,
 )
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
@@ -52,7 +52,7 @@ RECORDS_PER_RESPONSE: Final = 5_000
 """Converted for one response, unless its first batch has more."""
 
 
-class KafkaServing:
+class KafkaBrokerService:
     """Handles Fetch and FetchSnapshot of the log in Kafka's format."""
 
     def __init__(self, node: RaftNode, snapshots: KafkaSnapshots, cluster_id: str) -> None:
@@ -81,9 +81,9 @@ class KafkaServing:
                 self._later.popleft()
                 call.guard(self._send_fetched)(call, asked, response)
 
-    def is_meant(self, request: Any) -> bool:
+    def handles(self, request: Any) -> bool:
         """Whether this class handles the request."""
-        return isinstance(request, _KINDS) and asks_in_kafkas_form(request)
+        return isinstance(request, _KINDS) and is_in_kafkas_form(request)
 
     def handle(self, call: Call) -> None:
         """Passes the request to the core. Requests that may get a later response keep their connection."""
@@ -92,12 +92,12 @@ class KafkaServing:
                 self._fetch(call, fetch_from_kafka(call.request))
             else:
                 self._fetch_snapshot(call, fetch_snapshot_from_kafka(call.request))
-        except RequestRejected as refusal:
-            call.reject(refusal.code, refusal.message)
+        except RequestRejected as rejection:
+            call.reject(rejection.code, rejection.message)
 
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
         self._check_replica(asked.replica)
-        self._node.receive(asked, self._quorum_meant(call), call.guard(partial(self._fetched, call, asked)))
+        self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
 
     def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:
         if not isinstance(response, FetchResponse):
@@ -145,12 +145,14 @@ class KafkaServing:
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)
         # Positions in Kafka's format mean nothing to the core, which only checks whether the snapshot may be read.
-        whether = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
+        check = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
         self._node.receive(
-            whether, self._quorum_meant(call), call.guard(partial(self._may_read, call, asked))
+            check, self._quorum_name(call), call.guard(partial(self._on_snapshot_checked, call, asked))
         )
 
-    def _may_read(self, call: Call, asked: FetchSnapshotRequest, response: Response | None) -> None:
+    def _on_snapshot_checked(
+        self, call: Call, asked: FetchSnapshotRequest, response: Response | None
+    ) -> None:
         if not isinstance(response, FetchSnapshotResponse):
             self._reject_cluster(call)
         elif response.error is not ErrorCode.none:
@@ -170,8 +172,8 @@ class KafkaServing:
 
     def _send_chunk(self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
         leader = self._leader_at(call, response.leader)
-        said = attrs.evolve(response, leader=leader, position=asked.position)
-        call.respond(snapshot_to_kafka(said, asked.replica.id))
+        chunk = attrs.evolve(response, leader=leader, position=asked.position)
+        call.respond(snapshot_to_kafka(chunk, asked.replica.id))
 
     def _leader_at(self, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:
         """The leader with its endpoint for the listener that the broker uses."""
@@ -181,10 +183,10 @@ class KafkaServing:
                 return attrs.evolve(leader, endpoint=Endpoint(one.name, one.host, one.port))
         return leader
 
-    def _quorum_meant(self, call: Call) -> str | None:
+    def _quorum_name(self, call: Call) -> str | None:
         """The quorum name: Kafka's brokers send the cluster id only, without the recovery id."""
-        said: str | None = call.request.cluster_id
-        return self._node.quorum_name if said == self._cluster_id else said
+        cluster_id: str | None = call.request.cluster_id
+        return self._node.quorum_name if cluster_id == self._cluster_id else cluster_id
 
     def _check_replica(self, replica: ReplicaKey) -> None:
         """Rejects voters: a voter's Fetch acknowledges batches, and those must be in Quorate's format.
@@ -195,7 +197,7 @@ class KafkaServing:
         if self._node.voters.last.contains(replica):
             raise RequestRejected(
                 ErrorCode.unknown_topic_id,
-                f"controller {replica.id} votes here; voters do not fetch the log in Kafka's form",
+                f"controller {replica.id} is a voter; voters do not fetch the log in Kafka's form",
             )
         if len(self.brokers) >= self._node.config.replicas_max:
             self.brokers.clear()  # live brokers return with their next Fetch

@@ -53,7 +53,7 @@ class _ChunkRequest:
 
 
 @attrs.frozen
-class _Made:
+class _Converted:
     file: IO[bytes]
     size: int
 
@@ -65,7 +65,7 @@ class KafkaSnapshots:
         self._log = log
         self._space = space
         self._directory = directory
-        self._made: dict[OffsetAndEpoch, _Made] = {}
+        self._converted: dict[OffsetAndEpoch, _Converted] = {}
         """Ordered by last read, the latest last."""
         self._waiting: deque[_ChunkRequest] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
@@ -80,9 +80,9 @@ class KafkaSnapshots:
     ) -> None:
         """Passes a chunk of a snapshot to the callback: immediately, or later if its client is still connected."""
         request = _ChunkRequest(snapshot_id, position, max_bytes, on_chunk, connected)
-        made = self._found(snapshot_id)
-        if made is not None:
-            _answer(request, made)
+        converted = self._cached(snapshot_id)
+        if converted is not None:
+            _deliver(request, converted)
             return
         self._waiting = deque(one for one in self._waiting if one.connected())
         self._waiting.append(request)
@@ -97,19 +97,19 @@ class KafkaSnapshots:
                     continue
                 await self._serve(self._waiting.popleft())
         finally:
-            while self._made:  # it may run again after an error
-                self._made.popitem()[1].file.close()
+            while self._converted:  # it may run again after an error
+                self._converted.popitem()[1].file.close()
 
-    def _found(self, snapshot_id: OffsetAndEpoch) -> _Made | None:
-        made = self._made.pop(snapshot_id, None)
-        if made is not None:
-            self._made[snapshot_id] = made
-        return made
+    def _cached(self, snapshot_id: OffsetAndEpoch) -> _Converted | None:
+        converted = self._converted.pop(snapshot_id, None)
+        if converted is not None:
+            self._converted[snapshot_id] = converted
+        return converted
 
     async def _serve(self, request: _ChunkRequest) -> None:
         await trio.lowlevel.checkpoint()
         try:
-            made = self._found(request.snapshot_id) or await self._make(request.snapshot_id)
+            converted = self._cached(request.snapshot_id) or await self._convert(request.snapshot_id)
         except SnapshotNotFound:
             request.on_chunk(0, b"")
         except (OSError, NoRoom) as error:
@@ -119,9 +119,9 @@ class KafkaSnapshots:
             request.on_chunk(0, b"")
             await trio.sleep(_RETRY_S)
         else:
-            _answer(request, made)
+            _deliver(request, converted)
 
-    async def _make(self, snapshot_id: OffsetAndEpoch) -> _Made:
+    async def _convert(self, snapshot_id: OffsetAndEpoch) -> _Converted:
         file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115  kept until it leaves the cache
         try:
             size, slices = 0, Slices()
@@ -134,10 +134,10 @@ class KafkaSnapshots:
             with contextlib.suppress(OSError):  # closing writes the buffer again
                 file.close()
             raise
-        made = self._made[snapshot_id] = _Made(file, size)
-        while len(self._made) > _FILES:
-            self._made.pop(next(iter(self._made))).file.close()
-        return made
+        converted = self._converted[snapshot_id] = _Converted(file, size)
+        while len(self._converted) > _FILES:
+            self._converted.pop(next(iter(self._converted))).file.close()
+        return converted
 
 
 def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
@@ -145,8 +145,8 @@ def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     return (in_kafkas_form(part) for batch in batches for part in cut_snapshot_batch(batch))
 
 
-def _answer(request: _ChunkRequest, made: _Made) -> None:
+def _deliver(request: _ChunkRequest, converted: _Converted) -> None:
     data = b""
-    if 0 <= request.position < made.size:
-        data = os.pread(made.file.fileno(), request.max_bytes, request.position)
-    request.on_chunk(made.size, data)
+    if 0 <= request.position < converted.size:
+        data = os.pread(converted.file.fileno(), request.max_bytes, request.position)
+    request.on_chunk(converted.size, data)

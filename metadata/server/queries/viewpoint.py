@@ -2,7 +2,7 @@
 
 A client has connected to one listener and must be able to reach every returned node through the listener of the same
 name. At a broker it sees the unfenced brokers with that listener (Kafka's rule), and the responding broker as the
-controller, since every broker forwards writes. Quorate's controllers answer the same requests, which Kafka's do not:
+controller, since every broker forwards writes. Quorate's controllers serve the same requests, which Kafka's do not:
 there a client sees the unfenced brokers, with their first listener if they have none of that name, and the active
 controller, which takes writes.
 """

@@ -9,7 +9,8 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.effective import NodeConfigs, effective_broker_configs
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import Address, SecurityProtocol
-from quorate.metadata.server.config.node import NodeConfig, process_roles
+from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
 
 CONTROLLER = {

@@ -19,7 +19,7 @@ from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers import fetch
-from quorate.metadata.server.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaServing
+from quorate.metadata.server.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.metadata.raft.log.building import batch, point, snapshot_batches
 from tests.metadata.raft.node_rig import ReplicaQueries
@@ -72,12 +72,12 @@ class Sent:
 @attrs.define
 class ServiceRig:
     node: Node
-    serving: KafkaServing
+    serving: KafkaBrokerService
     log: CountingLog
 
     def send(self, request: Any, version: int | None = None, listener: str = "CONTROLLER") -> Sent:
         sent = Sent(request, version, listener)
-        assert self.serving.is_meant(sent.call.request)
+        assert self.serving.handles(sent.call.request)
         self.serving.handle(sent.call)
         return sent
 
@@ -89,7 +89,7 @@ class ServiceRig:
 async def serving(tmp_path: Any, rig: CoreRig | None = None) -> AsyncIterator[ServiceRig]:
     node, log = Node(rig or CoreRig()), holding(ID)
     stands: Any = node
-    made = KafkaServing(stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER)
+    made = KafkaBrokerService(stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.run)
         yield ServiceRig(node, made, log)

@@ -1,0 +1,295 @@
+"""The rules between the keys of a node: its role, its quorum, its directory, its listeners and their security."""
+
+from collections.abc import Collection, Iterable, Mapping
+from types import MappingProxyType
+from typing import Final
+
+import attrs
+
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
+from quorate.metadata.configs.keys import (
+    TOPIC_KEYS,
+    is_sensitive,
+)
+from quorate.metadata.configs.validation import validate_topic_configs
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network import addresses
+from quorate.metadata.network.addresses import SecurityProtocol
+from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
+from quorate.metadata.network.security.settings import (
+    ClientSettings,
+    Given,
+    ListenerSettings,
+    controller_client_settings,
+    listener_settings,
+    uses,
+)
+from quorate.metadata.server.access.authorizer import (
+    USER,
+)
+from quorate.metadata.server.config import settings
+from quorate.metadata.server.config.settings import (
+    Reader,
+)
+
+_KEYS_OF_DIRECTORIES: Final = ("metadata.log.dir", "log.dirs", "log.dir")
+
+
+def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
+    """The value of process.roles, for commands that work with both roles; empty if it is not set."""
+    text = raw.texts.get("process.roles")
+    words = [] if text is None else text.cleaned.split(",")
+    return tuple(sorted(word.strip() for word in words if word.strip()))
+
+
+def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
+    """Warns that the node may have used a directory with the comment in its name: a new one would lack its votes."""
+    advice = "\n    If this node has run with the longer name, rename its directory, too."
+    problems = [
+        attrs.evolve(one, why=one.why + advice) if one.key in _KEYS_OF_DIRECTORIES else one
+        for one in raw.problems
+    ]
+    return attrs.evolve(raw, problems=tuple(problems))
+
+
+def with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
+    """node.id and broker.id are synonyms, and metadata.log.dir defaults to the first of log.dirs."""
+    texts = dict(raw.texts)
+    for one, other in (("node.id", "broker.id"), ("broker.id", "node.id")):
+        if other in texts:
+            texts.setdefault(one, texts[other])
+    directories = texts.get("log.dirs") or texts.get("log.dir")
+    if directories is not None:
+        first = settings.Text(directories.value.partition(",")[0].strip(), directories.origin)
+        texts.setdefault("metadata.log.dir", first)
+    return attrs.evolve(raw, texts=texts)
+
+
+def check_role(reader: Reader, role: str) -> None:
+    roles = process_roles(reader.raw)
+    if not roles:
+        reader.problem("process.roles", f"It is missing. Here it must be {role}.")
+    elif set(roles) == {"broker", "controller"}:
+        reader.problem(
+            "process.roles",
+            "A node is either a controller or a broker; both in one process is not supported. "
+            "Write two files, with different node ids, and start two processes.",
+        )
+    elif roles != (role,):
+        known = roles in (("broker",), ("controller",))
+        hint = f" Start this node with `quorate {roles[0]} start`." if known else ""
+        reader.problem("process.roles", f"Here it must be {role}.{hint}")
+    broker_id, node_id = reader.raw.texts.get("broker.id"), reader.raw.texts.get("node.id")
+    if broker_id and node_id and broker_id.value.strip() != node_id.value.strip():
+        reader.problem(
+            "broker.id", f"It must be the same as node.id, which is {node_id.value}; leave it out."
+        )
+
+
+def check_inherited(reader: Reader) -> None:
+    """Inherited values must be valid for a topic; otherwise no topic could be created without overriding them."""
+    static = {key: text.value for key, text in reader.raw.texts.items() if key in reader.values}
+    defaults = topic_defaults(NodeConfigs(static=static))
+    for name, text in defaults.items():
+        try:
+            validate_topic_configs({name: text}, defaults=defaults)
+        except RequestRejected as rejection:
+            given = next(synonym.name for synonym in TOPIC_KEYS[name].synonyms if synonym.name in static)
+            reader.problem(given, f"Topics inherit it, and it is not valid for a topic: {rejection.message}.")
+
+
+def check_quorum(reader: Reader) -> None:
+    voters = reader.raw.texts.get("controller.quorum.voters")
+    if voters is not None and voters.value.strip():
+        servers = addresses.servers_of_voters(part.strip() for part in voters.value.split(","))
+        example = f" = {servers}" if servers else " as host:port,..."
+        reader.problem(
+            "controller.quorum.voters",
+            "Static voters (kraft.version 0) are not supported: the voters are kept in the metadata log. "
+            "Remove this key, name the first voters once with `quorate storage format`, and set "
+            f"controller.quorum.bootstrap.servers{example}",
+        )
+        if not reader.given("controller.quorum.bootstrap.servers"):
+            return
+    if reader.values.get("controller.quorum.bootstrap.servers") == ():
+        reader.problem(
+            "controller.quorum.bootstrap.servers",
+            f"{'It is empty' if reader.given('controller.quorum.bootstrap.servers') else 'It is missing'}. "
+            "List host:port of the controllers; this node finds the quorum through any of them.",
+        )
+
+
+def check_authorizer(reader: Reader) -> None:
+    """Warns of authorization settings that have no effect."""
+    for key in ("super.users", "allow.everyone.if.no.acl.found"):
+        if reader.values.get("authorizer.class.name") is False and reader.values.get(key):
+            reader.warn(key, "it has no effect without authorizer.class.name: every client may do everything")
+    for principal in sorted(reader.values.get("super.users") or ()):
+        if not principal.startswith(f"{USER}:"):
+            reader.warn(
+                "super.users", f"all principals have the type {USER}, so no client matches {principal}"
+            )
+
+
+def check_directory(reader: Reader) -> None:
+    if reader.values.get("metadata.log.dir") is None:
+        reader.problem(
+            "metadata.log.dir",
+            "It is missing. Name the directory that holds this node's metadata log (or set log.dirs, whose "
+            "first directory is used).",
+        )
+    directories = reader.raw.texts.get("log.dirs")
+    if directories is not None and "," in directories.value:
+        used = reader.raw.texts["metadata.log.dir"].value
+        reader.warn("log.dirs", f"this node stores metadata only, so it uses only the directory {used}")
+
+
+def check_listeners(reader: Reader, role: str, host_name: str | None) -> None:
+    """Checks listeners, protocols and advertised addresses, unless one of these keys is invalid by itself."""
+    names = reader.values.get("controller.listener.names")
+    listeners = reader.values.get("listeners")
+    protocols = reader.values.get("listener.security.protocol.map")
+    if names is None or listeners is None or protocols is None:
+        return
+    own = [listener.name for listener in listeners]
+    if not reader.given("listener.security.protocol.map"):
+        protocols = _default_protocols(protocols, names, own)
+        reader.values["listener.security.protocol.map"] = protocols
+    if role == "controller":
+        _check_controller_names(reader, own, names)
+    else:
+        _check_broker_names(reader, own, names)
+    _check_protocols(reader, [*own, *names], protocols)
+    if "listeners" in reader.values:
+        _check_advertised(reader, listeners, host_name)
+
+
+def _default_protocols(
+    protocols: Mapping[str, SecurityProtocol], controller_names: Iterable[str], own: Iterable[str]
+) -> Mapping[str, SecurityProtocol]:
+    """Without a protocol map, and without TLS or SASL, controller listeners are PLAINTEXT (Kafka's rule)."""
+    if any(
+        protocols.get(name, 0) != SecurityProtocol.PLAINTEXT
+        for name in (*controller_names, *own)
+        if name in protocols
+    ):
+        return protocols
+    return MappingProxyType({**dict.fromkeys(controller_names, SecurityProtocol.PLAINTEXT), **protocols})
+
+
+def _check_controller_names(reader: Reader, own: list[str], names: tuple[str, ...]) -> None:
+    others = [name for name in own if name not in names]
+    missing = [name for name in names if name not in own]
+    if not reader.given("listeners"):
+        reader.problem("listeners", f"It is missing. Add listeners = {names[0]}://:9093, or another port.")
+        return
+    if others:
+        reader.problem(
+            "listeners",
+            f"A controller has only the listeners named in controller.listener.names ({', '.join(names)}); "
+            f"{', '.join(others)} is not among them.",
+        )
+    if missing:
+        reader.problem(
+            "controller.listener.names",
+            f"A controller listens on all of them; {', '.join(missing)} is not in listeners.",
+        )
+
+
+def _check_broker_names(reader: Reader, own: list[str], names: tuple[str, ...]) -> None:
+    shared = [name for name in names if name in own]
+    if shared:
+        reader.problem(
+            "controller.listener.names",
+            f"On a broker this key names the controllers' listeners, not its own; {', '.join(shared)} is "
+            "in listeners too.",
+        )
+    if len(names) > 1:
+        reader.warn("controller.listener.names", f"a broker uses only the first of them, {names[0]}")
+
+
+def _check_protocols(reader: Reader, names: Iterable[str], protocols: Mapping[str, SecurityProtocol]) -> None:
+    for name in dict.fromkeys(names):
+        protocol = protocols.get(name)
+        if protocol is None:
+            reader.problem(
+                "listener.security.protocol.map",
+                f"It has no protocol for the listener {name}; add {name}:PLAINTEXT, "
+                "or the protocol that the listener should use.",
+            )
+
+
+def security_settings(reader: Reader, role: str) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
+    """The security settings of this node's listeners, and of its connections to the controllers."""
+    protocols = reader.values.get("listener.security.protocol.map") or {}
+    listeners = reader.values.get("listeners") or ()
+    names = reader.values.get("controller.listener.names") or ()
+    texts = {key: text.value for key, text in reader.raw.texts.items()}
+    given = Given(
+        texts, lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key))
+    )
+    own = {
+        one.name: listener_settings(given, one.name, protocols[one.name])
+        for one in listeners
+        if one.name in protocols
+    }
+    _warn_of_unused_security_keys(
+        reader, {protocols[name] for name in (*own, *names[:1]) if name in protocols}
+    )
+    if not names or names[0] not in protocols:
+        return own, ClientSettings()
+    client = controller_client_settings(
+        given, names[0], protocols[names[0]], is_controller=role == "controller"
+    )
+    if (why := client.password_warning()) is not None:
+        reader.warn("sasl.jaas.config", why)
+    return own, client
+
+
+def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityProtocol]) -> None:
+    """Warns of TLS and SASL keys that no listener or connection uses: they suggest a protection that is missing."""
+    for key in sorted(SECURITY_KEYS):
+        if reader.given(key) and not any(uses(protocol, key) for protocol in in_use):
+            reader.warn(
+                key,
+                "it has no effect: no listener of this node uses "
+                + ("TLS" if key.startswith("ssl.") else "SASL"),
+            )
+
+
+def _check_advertised(reader: Reader, listeners: tuple[Endpoint, ...], host_name: str | None) -> None:
+    """Checks advertised.listeners, or derives it from the listeners."""
+    key = "advertised.listeners"
+    advertised: tuple[Endpoint, ...] | None = reader.values.get(key)
+    if advertised is None and reader.given(key):
+        return
+    own = {listener.name: listener for listener in listeners}
+    unknown = [endpoint.name for endpoint in advertised or () if endpoint.name not in own]
+    if unknown:
+        reader.problem(
+            key,
+            f"{', '.join(unknown)} is not in listeners ({', '.join(own)}); only a listener can be advertised.",
+        )
+        return
+    if advertised == ():
+        reader.problem(key, "It is empty. Leave it out to advertise every listener as it is.")
+        return
+    if advertised is None:
+        advertised = tuple(_reachable(reader, listener, host_name) for listener in listeners)
+    if key not in {problem.key for problem in reader.problems}:
+        reader.values[key] = advertised
+
+
+def _reachable(reader: Reader, listener: Endpoint, host_name: str | None) -> Endpoint:
+    if not addresses.is_wildcard(listener.host):
+        return listener
+    if listener.host == "" and host_name is not None:
+        return attrs.evolve(listener, host=host_name)
+    reader.problem(
+        "advertised.listeners",
+        f"It is missing, and the listener {listener.name} has no host that others could connect to. Add "
+        f"advertised.listeners = {listener.name}://<name or address of this machine>:{listener.port or '<port>'}",
+    )
+    return listener
