@@ -132,8 +132,7 @@ async def _run(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
-    snapshots = KafkaSnapshots(directory.log, config.metadata_log_dir, parts.node.space)
-    kafka = KafkaBrokerService(parts.node, snapshots, parts.cluster_id)
+    kafka = _kafka_broker_service(config, parts)
     server = ControllerServer(
         config=config,
         machine=machine,
@@ -170,6 +169,11 @@ def _active(
     config: ControllerConfig, cluster_id: str, rng: random.Random, policies: Policies
 ) -> ActiveController:
     return ActiveController(config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True)
+
+
+def _kafka_broker_service(config: ControllerConfig, parts: NodeParts) -> KafkaBrokerService:
+    snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
+    return KafkaBrokerService(parts.node, snapshots, parts.cluster_id)
 
 
 def _migration(
