@@ -13,7 +13,7 @@ from tests.metadata.zookeeper.kafka_znodes.edges import read_with
 @pytest.mark.parametrize(
     ("path", "stake"),
     [
-        ("/latest_producer_id_block", "given out twice"),
+        ("/latest_producer_id_block", "allocated twice"),
         ("/brokers/topics/orders", "its messages with it"),
         ("/brokers/topics/orders/partitions/0/state", "acknowledged messages could be lost"),
     ],
