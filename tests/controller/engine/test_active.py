@@ -30,7 +30,7 @@ def node() -> SteppedController:
 # --- answers wait for the commit
 
 
-def test_an_answer_never_leaves_before_its_records_are_committed(node: SteppedController) -> None:
+def test_response_waits_until_its_records_are_committed(node: SteppedController) -> None:
     token = node.submit(create("t"))
     assert token not in node.responses
 
@@ -43,7 +43,7 @@ def test_an_answer_never_leaves_before_its_records_are_committed(node: SteppedCo
     assert node.controller.committed_image.topics.by_name("t") is not None
 
 
-def test_a_rejection_waits_for_what_it_may_rest_on(node: SteppedController) -> None:
+def test_rejection_waits_for_the_uncommitted_records_it_depends_on(node: SteppedController) -> None:
     first = node.submit(create("t"))
     node.turn()
     second = node.submit(create("t"))
@@ -56,7 +56,7 @@ def test_a_rejection_waits_for_what_it_may_rest_on(node: SteppedController) -> N
     assert codes(node.responses[second]) == [ErrorCode.topic_already_exists]
 
 
-def test_an_answer_that_wrote_nothing_says_what_to_say_if_another_leads_by_now(
+def test_response_without_records_has_a_fallback_for_a_replaced_leader(
     node: SteppedController,
 ) -> None:
     """Its commit would have proved that this controller leads; a heartbeat's answer denies nobody anything."""
@@ -72,7 +72,9 @@ def test_an_answer_that_wrote_nothing_says_what_to_say_if_another_leads_by_now(
     assert acknowledged.unless_replaced is None
 
 
-def test_nothing_to_do_is_answered_at_once_when_nothing_is_pending(node: SteppedController) -> None:
+def test_request_without_records_gets_its_response_at_once_if_all_is_committed(
+    node: SteppedController,
+) -> None:
     node.call(create("t"))
     node.call(set_config("t", "retention.ms", "5"))
     log = len(node.log)
@@ -84,7 +86,7 @@ def test_nothing_to_do_is_answered_at_once_when_nothing_is_pending(node: Stepped
     assert len(node.log) == log
 
 
-def test_nothing_to_do_waits_when_something_is_pending(node: SteppedController) -> None:
+def test_request_without_records_waits_for_uncommitted_records(node: SteppedController) -> None:
     node.call(create("t"))
     node.submit(set_config("t", "retention.ms", "5"))
     token = node.submit(set_config("t", "retention.ms", "5"))
@@ -95,7 +97,7 @@ def test_nothing_to_do_waits_when_something_is_pending(node: SteppedController) 
     assert token in node.responses
 
 
-def test_answers_leave_in_the_order_of_their_offsets(node: SteppedController) -> None:
+def test_responses_are_sent_in_the_order_of_their_offsets(node: SteppedController) -> None:
     tokens = []
     for name in "abc":
         tokens.append(node.submit(create(name)))
@@ -106,7 +108,7 @@ def test_answers_leave_in_the_order_of_their_offsets(node: SteppedController) ->
     assert all(token in node.responses for token in tokens)
 
 
-def test_one_drain_is_one_batch(node: SteppedController) -> None:
+def test_requests_of_one_turn_form_one_batch(node: SteppedController) -> None:
     log = len(node.log)
     for number in range(50):
         node.submit(create(f"t{number}"))
@@ -121,7 +123,7 @@ def test_one_drain_is_one_batch(node: SteppedController) -> None:
     assert node.controller.committed_image.topics.topic_count == 50
 
 
-def test_the_requests_of_one_drain_see_each_other(node: SteppedController) -> None:
+def test_request_sees_the_records_of_earlier_requests_of_its_turn(node: SteppedController) -> None:
     tokens = [
         node.submit(create("t")),
         node.submit(create("t")),
@@ -137,7 +139,7 @@ def test_the_requests_of_one_drain_see_each_other(node: SteppedController) -> No
     ]
 
 
-def test_the_quorum_may_append_records_of_its_own_in_between(node: SteppedController) -> None:
+def test_offsets_skip_records_that_raft_appended_between_turns(node: SteppedController) -> None:
     first = node.submit(create("a"))
     node.turn()
     node.log.append(control_batch(node.log_end, 1))
@@ -150,7 +152,7 @@ def test_the_quorum_may_append_records_of_its_own_in_between(node: SteppedContro
     assert node.controller.committed_image.offset == node.log_end - 1
 
 
-def test_a_broker_epoch_is_the_offset_of_its_record_within_a_shared_batch(node: SteppedController) -> None:
+def test_broker_epoch_is_the_offset_of_its_record_within_a_shared_batch(node: SteppedController) -> None:
     node.submit(create("a", partitions=3))
     token = node.submit(registration(2))
     node.turn()
@@ -164,7 +166,7 @@ def test_a_broker_epoch_is_the_offset_of_its_record_within_a_shared_batch(node: 
 # --- batches and their limits
 
 
-def test_operations_that_do_not_fit_together_make_two_batches(node: SteppedController) -> None:
+def test_operations_that_do_not_fit_one_batch_make_two(node: SteppedController) -> None:
     node.submit(create("a", partitions=2_000))
     node.submit(create("b", partitions=9_000))
 
@@ -176,7 +178,7 @@ def test_operations_that_do_not_fit_together_make_two_batches(node: SteppedContr
     assert node.controller.committed_image.topics.partition_count == 11_000
 
 
-def test_an_atomic_operation_is_never_cut(node: SteppedController) -> None:
+def test_atomic_operation_is_never_split_across_batches(node: SteppedController) -> None:
     node.submit(create("small"))
     node.submit(create("largest", partitions=9_999))
 
@@ -185,7 +187,9 @@ def test_an_atomic_operation_is_never_cut(node: SteppedController) -> None:
     assert [batch.record_count for batch in effects.append] == [2, MAX_BATCH_RECORDS]
 
 
-def test_a_non_atomic_operation_is_cut(node: SteppedController, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_non_atomic_operation_is_split_across_batches(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100_000)
     node.call(create("a", partitions=6_000))
     node.call(create("b", partitions=6_000))
@@ -205,7 +209,7 @@ def test_a_non_atomic_operation_is_cut(node: SteppedController, monkeypatch: pyt
     assert {partition.leader for topic in image.topics for _, partition in topic.partitions()} == {-1}
 
 
-def test_taking_many_partitions_from_a_broker_is_spread_over_turns(
+def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
@@ -225,7 +229,7 @@ def test_taking_many_partitions_from_a_broker_is_spread_over_turns(
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
 
 
-def test_a_broker_that_was_fenced_waits_for_its_partitions(
+def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
@@ -237,7 +241,7 @@ def test_a_broker_that_was_fenced_waits_for_its_partitions(
     assert answers == [True, True, True, True, False]
 
 
-def test_controlled_shutdown_waits_for_all_moves(
+def test_controlled_shutdown_waits_until_all_partitions_are_moved(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
@@ -251,7 +255,9 @@ def test_controlled_shutdown_waits_for_all_moves(
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
 
 
-def test_a_new_controller_goes_on_moving(node: SteppedController, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_controller_continues_moving_partitions(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
     node.call(create("a", partitions=250))
     assert not node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down
@@ -267,7 +273,7 @@ def test_a_new_controller_goes_on_moving(node: SteppedController, monkeypatch: p
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
 
 
-def test_a_new_controller_ends_a_controlled_shutdown_with_nothing_left_to_move(
+def test_new_controller_completes_a_controlled_shutdown_with_nothing_left_to_move(
     node: SteppedController,
 ) -> None:
     node.call(create("a", partitions=2))
@@ -280,7 +286,7 @@ def test_a_new_controller_ends_a_controlled_shutdown_with_nothing_left_to_move(
     assert node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down
 
 
-def test_too_large_an_operation_is_refused_and_nothing_is_appended(node: SteppedController) -> None:
+def test_oversized_operation_is_rejected_and_appends_nothing(node: SteppedController) -> None:
     log = len(node.log)
 
     token = node.submit(create("t", partitions=20_000))
@@ -291,7 +297,7 @@ def test_too_large_an_operation_is_refused_and_nothing_is_appended(node: Stepped
     assert node.controller.counters.faults == 0
 
 
-def test_a_turn_leaves_the_rest_of_a_long_queue_for_the_next(
+def test_turn_leaves_the_rest_of_a_long_queue_to_the_next_turn(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node.controller, "_limits", EngineLimits(operations_per_turn=3))
@@ -305,9 +311,7 @@ def test_a_turn_leaves_the_rest_of_a_long_queue_for_the_next(
     assert all(token in node.responses for token in tokens)
 
 
-def test_a_turn_ends_early_when_it_has_written_much(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_turn_ends_at_its_limit_of_records(node: SteppedController, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node.controller, "_limits", EngineLimits(records_per_turn=10))
     node.submit(create("a", partitions=20))
     node.submit(create("b"))
@@ -320,7 +324,7 @@ def test_a_turn_ends_early_when_it_has_written_much(
 # --- the queue
 
 
-def test_a_request_whose_time_is_over_is_not_carried_out(node: SteppedController) -> None:
+def test_request_that_timed_out_in_the_queue_is_not_executed(node: SteppedController) -> None:
     log = len(node.log)
     token = node.submit(create("t"), timeout_ms=100)
     node.now_ms += 100
@@ -332,7 +336,7 @@ def test_a_request_whose_time_is_over_is_not_carried_out(node: SteppedController
     assert node.controller.counters.operations_timed_out == 1
 
 
-def test_a_full_queue_turns_away_early() -> None:
+def test_full_queue_rejects_requests_at_once() -> None:
     node = SteppedController(config=config(max_queued_requests=2)).lead()
     tokens = [node.submit(create(name)) for name in "abc"]
 
@@ -341,7 +345,7 @@ def test_a_full_queue_turns_away_early() -> None:
     assert node.controller.counters.requests_over_limit == 1
 
 
-def test_too_many_parked_answers_turn_away_early() -> None:
+def test_full_purgatory_rejects_requests_at_once() -> None:
     node = SteppedController(config=config(max_parked_requests=1)).lead()
     node.broker(1)
     node.submit(create("a"))
@@ -357,7 +361,7 @@ def test_too_many_parked_answers_turn_away_early() -> None:
 # --- heartbeats
 
 
-def test_a_heartbeat_is_answered_at_once_behind_a_long_queue(node: SteppedController) -> None:
+def test_heartbeat_gets_its_response_at_once_behind_a_long_queue(node: SteppedController) -> None:
     for number in range(20):
         node.submit(create(f"t{number}"))
 
@@ -366,13 +370,13 @@ def test_a_heartbeat_is_answered_at_once_behind_a_long_queue(node: SteppedContro
     assert node.responses[token] == BrokerHeartbeatResponse(is_caught_up=True, is_fenced=False)
 
 
-def test_a_stale_heartbeat_is_refused_at_once(node: SteppedController) -> None:
+def test_heartbeat_with_a_stale_epoch_is_rejected_at_once(node: SteppedController) -> None:
     token = node.submit(node.heartbeat(1, broker_epoch=5_000))
 
     assert node.responses[token].error_code is ErrorCode.stale_broker_epoch
 
 
-def test_a_heartbeat_does_not_speak_of_what_is_not_committed(node: SteppedController) -> None:
+def test_heartbeat_response_waits_for_an_uncommitted_unregistration(node: SteppedController) -> None:
     node.submit(UnregisterBrokerRequest(broker_id=1))
     node.turn()
 
@@ -384,7 +388,7 @@ def test_a_heartbeat_does_not_speak_of_what_is_not_committed(node: SteppedContro
     assert node.responses[token].error_code is ErrorCode.stale_broker_epoch
 
 
-def test_a_heartbeat_that_lifts_the_fence_is_answered_after_the_commit(node: SteppedController) -> None:
+def test_heartbeat_that_unfences_gets_its_response_after_the_commit(node: SteppedController) -> None:
     node.broker(2, running=False)
     token = node.submit(node.heartbeat(2))
     assert token not in node.responses
@@ -399,7 +403,7 @@ def test_a_heartbeat_that_lifts_the_fence_is_answered_after_the_commit(node: Ste
     assert not node.responses[again].is_fenced
 
 
-def test_a_heartbeat_keeps_the_session_however_long_it_waits(node: SteppedController) -> None:
+def test_queued_heartbeat_extends_the_session_on_arrival(node: SteppedController) -> None:
     node.pass_time(8_999)
     token = node.submit(node.heartbeat(1, want_fence=True), timeout_ms=1)
     node.now_ms += 100
@@ -411,7 +415,7 @@ def test_a_heartbeat_keeps_the_session_however_long_it_waits(node: SteppedContro
     assert not node.is_fenced(1)
 
 
-def test_a_silent_broker_is_fenced(node: SteppedController) -> None:
+def test_broker_without_heartbeats_is_fenced(node: SteppedController) -> None:
     node.call(create("t"))
 
     node.pass_time(8_999)
@@ -424,7 +428,7 @@ def test_a_silent_broker_is_fenced(node: SteppedController) -> None:
     assert [partition.leader for _, partition in topic.partitions()] == [-1]
 
 
-def test_many_silent_brokers_are_fenced_one_per_turn(node: SteppedController) -> None:
+def test_expired_brokers_are_fenced_one_per_turn(node: SteppedController) -> None:
     node.broker(2)
     node.broker(3)
     node.pass_time(8_999)
@@ -438,7 +442,7 @@ def test_many_silent_brokers_are_fenced_one_per_turn(node: SteppedController) ->
     assert fenced == [1, 2, 3]
 
 
-def test_a_new_controller_grants_full_sessions(node: SteppedController) -> None:
+def test_new_controller_grants_full_sessions(node: SteppedController) -> None:
     node.pass_time(8_000)
     node.lose_leadership(2)
     node.lead(3)
@@ -449,7 +453,7 @@ def test_a_new_controller_grants_full_sessions(node: SteppedController) -> None:
     assert node.is_fenced(1)
 
 
-def test_a_process_that_stood_still_fences_nobody_for_it(node: SteppedController) -> None:
+def test_pause_of_the_controller_fences_no_broker(node: SteppedController) -> None:
     node.turn()
     asked, deadline = node.now_ms, node.controller.next_deadline()
     assert deadline is not None
@@ -488,7 +492,7 @@ def test_turn_delayed_by_a_stream_of_requests_counts_as_a_pause(node: SteppedCon
     assert not node.is_fenced(1)
 
 
-def test_turn_after_turn_without_a_rest_is_no_pause(node: SteppedController) -> None:
+def test_continuous_turns_do_not_count_as_a_pause(node: SteppedController) -> None:
     assert node.controller.next_deadline() is not None
     for _ in range(300):
         node.now_ms += 10
@@ -497,7 +501,7 @@ def test_turn_after_turn_without_a_rest_is_no_pause(node: SteppedController) -> 
     assert node.controller.counters.sessions_extended_ms == 0
 
 
-def test_also_not_if_the_end_of_a_session_was_its_next_deadline() -> None:
+def test_pause_fences_no_broker_whose_session_end_was_the_next_deadline() -> None:
     node = SteppedController(config=config(max_idle_interval_ms=0)).lead()
     node.broker(1)
     session_end_ms = node.now_ms + SESSION_MS
@@ -515,7 +519,7 @@ def test_also_not_if_the_end_of_a_session_was_its_next_deadline() -> None:
 # --- the clock
 
 
-def test_an_idle_controller_writes_no_ops(node: SteppedController) -> None:
+def test_idle_controller_writes_no_op_records(node: SteppedController) -> None:
     node.turn()
     log = len(node.log)
     for _ in range(3):
@@ -529,7 +533,7 @@ def test_an_idle_controller_writes_no_ops(node: SteppedController) -> None:
         assert [type(r) for r in node.log[-1].records()] == [NoOpRecord]
 
 
-def test_who_writes_is_not_idle(node: SteppedController) -> None:
+def test_write_postpones_the_next_no_op_record(node: SteppedController) -> None:
     node.turn()
     node.now_ms += 499
     node.submit(create("t"))
@@ -540,7 +544,7 @@ def test_who_writes_is_not_idle(node: SteppedController) -> None:
     assert len(node.log) == log
 
 
-def test_no_ops_can_be_switched_off() -> None:
+def test_idle_interval_of_zero_disables_no_op_records() -> None:
     node = SteppedController(config=config(max_idle_interval_ms=0)).lead()
     log = len(node.log)
     node.now_ms += 100_000
@@ -550,7 +554,7 @@ def test_no_ops_can_be_switched_off() -> None:
     assert len(node.log) == log
 
 
-def test_a_deadline_that_was_served_is_not_asked_for_again(node: SteppedController) -> None:
+def test_next_deadline_advances_after_its_turn(node: SteppedController) -> None:
     for _ in range(200):
         deadline = node.controller.next_deadline()
         assert deadline is not None
@@ -562,7 +566,7 @@ def test_a_deadline_that_was_served_is_not_asked_for_again(node: SteppedControll
         assert following > node.now_ms
 
 
-def test_an_older_leadership_does_not_return(node: SteppedController) -> None:
+def test_controller_accepts_writes_after_becoming_active_again(node: SteppedController) -> None:
     node.lose_leadership(2)
     node.lead(3)
 

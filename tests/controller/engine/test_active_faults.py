@@ -50,7 +50,7 @@ def poison(context: Context, request: CreateTopicsRequest) -> ControllerResult[A
     raise ZeroDivisionError("a bug")
 
 
-def test_a_poisonous_request_keeps_the_leader(
+def test_handler_that_raises_fails_its_request_and_keeps_the_leadership(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(table.HANDLERS, CreateTopicsRequest, poison)
@@ -75,7 +75,7 @@ def test_a_poisonous_request_keeps_the_leader(
     ],
     ids=["impossible", "too long", "not encodable"],
 )
-def test_records_that_make_no_sense_leave_no_trace(
+def test_records_that_cannot_be_replayed_change_nothing(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch, records: list[Any]
 ) -> None:
     good = TopicRecord(name="half", topic_id=directory(2))
@@ -96,7 +96,7 @@ def test_records_that_make_no_sense_leave_no_trace(
     assert node.controller.active_epoch == 1
 
 
-def test_a_failing_task_is_tried_again_later(
+def test_failed_task_is_retried_after_a_backoff(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(*_: Any) -> Any:
@@ -117,7 +117,7 @@ def test_a_failing_task_is_tried_again_later(
     assert node.is_fenced(1)
 
 
-def test_a_bug_after_the_records_were_taken_in_resigns(
+def test_error_after_records_were_added_makes_the_leader_resign(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(*_: Any, **__: Any) -> Any:
@@ -138,7 +138,7 @@ def test_a_bug_after_the_records_were_taken_in_resigns(
     assert codes(node.responses[waiting]) == [ErrorCode.not_controller]
 
 
-def test_a_committed_record_that_makes_no_sense_stops_the_process() -> None:
+def test_committed_record_that_cannot_be_replayed_is_fatal() -> None:
     node = SteppedController()
     node.log += [data_batch(0, 1, [RemoveTopicRecord(topic_id=directory(1))])]
 
@@ -146,7 +146,7 @@ def test_a_committed_record_that_makes_no_sense_stops_the_process() -> None:
         node.commit()
 
 
-def test_a_gap_in_what_is_committed_stops_the_process() -> None:
+def test_gap_between_committed_batches_is_fatal() -> None:
     node = SteppedController()
 
     with pytest.raises(InvariantViolated):
@@ -156,7 +156,7 @@ def test_a_gap_in_what_is_committed_stops_the_process() -> None:
 # --- publications
 
 
-def test_active_and_standby_publish_the_same(node: SteppedController) -> None:
+def test_active_and_standby_controllers_publish_equal_images(node: SteppedController) -> None:
     node.call(create("a", "b", partitions=2))
     node.call(set_config("a", "flush.ms", "5"))
     for name in "cd":
@@ -171,7 +171,7 @@ def test_active_and_standby_publish_the_same(node: SteppedController) -> None:
     assert standby.controller.committed_image == node.controller.committed_image
 
 
-def test_a_publication_leads_from_one_image_to_the_next(node: SteppedController) -> None:
+def test_published_deltas_lead_from_one_image_to_the_next(node: SteppedController) -> None:
     image = node.controller.committed_image
     node.effects.clear()
     node.call(create("a"))
@@ -191,7 +191,7 @@ def test_a_publication_leads_from_one_image_to_the_next(node: SteppedController)
     assert {name for d in publications[1].deltas for name in d.created_topics.values()} == {"b"}
 
 
-def test_a_standby_publishes_once_for_many_batches() -> None:
+def test_standby_publishes_once_for_many_batches() -> None:
     node = SteppedController()
     node.log += [
         data_batch(0, 1, format_records()),
@@ -208,7 +208,7 @@ def test_a_standby_publishes_once_for_many_batches() -> None:
     assert published.image.provenance == Provenance(offset=3, epoch=2, append_time_ms=0)
 
 
-def test_a_standby_does_not_show_half_a_transaction() -> None:
+def test_standby_does_not_publish_an_open_transaction() -> None:
     node = SteppedController()
     node.log += [
         data_batch(0, 1, [*format_records(), BeginTransactionRecord()]),
@@ -226,7 +226,7 @@ def test_a_standby_does_not_show_half_a_transaction() -> None:
     assert node.controller.committed_image.offset == 3
 
 
-def test_a_snapshot_replaces_everything() -> None:
+def test_loaded_snapshot_replaces_the_image() -> None:
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all(format_records())
     image = delta.apply(Provenance(offset=99, epoch=4, append_time_ms=1))

@@ -37,7 +37,7 @@ def node() -> SteppedController:
 # --- becoming active
 
 
-def test_a_standby_refuses_and_says_whom_to_ask() -> None:
+def test_standby_rejects_requests_and_names_the_leader() -> None:
     node = SteppedController()
     token = node.submit(create("t"))
     assert codes(node.responses[token]) == [ErrorCode.not_controller]
@@ -48,7 +48,7 @@ def test_a_standby_refuses_and_says_whom_to_ask() -> None:
     assert "node 3001" in node.responses[token].topics[0].error_message
 
 
-def test_being_elected_is_not_being_active() -> None:
+def test_elected_leader_is_not_yet_active() -> None:
     node = SteppedController()
     node.elect(1)
 
@@ -60,14 +60,14 @@ def test_being_elected_is_not_being_active() -> None:
     assert node.turn().append == ()
 
 
-def test_an_empty_log_gets_its_first_records() -> None:
+def test_activation_writes_bootstrap_records_to_an_empty_log() -> None:
     node = SteppedController().lead()
 
     assert [type(r) for r in node.log[1].records()] == [FeatureLevelRecord, ZkMigrationStateRecord]
     assert node.controller.committed_image.features.metadata_version == 21
 
 
-def test_the_first_records_are_those_that_the_node_was_formatted_with() -> None:
+def test_activation_uses_the_bootstrap_records_of_storage_format() -> None:
     node = SteppedController()
     node.step(BootstrapRead(format_records(25)))
 
@@ -76,7 +76,7 @@ def test_the_first_records_are_those_that_the_node_was_formatted_with() -> None:
     assert node.controller.committed_image.features.metadata_version == 25
 
 
-def test_what_the_log_says_beats_what_the_node_was_formatted_with() -> None:
+def test_metadata_version_in_the_log_overrides_the_formatted_one() -> None:
     node = SteppedController()
     node.step(BootstrapRead(format_records(25)))
     node.log += [data_batch(0, 1, format_records(22))]
@@ -88,7 +88,7 @@ def test_what_the_log_says_beats_what_the_node_was_formatted_with() -> None:
     assert len(node.log) == 2
 
 
-def test_a_transaction_that_a_dead_leader_left_open_is_aborted_first() -> None:
+def test_activation_first_aborts_the_open_transaction_of_a_former_leader() -> None:
     node = SteppedController(config=config(unclean_leader_election_interval_ms=1))
     node.log += [
         data_batch(0, 1, format_records()),
@@ -111,7 +111,7 @@ def test_a_transaction_that_a_dead_leader_left_open_is_aborted_first() -> None:
     assert node.controller.committed_image.topics.topic_count == 0
 
 
-def test_a_level_that_this_node_cannot_write_at() -> None:
+def test_leader_resigns_at_an_unsupported_metadata_version() -> None:
     node = SteppedController()
     node.log += [data_batch(0, 1, format_records(20))]
     node.elect(2)
@@ -124,7 +124,7 @@ def test_a_level_that_this_node_cannot_write_at() -> None:
     assert node.controller.active_epoch is None
 
 
-def test_claiming_twice_is_a_bug_of_the_quorum(node: SteppedController) -> None:
+def test_becoming_active_twice_violates_an_invariant(node: SteppedController) -> None:
     with pytest.raises(InvariantViolated):
         node.activate()
 
@@ -132,7 +132,7 @@ def test_claiming_twice_is_a_bug_of_the_quorum(node: SteppedController) -> None:
 # --- leadership lost
 
 
-def test_on_loss_the_chain_is_dropped_and_the_queue_is_refused(node: SteppedController) -> None:
+def test_lost_leadership_drops_uncommitted_state_and_rejects_the_queue(node: SteppedController) -> None:
     node.submit(create("appended"))
     node.turn()
     waiting = node.submit(create("waiting"))
@@ -146,7 +146,7 @@ def test_on_loss_the_chain_is_dropped_and_the_queue_is_refused(node: SteppedCont
     assert node.controller.active_epoch is None
 
 
-def test_news_of_the_same_leadership_changes_nothing(node: SteppedController) -> None:
+def test_leader_change_to_the_same_leadership_changes_nothing(node: SteppedController) -> None:
     node.submit(create("t"))
     node.step(LeaderChanged(LeaderAndEpoch(Epoch(1), NODE)))
 
@@ -154,7 +154,7 @@ def test_news_of_the_same_leadership_changes_nothing(node: SteppedController) ->
     assert node.controller.queue_length == 1
 
 
-def test_what_the_next_leader_commits_is_a_success(node: SteppedController) -> None:
+def test_write_committed_by_the_next_leader_succeeds(node: SteppedController) -> None:
     token = node.submit(create("t"))
     node.turn()
     node.lose_leadership(2)
@@ -167,7 +167,7 @@ def test_what_the_next_leader_commits_is_a_success(node: SteppedController) -> N
     assert node.controller.committed_image.topics.by_name("t") is not None
 
 
-def test_what_the_next_leader_replaces_is_not_done(node: SteppedController) -> None:
+def test_write_replaced_by_the_next_leader_gets_not_controller(node: SteppedController) -> None:
     token = node.submit(create("t"))
     node.turn()
     base = node.log[node.committed].base_offset
@@ -181,7 +181,7 @@ def test_what_the_next_leader_replaces_is_not_done(node: SteppedController) -> N
     assert node.controller.committed_image.topics.by_name("t") is None
 
 
-def test_what_does_not_show_in_time_is_unknown(node: SteppedController) -> None:
+def test_write_undecided_at_its_deadline_times_out(node: SteppedController) -> None:
     token = node.submit(create("t"), timeout_ms=5_000)
     node.turn()
     node.lose_leadership(2, leader=None)
@@ -198,7 +198,7 @@ def test_what_does_not_show_in_time_is_unknown(node: SteppedController) -> None:
     assert node.controller.next_deadline() is None
 
 
-def test_a_snapshot_may_hide_what_became_of_it(node: SteppedController) -> None:
+def test_write_covered_by_a_later_snapshot_times_out(node: SteppedController) -> None:
     token = node.submit(create("t"))
     node.turn()
     node.lose_leadership(2)
@@ -210,7 +210,7 @@ def test_a_snapshot_may_hide_what_became_of_it(node: SteppedController) -> None:
 
 
 @pytest.mark.parametrize(("epoch", "code"), [(1, ErrorCode.none), (2, ErrorCode.not_controller)])
-def test_a_snapshot_that_ends_exactly_there_tells(
+def test_snapshot_that_ends_at_a_write_decides_its_outcome(
     node: SteppedController, epoch: int, code: ErrorCode
 ) -> None:
     token = node.submit(create("t"))
@@ -224,7 +224,7 @@ def test_a_snapshot_that_ends_exactly_there_tells(
     assert codes(node.responses[token]) == [code]
 
 
-def test_outcomes_are_also_read_while_leading_again(node: SteppedController) -> None:
+def test_write_of_a_lost_leadership_succeeds_when_the_node_leads_again(node: SteppedController) -> None:
     token = node.submit(create("t"))
     node.turn()
     node.lose_leadership(2, leader=None)
@@ -235,7 +235,7 @@ def test_outcomes_are_also_read_while_leading_again(node: SteppedController) -> 
     assert codes(node.responses[token]) == [ErrorCode.none]
 
 
-def test_a_new_leaders_records_may_come_before_the_news_of_it(node: SteppedController) -> None:
+def test_records_of_a_new_leader_end_the_leadership_before_leader_changed(node: SteppedController) -> None:
     appended = node.submit(create("t"))
     node.turn()
     waiting = node.submit(create("u"))
@@ -252,7 +252,7 @@ def test_a_new_leaders_records_may_come_before_the_news_of_it(node: SteppedContr
 
 
 @pytest.mark.parametrize("state", [MigrationState.PRE_MIGRATION, MigrationState.MIGRATION])
-def test_who_was_started_without_the_migrations_flag_does_not_lead_while_it_runs(
+def test_leader_without_the_migration_flag_resigns_during_a_migration(
     state: MigrationState,
 ) -> None:
     """It would not write to ZooKeeper, in silence; Kafka's takes that for the end of the migration."""

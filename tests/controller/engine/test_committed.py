@@ -66,7 +66,9 @@ WRITES: list[Sequence[AnyDataRecord]] = [
         [(BEGIN,), (END, BEGIN), (topic(3),), (END,)],
     ],
 )
-def test_a_standby_sees_what_the_leader_sees(writes: list[Sequence[AnyDataRecord]]) -> None:
+def test_standby_and_leader_have_equal_images_around_transactions(
+    writes: list[Sequence[AnyDataRecord]],
+) -> None:
     """The leader takes most images from its chain, a standby replays; a batch may hold more than its transaction."""
     node = controller_with_broker()
     standby = standby_of(node)
@@ -78,7 +80,7 @@ def test_a_standby_sees_what_the_leader_sees(writes: list[Sequence[AnyDataRecord
         assert standby.controller.committed_image == node.controller.committed_image
 
 
-def test_nothing_shows_before_the_end() -> None:
+def test_transaction_is_invisible_until_its_end() -> None:
     node = controller_with_broker()
     for records in WRITES[:-1]:
         write(node, *records)
@@ -90,7 +92,7 @@ def test_nothing_shows_before_the_end() -> None:
     assert names(node) == {"copied-0", "copied-1", "copied-2"}
 
 
-def test_what_others_write_meanwhile_comes_with_it() -> None:
+def test_writes_during_a_transaction_become_visible_at_its_end() -> None:
     node = controller_with_broker()
     write(node, BEGIN)
     node.call(create("asked"))
@@ -99,7 +101,7 @@ def test_what_others_write_meanwhile_comes_with_it() -> None:
     assert names(node) == {"asked"}
 
 
-def test_a_leader_that_dies_inside_leaves_nothing() -> None:
+def test_transaction_of_a_failed_leader_leaves_nothing() -> None:
     node = controller_with_broker()
     for records in WRITES[:-1]:
         write(node, *records)
@@ -113,7 +115,7 @@ def test_a_leader_that_dies_inside_leaves_nothing() -> None:
     assert standby_of(node).controller.committed_image == node.controller.committed_image
 
 
-def test_an_operation_of_another_epoch_is_refused() -> None:
+def test_own_operation_of_another_epoch_is_rejected() -> None:
     """What it continues was aborted: outside of its transaction it would be believed at once."""
     node = controller_with_broker()
     refused = node.call(

@@ -17,7 +17,7 @@ from quorate.metadata.errors import ErrorCode
         (Situation.OUTCOME_UNKNOWN, ErrorCode.request_timed_out, "not known"),
     ],
 )
-def test_a_rejection_has_the_code_and_message_of_its_situation(
+def test_rejection_has_the_code_and_message_of_its_situation(
     situation: Situation, code: ErrorCode, words: str
 ) -> None:
     refusal = rejection(situation, "And more.")

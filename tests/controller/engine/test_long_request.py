@@ -61,7 +61,7 @@ def test_no_turn_replays_the_records_of_a_long_request(
     assert node.controller.committed_image.topics.partition_count == LONG
 
 
-def test_nothing_is_appended_while_a_long_request_runs(node: SteppedController) -> None:
+def test_nothing_is_appended_during_a_long_request_while_brokers_are_alive(node: SteppedController) -> None:
     node.submit(create("t", partitions=LONG), timeout_ms=10**6)
     node.turn()
     batches = len(node.log)
@@ -114,7 +114,7 @@ def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(
     assert {new.partition(index).leader for index in range(LONG)} == {2}
 
 
-def test_a_long_request_runs_again_after_raft_has_appended_records(node: SteppedController) -> None:
+def test_long_request_runs_again_after_raft_has_appended_records(node: SteppedController) -> None:
     node.submit(create("t", partitions=LONG))
     node.turn().run.run()
     node.log.append(control_batch(node.log_end, 1))
@@ -127,7 +127,7 @@ def test_a_long_request_runs_again_after_raft_has_appended_records(node: Stepped
     assert (image.offset, image.topics.partition_count) == (node.log_end - 1, LONG)
 
 
-def test_a_long_request_of_a_lost_leadership_is_refused_and_appends_nothing(node: SteppedController) -> None:
+def test_long_request_of_a_lost_leadership_is_rejected_and_appends_nothing(node: SteppedController) -> None:
     token = node.submit(create("t", partitions=LONG))
     running = node.turn().run
     node.lose_leadership()
@@ -138,14 +138,14 @@ def test_a_long_request_of_a_lost_leadership_is_refused_and_appends_nothing(node
     assert node.controller.newest_image.topics.topic_count == 0
 
 
-def test_a_long_request_may_be_rejected(node: SteppedController) -> None:
+def test_rejected_long_request_does_not_block_the_queue(node: SteppedController) -> None:
     response = ask_long(node, create("t", partitions=10_000))
 
     assert response.topics[0].error_code is ErrorCode.policy_violation
     assert node.call(create("u")).topics[0].error_code is ErrorCode.none
 
 
-def test_a_failover_gets_as_much_time_as_the_last_long_request(
+def test_failover_gets_as_much_time_as_the_last_long_request(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
@@ -169,7 +169,7 @@ def test_one_turn_takes_requests_up_to_a_limit_of_cost(node: SteppedController) 
     assert len(node.turn().responses) == 4
 
 
-def test_small_requests_are_long_by_what_they_visit(node: SteppedController) -> None:
+def test_cost_of_a_small_request_includes_the_metadata_it_visits(node: SteppedController) -> None:
     ask_long(node, create("t", partitions=LONG + 1))
 
     def is_long(request: Any, size_bytes: int = 100) -> bool:
@@ -183,7 +183,7 @@ def test_small_requests_are_long_by_what_they_visit(node: SteppedController) -> 
     assert not is_long(node.heartbeat(1), size_bytes=100_000)
 
 
-def test_the_queue_has_a_limit_of_memory(node: SteppedController) -> None:
+def test_queue_rejects_requests_above_its_memory_limit(node: SteppedController) -> None:
     for token in "abc":
         pending = PendingRequest(
             request=create(token),

@@ -23,7 +23,7 @@ def end(offset: int, epoch: int) -> OffsetAndEpoch:
     return OffsetAndEpoch(Offset(offset), Epoch(epoch))
 
 
-def test_release_in_order_up_to_the_commit() -> None:
+def test_release_returns_responses_in_order_up_to_the_committed_offset() -> None:
     purgatory = Purgatory()
     for token, offset in ((1, 10), (2, 10), (3, 12), (4, 15)):
         purgatory.park(parked(token, offset))
@@ -33,7 +33,7 @@ def test_release_in_order_up_to_the_commit() -> None:
     assert len(purgatory) == 1
 
 
-def test_nothing_is_resolved_or_expired_while_leading() -> None:
+def test_responses_are_neither_resolved_nor_expired_while_leading() -> None:
     purgatory = Purgatory()
     purgatory.park(parked(1, 10))
 
@@ -54,7 +54,7 @@ def lost(*waiting: Parked) -> Purgatory:
     return purgatory
 
 
-def test_the_first_batch_that_reaches_the_offset_decides() -> None:
+def test_first_committed_batch_that_reaches_the_offset_decides_the_response() -> None:
     purgatory = lost(parked(1, 10), parked(2, 12), parked(3, 14))
 
     assert outcomes(purgatory, end(9, 1)) == {}
@@ -63,7 +63,7 @@ def test_the_first_batch_that_reaches_the_offset_decides() -> None:
     assert len(purgatory) == 0
 
 
-def test_a_later_epoch_decides_before_the_offset_is_reached() -> None:
+def test_batch_of_a_later_epoch_rejects_responses_beyond_its_offset() -> None:
     # The new log may be shorter than the old one was, and stay so for long.
     purgatory = lost(parked(1, 10), parked(2, 100))
 
@@ -81,7 +81,9 @@ def test_a_later_epoch_decides_before_the_offset_is_reached() -> None:
         (end(11, 2), ErrorCode.request_timed_out),
     ],
 )
-def test_what_a_snapshot_tells(snapshot: OffsetAndEpoch, code: ErrorCode | None) -> None:
+def test_loaded_snapshot_decides_responses_by_its_end_and_epoch(
+    snapshot: OffsetAndEpoch, code: ErrorCode | None
+) -> None:
     purgatory = lost(parked(1, 10))
 
     found = [answer.response.error_code for answer in purgatory.snapshot_loaded(snapshot)]
@@ -89,7 +91,7 @@ def test_what_a_snapshot_tells(snapshot: OffsetAndEpoch, code: ErrorCode | None)
     assert found == ([] if code is None else [code])
 
 
-def test_expiry_says_that_nothing_is_known() -> None:
+def test_expired_response_reports_an_unknown_outcome() -> None:
     purgatory = lost(parked(1, 10, deadline_ms=50), parked(2, 12, deadline_ms=40))
     assert purgatory.next_deadline_ms() == 40
 
@@ -105,7 +107,7 @@ def test_expiry_says_that_nothing_is_known() -> None:
     st.integers(1, 3),
     st.data(),
 )
-def test_a_success_is_reported_exactly_when_the_records_survived(
+def test_success_is_reported_exactly_when_the_records_survived(
     sizes: list[int], kept_batches: int, new_epoch_step: int, data: st.DataObject
 ) -> None:
     """Ours: batches of epoch 1. The next leader keeps some of them and goes on in another epoch."""

@@ -32,7 +32,7 @@ def sessions(*brokers: BrokerRegistration) -> BrokerSessions:
     return made
 
 
-def test_a_restart_grants_a_full_session_to_everyone() -> None:
+def test_restart_grants_every_broker_a_full_session() -> None:
     made = BrokerSessions(TIMEOUT_MS)
 
     made.restart([broker(1), broker(2)], 1_000)
@@ -42,7 +42,7 @@ def test_a_restart_grants_a_full_session_to_everyone() -> None:
     assert [*made.expired(1_100)] == [1, 2]
 
 
-def test_the_longest_silent_comes_first() -> None:
+def test_sessions_expire_in_the_order_of_their_last_contact() -> None:
     made = sessions(broker(1), broker(2), broker(3))
     made.touch(3, 1, 0, 20)
     made.touch(1, 1, 0, 30)
@@ -60,7 +60,7 @@ def test_fenced_brokers_do_not_expire_and_are_not_alive() -> None:
     assert not made.is_alive(1, 1, 0)
 
 
-def test_a_session_begins_with_the_lifted_fence() -> None:
+def test_session_timeout_starts_when_the_broker_is_unfenced() -> None:
     made = sessions(broker(1, fenced=True))
 
     made.follow(1, broker(1), 500)
@@ -71,7 +71,7 @@ def test_a_session_begins_with_the_lifted_fence() -> None:
     assert not made.is_alive(1, 2, 500)
 
 
-def test_only_the_present_registration_can_be_heard_of() -> None:
+def test_heartbeat_counts_only_for_the_current_broker_epoch() -> None:
     made = sessions(broker(1, epoch=5))
 
     assert not made.touch(1, 4, 0, 50)
@@ -81,7 +81,7 @@ def test_only_the_present_registration_can_be_heard_of() -> None:
     assert made.next_expiry_ms() == 150
 
 
-def test_a_registration_that_ends_takes_its_session_along() -> None:
+def test_unregistration_removes_the_session() -> None:
     made = sessions(broker(1), broker(2))
 
     made.follow(1, None, 10)
@@ -90,7 +90,7 @@ def test_a_registration_that_ends_takes_its_session_along() -> None:
     assert not made.touch(1, 1, 0, 20)
 
 
-def test_a_new_registration_begins_with_nothing_read() -> None:
+def test_new_registration_resets_the_metadata_offset() -> None:
     made = sessions(broker(1), broker(2))
     made.touch(2, 1, 50, 10)
     made.follow(1, broker(1, shutting_down=True), 10)
@@ -102,7 +102,7 @@ def test_a_new_registration_begins_with_nothing_read() -> None:
     assert not made.may_leave(1, 10)
 
 
-def test_a_broker_leaves_when_all_active_ones_know() -> None:
+def test_broker_may_shut_down_once_all_active_brokers_have_its_records() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2), broker(3), broker(4, fenced=True))
     assert not made.may_leave(1, 0), "nothing was handed over yet"
 
@@ -115,7 +115,7 @@ def test_a_broker_leaves_when_all_active_ones_know() -> None:
     assert made.may_leave(1, 0)
 
 
-def test_a_slow_broker_holds_a_shutdown_back_for_one_session_only() -> None:
+def test_lagging_broker_delays_a_shutdown_by_one_session_at_most() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2))
     made.partitions_done(1, 40, 500)
 
@@ -123,7 +123,7 @@ def test_a_slow_broker_holds_a_shutdown_back_for_one_session_only() -> None:
     assert made.may_leave(1, 600)
 
 
-def test_an_active_broker_has_handed_nothing_over() -> None:
+def test_partitions_done_before_a_shutdown_do_not_permit_it() -> None:
     made = sessions(broker(1), broker(2))
     made.touch(2, 1, 10, 0)
     made.partitions_done(1, 5, 0)
@@ -135,7 +135,7 @@ def test_an_active_broker_has_handed_nothing_over() -> None:
     assert made.may_leave(1, 1)
 
 
-def test_who_is_settled() -> None:
+def test_partitions_are_pending_until_marked_done() -> None:
     made = sessions(broker(1))
     assert made.are_partitions_done(1)
     made.partitions_pending(1)
@@ -147,7 +147,7 @@ def test_who_is_settled() -> None:
     assert made.are_partitions_done(9)
 
 
-def test_what_was_read_stays_read() -> None:
+def test_metadata_offset_of_a_session_never_decreases() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2))
     made.partitions_done(1, 40, 0)
     made.touch(2, 1, 40, 0)
@@ -156,7 +156,7 @@ def test_what_was_read_stays_read() -> None:
     assert made.may_leave(1, 0)
 
 
-def test_the_first_handover_counts() -> None:
+def test_shutdown_waits_for_the_offset_of_the_first_handover_only() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2))
     made.partitions_done(1, 40, 0)
     made.partitions_done(1, 90, 50)
@@ -165,7 +165,7 @@ def test_the_first_handover_counts() -> None:
     assert made.may_leave(1, 0)
 
 
-def test_our_own_silence_is_forgiven() -> None:
+def test_pause_of_the_controller_extends_sessions() -> None:
     made = sessions(broker(1), broker(2))
     made.touch(2, 1, 0, 10)
 
@@ -175,7 +175,7 @@ def test_our_own_silence_is_forgiven() -> None:
     assert [*made.expired(1_105)] == [1]
 
 
-def test_further_silences_are_forgiven_up_to_one_session_until_the_broker_is_heard_of_again() -> None:
+def test_repeated_pauses_extend_a_session_by_one_timeout_until_the_next_heartbeat() -> None:
     made = sessions(broker(1), broker(2))
     made.forgive(60)
     made.touch(2, 1, 0, 70)
@@ -186,7 +186,7 @@ def test_further_silences_are_forgiven_up_to_one_session_until_the_broker_is_hea
     assert [*made.expired(230)] == [1, 2]
 
 
-def test_a_fenced_broker_that_is_heard_of_is_alive() -> None:
+def test_fenced_broker_with_heartbeats_is_alive() -> None:
     """It may be busy with a long recovery of its logs."""
     made = sessions(broker(1, fenced=True))
     made.touch(1, 1, 0, 50)
@@ -195,7 +195,7 @@ def test_a_fenced_broker_that_is_heard_of_is_alive() -> None:
     assert not made.is_alive(1, 1, 150)
 
 
-def test_a_closed_connection_tells_that_a_broker_has_ended() -> None:
+def test_closed_connection_marks_a_broker_as_disconnected() -> None:
     made = sessions(broker(1))
     assert not made.is_disconnected(1, same_address=True), "this controller has not heard of it"
 
@@ -207,7 +207,7 @@ def test_a_closed_connection_tells_that_a_broker_has_ended() -> None:
 
 
 @pytest.mark.parametrize("twin", [True, False])
-def test_once_two_processes_are_alive_an_address_tells_who_asks(twin: bool) -> None:
+def test_live_duplicate_of_a_broker_is_recognized_by_its_address(twin: bool) -> None:
     """A rival at the first one's address cannot be distinguished from its next life."""
     made = sessions(broker(1))
     for beats, proven in [(0, False), (1, False), (2, True), (3, True)]:

@@ -78,7 +78,7 @@ def join_isr(node: SteppedController, broker_id: int) -> None:
         )
 
 
-def test_leadership_goes_back_to_the_preferred_replicas() -> None:
+def test_rebalancing_elects_the_preferred_replicas() -> None:
     node = cluster(leader_imbalance_check_interval_ms=60_000)
     preferred = leaders(node)
     assert sorted(preferred) == [1, 1, 2, 2]
@@ -92,7 +92,7 @@ def test_leadership_goes_back_to_the_preferred_replicas() -> None:
     assert leaders(node) == preferred
 
 
-def test_rebalancing_can_be_switched_off() -> None:
+def test_disabled_rebalancing_keeps_the_leaders() -> None:
     node = cluster(leader_imbalance_check_interval_ms=60_000, auto_leader_rebalance_enable=False)
     restart(node, 1)
     join_isr(node, 1)
@@ -113,7 +113,7 @@ def leaderless(**settings: Any) -> SteppedController:
 
 
 @pytest.mark.parametrize("where", ["topic", "cluster"])
-def test_allowing_unclean_elections_takes_effect_at_once(where: str) -> None:
+def test_enabling_unclean_elections_takes_effect_at_once(where: str) -> None:
     node = leaderless()
     request = set_config("t", UNCLEAN, "true")
     if where == "cluster":
@@ -137,7 +137,7 @@ def unfence_without_elections(
     assert set(leaders(node)) == {NO_LEADER}
 
 
-def test_leaderless_partitions_are_looked_for_again_and_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leaderless_partitions_are_scanned_periodically(monkeypatch: pytest.MonkeyPatch) -> None:
     node = leaderless(unclean_leader_election_interval_ms=50_000)
     node.pass_time(100)
     unfence_without_elections(node, 2, monkeypatch)
@@ -149,7 +149,7 @@ def test_leaderless_partitions_are_looked_for_again_and_again(monkeypatch: pytes
     assert set(leaders(node)) == {2}
 
 
-def test_a_new_controller_finishes_elections_that_the_old_one_left_undone(
+def test_new_controller_completes_the_elections_of_the_former_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = cluster()
@@ -164,7 +164,7 @@ def test_a_new_controller_finishes_elections_that_the_old_one_left_undone(
     assert set(leaders(node)) == {2}
 
 
-def test_walks_come_in_slices_with_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partition_scans_run_in_slices_with_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
     node = leaderless()
     change = IncrementalAlterableConfig(name=UNCLEAN, config_operation=0, value="true")
@@ -236,7 +236,7 @@ def one_partition_per_slice(monkeypatch: pytest.MonkeyPatch) -> SteppedControlle
     return SteppedController(log=[data_batch(0, 1, [*image_records(cluster.image)])]).lead()
 
 
-def test_a_fenced_broker_loses_a_slice_in_every_turn_while_others_shut_down(
+def test_failover_takes_a_slice_in_every_turn_while_other_brokers_shut_down(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = one_partition_per_slice(monkeypatch)
@@ -252,7 +252,7 @@ def test_a_fenced_broker_loses_a_slice_in_every_turn_while_others_shut_down(
     assert 0 < leaders(node, "t2").count(2) < 15
 
 
-def test_a_fenced_broker_does_not_wait_for_a_returning_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failover_does_not_wait_for_a_returning_broker(monkeypatch: pytest.MonkeyPatch) -> None:
     node = one_partition_per_slice(monkeypatch)
     for broker_id in (4, 1, 2, 3):
         node.call(node.heartbeat(broker_id, want_fence=True))
@@ -270,7 +270,7 @@ def test_a_fenced_broker_does_not_wait_for_a_returning_one(monkeypatch: pytest.M
     assert NO_LEADER in leaders(node, "t1")
 
 
-def test_two_fenced_brokers_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failovers_of_two_brokers_alternate(monkeypatch: pytest.MonkeyPatch) -> None:
     node = one_partition_per_slice(monkeypatch)
     node.submit(node.heartbeat(1, want_fence=True))
     node.call(node.heartbeat(2, want_fence=True))
@@ -281,7 +281,7 @@ def test_two_fenced_brokers_take_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (leaders(node, "t1").count(4), leaders(node, "t2").count(4)) == (6, 6)
 
 
-def test_unclean_elections_of_a_topic_come_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unclean_elections_of_a_topic_run_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     node = leaderless()
     monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
     node.call(set_config("t", UNCLEAN, "true"))

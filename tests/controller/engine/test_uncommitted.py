@@ -33,7 +33,7 @@ def sealed(made: UncommittedState) -> tuple[RecordBatch, ...]:
     return made.take_sealed()
 
 
-def test_nothing_is_nothing() -> None:
+def test_adding_no_records_makes_no_batch() -> None:
     made = speculation()
 
     assert made.add([], atomic=True, wall_ms=1) == ()
@@ -41,7 +41,7 @@ def test_nothing_is_nothing() -> None:
     assert not made.is_pending
 
 
-def test_operations_gather_in_one_batch() -> None:
+def test_consecutive_operations_share_one_batch() -> None:
     made = speculation()
     made.add([setting(1), setting(2)], atomic=True, wall_ms=5)
     made.add([setting(3)], atomic=False, wall_ms=5)
@@ -56,7 +56,7 @@ def test_operations_gather_in_one_batch() -> None:
     assert made.take_sealed() == ()
 
 
-def test_the_link_of_a_batch_has_its_image_and_what_led_to_it() -> None:
+def test_committed_batch_returns_its_image_and_deltas() -> None:
     made = speculation()
     first = made.add([setting(1)], atomic=True, wall_ms=5)
     second = made.add([setting(2)], atomic=True, wall_ms=5)
@@ -72,7 +72,7 @@ def test_the_link_of_a_batch_has_its_image_and_what_led_to_it() -> None:
     assert not made.is_pending
 
 
-def test_what_is_not_ours_has_no_link() -> None:
+def test_committed_returns_none_for_a_batch_of_another_writer() -> None:
     made = speculation()
     made.add([setting(1)], atomic=True, wall_ms=5)
     sealed(made)
@@ -83,7 +83,7 @@ def test_what_is_not_ours_has_no_link() -> None:
         made.committed(data_batch(100, 4, [setting(1)]))
 
 
-def test_a_failing_operation_leaves_no_trace() -> None:
+def test_failed_operation_leaves_the_state_unchanged() -> None:
     made = speculation()
     made.add([setting(1)], atomic=True, wall_ms=5)
     image, offset = made.image, made.next_offset
@@ -106,7 +106,7 @@ def test_a_failing_operation_leaves_no_trace() -> None:
     ],
     ids=["records", "bytes"],
 )
-def test_an_atomic_operation_that_fits_into_no_batch(records: list[AnyDataRecord]) -> None:
+def test_atomic_operation_larger_than_a_batch_is_rejected(records: list[AnyDataRecord]) -> None:
     made = speculation()
 
     with pytest.raises(RequestRejected) as refusal:
@@ -116,7 +116,7 @@ def test_an_atomic_operation_that_fits_into_no_batch(records: list[AnyDataRecord
     assert not made.is_pending
 
 
-def test_a_non_atomic_operation_is_cut_by_bytes_too() -> None:
+def test_non_atomic_operation_is_also_split_by_bytes() -> None:
     made = speculation()
     records = [setting(number, "v" * 30_000) for number in range(600)]
 
@@ -128,7 +128,7 @@ def test_a_non_atomic_operation_is_cut_by_bytes_too() -> None:
     assert all(len(batch.data) <= MAX_BATCH_BYTES for batch in batches)
 
 
-def test_large_batches_are_filled_well() -> None:
+def test_large_operation_fills_its_batches() -> None:
     made = speculation()
 
     made.add([NoOpRecord()] * 25_000, atomic=False, wall_ms=5)
@@ -136,7 +136,7 @@ def test_large_batches_are_filled_well() -> None:
     assert [batch.record_count for batch in sealed(made)] == [10_000, 10_000, 5_000]
 
 
-def test_records_of_the_quorum_come_in_between() -> None:
+def test_offsets_skip_records_that_raft_appended() -> None:
     made = speculation()
     made.add([setting(1)], atomic=True, wall_ms=5)
     sealed(made)
@@ -150,7 +150,7 @@ def test_records_of_the_quorum_come_in_between() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(1, 40), st.booleans(), st.booleans()), min_size=1, max_size=12))
-def test_any_cut_leads_to_the_same_image(operations: list[tuple[int, bool, bool]]) -> None:
+def test_every_split_into_batches_gives_the_same_image(operations: list[tuple[int, bool, bool]]) -> None:
     made = speculation()
     everything: list[AnyDataRecord] = []
     batches: list[RecordBatch] = []

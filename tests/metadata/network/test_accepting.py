@@ -20,7 +20,7 @@ def test_budget_leaves_descriptors_for_files_and_peers(open_files, connections, 
 
 
 @pytest.mark.parametrize("code", [errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EINVAL])
-async def test_accept_pauses_after_each_error_and_warns_rarely(autojump_clock, code):
+async def test_accept_pauses_after_each_error_and_rate_limits_its_warning(autojump_clock, code):
     source, warnings = MemorySource(), RateLimitedWarnings("CONTROLLER")
     with structlog.testing.capture_logs() as logs:
         for _ in range(2):

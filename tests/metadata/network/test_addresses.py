@@ -32,7 +32,7 @@ from quorate.metadata.network.addresses import (
         ("SASL_SSL-2.x://under_score-1:7", Endpoint("SASL_SSL-2.X", "under_score-1", 7)),
     ],
 )
-def test_a_listener(text: str, endpoint: Endpoint) -> None:
+def test_parse_listeners_reads_name_host_and_port(text: str, endpoint: Endpoint) -> None:
     assert parse_listeners([text]) == (endpoint,)
 
 
@@ -61,25 +61,25 @@ def test_a_listener(text: str, endpoint: Endpoint) -> None:
         (["X://1.2.3.4:1", "Y://1.2.3.5:1"], "X and Y both have port 1"),
     ],
 )
-def test_what_is_no_listener(texts: list[str], why: str) -> None:
+def test_parse_listeners_rejects_malformed_listeners(texts: list[str], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_listeners(texts)
 
 
-def test_ports_may_repeat_for_the_two_families_and_for_free_ports() -> None:
+def test_listener_ports_may_repeat_for_ipv4_and_ipv6_and_for_port_0() -> None:
     assert len(parse_listeners(["X://1.2.3.4:1", "Y://[::1]:1"])) == 2
     assert len(parse_listeners(["X://one:0", "Y://one:0"])) == 2
 
 
 @pytest.mark.parametrize("host", ["", "0.0.0.0", "[::]", "[0:0::0]"])
-def test_an_address_for_everybody_leads_nowhere(host: str) -> None:
+def test_wildcard_host_is_rejected_for_advertised_listeners_and_servers(host: str) -> None:
     with pytest.raises(ValueError, match="no client can connect"):
         parse_advertised_listeners([f"X://{host}:9092"])
     with pytest.raises(ValueError, match="names no host that can be connected to"):
         parse_servers([f"{host}:9092"])
 
 
-def test_port_0_is_only_for_listening() -> None:
+def test_port_0_is_accepted_only_for_listening() -> None:
     assert parse_bind_address(":0") == Address("", 0)
     with pytest.raises(ValueError, match="port 0"):
         parse_advertised_listeners(["X://one:0"])
@@ -87,11 +87,11 @@ def test_port_0_is_only_for_listening() -> None:
         parse_servers(["one:0"])
 
 
-def test_advertised_ports_may_repeat_behind_different_names() -> None:
+def test_advertised_ports_may_repeat_for_different_hosts() -> None:
     assert len(parse_advertised_listeners(["X://one:1", "Y://two:1"])) == 2
 
 
-def test_servers() -> None:
+def test_parse_servers_reads_a_list_of_addresses() -> None:
     servers = parse_servers(["one:1", "[::1]:2"])
 
     assert servers == (Address("one", 1), Address("::1", 2))
@@ -101,7 +101,7 @@ def test_servers() -> None:
 
 
 @pytest.mark.parametrize("text", ["one:1,[::1]:2", " one:1 , [::1]:2 ", "one:1,\t[::1]:2,", "one:1,,[::1]:2"])
-def test_one_text_for_several_servers(text: str) -> None:
+def test_parse_servers_splits_a_comma_separated_text(text: str) -> None:
     assert parse_servers(text) == (Address("one", 1), Address("::1", 2))
 
 
@@ -117,12 +117,12 @@ def test_one_text_for_several_servers(text: str) -> None:
         ("one:1/kafka", "a port is a number"),
     ],
 )
-def test_what_people_write_in_the_place_of_servers(text: str, why: str) -> None:
+def test_parse_servers_explains_common_mistakes(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_servers(text)
 
 
-def test_protocols() -> None:
+def test_parse_protocol_map_reads_names_and_protocols() -> None:
     protocols = parse_protocol_map(" controller:PLAINTEXT , X : SASL_SSL,")
 
     assert dict(protocols) == {"CONTROLLER": SecurityProtocol.PLAINTEXT, "X": SecurityProtocol.SASL_SSL}
@@ -143,12 +143,12 @@ def test_protocols() -> None:
         ("X:SSL,x:SSL", "X is mapped twice"),
     ],
 )
-def test_what_is_no_protocol_map(text: str, why: str) -> None:
+def test_parse_protocol_map_rejects_malformed_entries(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_protocol_map(text)
 
 
-def test_static_voters_are_read_to_propose_bootstrap_servers() -> None:
+def test_static_voters_are_converted_to_bootstrap_servers() -> None:
     assert servers_of_voters(["1@one:9093", "2@[::1]:9093"]) == "one:9093,[::1]:9093"
     assert servers_of_voters(["one:9093"]) is None
 
@@ -162,14 +162,14 @@ ports = st.integers(1, 65535)
 
 
 @given(st.lists(st.builds(Address, hosts, ports), unique=True, max_size=4))
-def test_servers_come_back_as_they_were_written(servers: list[Address]) -> None:
+def test_servers_round_trip_through_text(servers: list[Address]) -> None:
     usable = [server for server in servers if not is_wildcard(server.host)]
 
     assert parse_servers(map(str, usable)) == tuple(usable)
 
 
 @given(hosts, st.integers(0, 65535))
-def test_listeners_come_back_as_they_were_written(host: str, port: int) -> None:
+def test_listeners_round_trip_through_text(host: str, port: int) -> None:
     address = Address(host, port)
 
     assert parse_bind_address(str(address)) == address
@@ -189,7 +189,7 @@ PARSERS: list[Callable[[str], Any]] = [
 @given(st.text(alphabet="aX:/[]0159.%-,@ \n\u00e4", max_size=24))
 @example("X://[::%]:1")
 @example("[" * 1000)
-def test_any_text_is_understood_or_refused_with_a_sentence(parse: Callable[[str], Any], text: str) -> None:
+def test_any_text_is_parsed_or_rejected_with_a_message(parse: Callable[[str], Any], text: str) -> None:
     try:
         parse(text)
     except ValueError as error:

@@ -64,7 +64,7 @@ def enveloped(request: EnvelopeRequest) -> tuple[Call, Box]:
     return call_of(box, frame, principal="User:broker", client_host="10.0.0.1"), box
 
 
-def test_a_forwarded_request_is_its_clients_own() -> None:
+def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
     call, _ = client_call(client_host="2001:db8::1")
     outer, _ = enveloped(envelope_of(call))
 
@@ -77,7 +77,7 @@ def test_a_forwarded_request_is_its_clients_own() -> None:
     assert inner.received_ms == 1_000
 
 
-def test_its_answer_goes_back_in_the_clients_version_with_the_clients_number() -> None:
+def test_inner_response_uses_the_version_and_correlation_id_of_the_client() -> None:
     call, client_box = client_call(version=5)
     outer, box = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
@@ -94,7 +94,7 @@ def test_its_answer_goes_back_in_the_clients_version_with_the_clients_number() -
     assert decode_response(19, 5, client_box.frames[0]) == answer
 
 
-def test_a_controller_that_is_none_tells_the_broker_not_the_client() -> None:
+def test_not_controller_is_returned_on_the_envelope_instead_of_inside_it() -> None:
     call, _ = client_call()
     outer, box = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
@@ -109,7 +109,9 @@ def test_a_controller_that_is_none_tells_the_broker_not_the_client() -> None:
     ("code", "moved"),
     [(ErrorCode.not_leader_or_follower, True), (ErrorCode.unknown_topic_or_partition, False)],
 )
-def test_describe_quorum_says_it_in_another_way(code: ErrorCode, moved: bool) -> None:
+def test_not_leader_of_describe_quorum_becomes_not_controller_on_the_envelope(
+    code: ErrorCode, moved: bool
+) -> None:
     call, _ = client_call(DescribeQuorumRequest(), 2)
     outer, box = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
@@ -157,7 +159,7 @@ GOOD = envelope_of(client_call()[0])
         "an envelope",
     ],
 )
-def test_a_bad_envelope_is_refused_and_logged(changes: dict[str, Any], code: ErrorCode) -> None:
+def test_invalid_envelope_is_rejected_and_logged(changes: dict[str, Any], code: ErrorCode) -> None:
     outer, box = enveloped(attrs.evolve(GOOD, **changes))
 
     with structlog.testing.capture_logs() as logs:
@@ -167,7 +169,7 @@ def test_a_bad_envelope_is_refused_and_logged(changes: dict[str, Any], code: Err
     assert [(line["event"], line["sender"]) for line in logs] == [("an envelope was refused", "10.0.0.1")]
 
 
-def test_a_broker_that_goes_takes_its_clients_with_it() -> None:
+def test_disconnect_of_the_broker_notifies_the_inner_call_once() -> None:
     outer, _ = enveloped(GOOD)
     inner = open_envelope(outer, SERVED, lambda: 77)
     assert inner is not None
@@ -180,7 +182,7 @@ def test_a_broker_that_goes_takes_its_clients_with_it() -> None:
     assert gone == ["told"]
 
 
-def test_an_answered_request_does_not_fail_with_its_connection() -> None:
+def test_disconnect_after_the_response_does_not_call_on_gone() -> None:
     call, _ = client_call()
     gone: list[str] = []
     call.on_gone = lambda: gone.append("told")
@@ -191,7 +193,7 @@ def test_an_answered_request_does_not_fail_with_its_connection() -> None:
     assert gone == []
 
 
-def test_a_read_is_answered_refused_or_owned_up_to() -> None:
+def test_read_gets_its_response_its_rejection_or_unknown_server_error() -> None:
     def refuse(call: Call) -> Any:
         raise RequestRejected(ErrorCode.invalid_request, "no")
 
@@ -213,7 +215,7 @@ def test_a_read_is_answered_refused_or_owned_up_to() -> None:
     assert [line["event"] for line in logs] == ["unexpected error"]
 
 
-def test_a_second_answer_is_our_mistake() -> None:
+def test_second_response_violates_an_invariant() -> None:
     call, box = client_call()
     call.respond(CreateTopicsResponse())
 

@@ -160,7 +160,7 @@ def client_of(*numbers: int) -> Any:
     return open_client([Address(f"node{number}", 9092) for number in numbers], rng=random.Random(1))
 
 
-async def test_a_write_goes_to_the_active_controller(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_write_goes_to_the_active_controller(cluster: Cluster, autojump_clock: MockClock) -> None:
     cluster.controller_id = cluster.active_id = 3
 
     async with client_of(1, 2) as client:
@@ -172,7 +172,7 @@ async def test_a_write_goes_to_the_active_controller(cluster: Cluster, autojump_
     assert cluster.nodes[3].asked == ["write", "write"]
 
 
-async def test_a_controller_that_is_none_any_more_is_left_for_the_new_one(
+async def test_not_controller_moves_the_write_to_the_new_controller(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     async with client_of(1) as client:
@@ -183,7 +183,7 @@ async def test_a_controller_that_is_none_any_more_is_left_for_the_new_one(
     assert answer.error_message == "done by 2"
 
 
-async def test_a_leader_that_is_none_any_more_is_left_too(
+async def test_not_leader_moves_a_raft_request_to_the_new_leader(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     """The quorum's own requests are refused with NOT_LEADER_OR_FOLLOWER. A voter that was removed lives on."""
@@ -195,7 +195,9 @@ async def test_a_leader_that_is_none_any_more_is_left_too(
     assert answer.error_message == "said by 2"
 
 
-async def test_a_dead_controller_is_left_for_the_new_one(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_write_moves_from_a_dead_controller_to_the_new_one(
+    cluster: Cluster, autojump_clock: MockClock
+) -> None:
     async with client_of(1, 2) as client:
         await client.call_controller(WRITE, 30_000)
         cluster.nodes[1].is_up = False
@@ -206,7 +208,7 @@ async def test_a_dead_controller_is_left_for_the_new_one(cluster: Cluster, autoj
     assert answer.error_message == "done by 3"
 
 
-async def test_a_node_that_names_a_dead_controller_for_ever_is_not_believed_for_ever(
+async def test_other_nodes_are_asked_if_one_keeps_reporting_a_dead_controller(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     """A voter of a log that a recovery gave up, or one that is cut off: it answers first, and knows nothing new."""
@@ -220,7 +222,7 @@ async def test_a_node_that_names_a_dead_controller_for_ever_is_not_believed_for_
     assert answer.error_message == "done by 3"
 
 
-async def test_it_waits_for_an_election_to_end(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_write_waits_for_an_election_to_end(cluster: Cluster, autojump_clock: MockClock) -> None:
     cluster.controller_id = -1
 
     async def elect() -> None:
@@ -235,7 +237,7 @@ async def test_it_waits_for_an_election_to_end(cluster: Cluster, autojump_clock:
     assert 2 <= trio.current_time() < 3.5
 
 
-async def test_the_pauses_grow(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_backoff_grows_between_attempts(cluster: Cluster, autojump_clock: MockClock) -> None:
     """An election must not be met by a crowd of clients that ask without a breath."""
     cluster.controller_id = -1
 
@@ -246,7 +248,7 @@ async def test_the_pauses_grow(cluster: Cluster, autojump_clock: MockClock) -> N
     assert 25 <= len(cluster.nodes[1].asked) <= 45
 
 
-async def test_any_of_the_bootstrap_addresses_will_do(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_one_reachable_bootstrap_address_is_enough(cluster: Cluster, autojump_clock: MockClock) -> None:
     cluster.nodes[1].is_up = False
     cluster.controller_id = cluster.active_id = 2
 
@@ -276,7 +278,7 @@ async def test_each_unreachable_address_is_reported_at_the_deadline(
     assert not isinstance(caught.value, OutcomeUnknown)
 
 
-async def test_a_write_whose_connection_broke_is_not_sent_again(
+async def test_write_is_not_retried_after_its_connection_broke(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     async with client_of(2) as client:
@@ -290,7 +292,7 @@ async def test_a_write_whose_connection_broke_is_not_sent_again(
     assert trio.current_time() < 1
 
 
-async def test_a_write_that_is_not_answered_in_time_has_an_unknown_outcome(
+async def test_write_without_a_response_in_time_has_an_unknown_outcome(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     async with client_of(2) as client:
@@ -303,7 +305,7 @@ async def test_a_write_that_is_not_answered_in_time_has_an_unknown_outcome(
     assert trio.current_time() == pytest.approx(4, abs=0.01)
 
 
-async def test_a_controller_that_is_paused_is_left_for_the_new_one_after_one_unknown_outcome(
+async def test_client_leaves_a_paused_controller_after_one_unknown_outcome(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     """It is silent and its connection stays: every write would wait there until its end."""
@@ -319,7 +321,7 @@ async def test_a_controller_that_is_paused_is_left_for_the_new_one_after_one_unk
     assert trio.current_time() < 12
 
 
-async def test_a_read_whose_connection_broke_is_sent_again(
+async def test_read_is_retried_after_its_connection_broke(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     cluster.nodes[1].drops = 1
@@ -328,7 +330,7 @@ async def test_a_read_whose_connection_broke_is_sent_again(
         assert (await client.call_any(READ, 30_000)).cluster_id == "c"
 
 
-async def test_a_node_that_hangs_does_not_use_up_the_time_of_a_read(
+async def test_hanging_node_does_not_use_up_the_timeout_of_a_read(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     cluster.nodes[1].is_silent = True
@@ -341,7 +343,9 @@ async def test_a_node_that_hangs_does_not_use_up_the_time_of_a_read(
     assert trio.current_time() == pytest.approx(5, abs=0.1)  # the one that answered is asked first
 
 
-async def test_kafkas_controllers_offer_no_metadata(cluster: Cluster, autojump_clock: MockClock) -> None:
+async def test_controller_is_found_by_describe_cluster_where_metadata_is_not_offered(
+    cluster: Cluster, autojump_clock: MockClock
+) -> None:
     for node in cluster.nodes.values():
         node.has_metadata = False
     cluster.controller_id = cluster.active_id = 3
@@ -356,9 +360,7 @@ async def test_kafkas_controllers_offer_no_metadata(cluster: Cluster, autojump_c
     assert view.controller.address == Address("node3", 9092)
 
 
-async def test_what_the_node_does_not_know_is_refused_at_once(
-    cluster: Cluster, autojump_clock: MockClock
-) -> None:
+async def test_unsupported_request_is_rejected_at_once(cluster: Cluster, autojump_clock: MockClock) -> None:
     async with client_of(1) as client:
         with pytest.raises(RequestRejected) as caught:
             await client.call_controller(
@@ -370,7 +372,7 @@ async def test_what_the_node_does_not_know_is_refused_at_once(
     assert trio.current_time() < 1
 
 
-async def test_who_stands_in_for_the_controller_and_does_not_know_the_request_is_passed_over(
+async def test_forwarding_broker_that_lacks_the_api_is_skipped(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
     """A broker names itself for the controller, since it forwards; what only controllers answer it does not offer."""
@@ -382,9 +384,7 @@ async def test_who_stands_in_for_the_controller_and_does_not_know_the_request_is
     assert answer.error_message == f"done by {cluster.active_id}"
 
 
-async def test_a_question_about_one_node_is_put_to_that_node_only(
-    cluster: Cluster, autojump_clock: MockClock
-) -> None:
+async def test_call_at_asks_only_the_given_node(cluster: Cluster, autojump_clock: MockClock) -> None:
     cluster.nodes[3].is_up = False
 
     async with client_of(1) as client:
@@ -406,7 +406,7 @@ async def test_several_tasks_share_one_connection(cluster: Cluster, autojump_clo
     assert len(client._connections) == 1
 
 
-def test_a_client_needs_somebody_to_ask() -> None:
+def test_client_without_bootstrap_addresses_is_rejected() -> None:
     async def main() -> None:
         async with open_client([]):
             pass
@@ -415,7 +415,7 @@ def test_a_client_needs_somebody_to_ask() -> None:
         trio.run(main)
 
 
-async def test_a_node_that_was_only_heard_of_may_refuse_our_login(
+async def test_authentication_failure_at_a_discovered_node_is_not_final(
     cluster: Cluster, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Brokers take another login than controllers; who is named counts."""
@@ -434,7 +434,7 @@ async def test_a_node_that_was_only_heard_of_may_refuse_our_login(
 
 @pytest.mark.parametrize("kind", [FailureKind.DISCONNECTED, FailureKind.AUTHENTICATION_FAILED])
 @pytest.mark.parametrize("cuts", [1, 2, 3])
-async def test_who_is_cut_off_while_it_is_let_in_tries_again_but_not_for_ever(
+async def test_disconnect_during_authentication_is_retried_a_limited_number_of_times(
     cluster: Cluster, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, cuts: int, kind: FailureKind
 ) -> None:
     """A node that is killed at that moment looks like one that wants something else from us; a refusal does not."""

@@ -95,7 +95,7 @@ async def never_written() -> None:
 # --- opening --------------------------------------------------------------------------------------------
 
 
-async def test_the_greeting_tells_who_we_are_and_learns_what_is_spoken() -> None:
+async def test_negotiation_sends_the_client_id_and_learns_the_versions() -> None:
     peer = Peer()
     async with trio.open_nursery() as nursery:
 
@@ -116,7 +116,7 @@ async def test_the_greeting_tells_who_we_are_and_learns_what_is_spoken() -> None
 
 
 @pytest.mark.parametrize("theirs", [0, 2, 3, 4])
-async def test_an_older_node_is_asked_again_in_its_own_version(theirs: int) -> None:
+async def test_negotiation_retries_in_the_version_of_an_older_node(theirs: int) -> None:
     peer = Peer()
     versions = []
     async with trio.open_nursery() as nursery:
@@ -152,7 +152,9 @@ async def test_an_older_node_is_asked_again_in_its_own_version(theirs: int) -> N
         (b"", FailureKind.RESET, "closed the connection before it said what it is"),
     ],
 )
-async def test_what_is_no_node_is_distinguished(said: bytes, kind: FailureKind, told: str) -> None:
+async def test_negotiation_classifies_peers_that_are_not_kafka_nodes(
+    said: bytes, kind: FailureKind, told: str
+) -> None:
     peer = Peer()
     await peer.stream.send_all(said)
     await peer.stream.send_eof()
@@ -168,7 +170,7 @@ async def test_what_is_no_node_is_distinguished(said: bytes, kind: FailureKind, 
         await peer.ours.send_all(b"the stream is closed")
 
 
-async def test_nothing_listens() -> None:
+async def test_connect_reports_a_closed_port_as_refused() -> None:
     with socket.socket() as holder:
         holder.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", holder.getsockname()[1])
@@ -188,7 +190,7 @@ class NoNames(trio.abc.HostnameResolver):
         raise NotImplementedError
 
 
-async def test_a_name_that_does_not_resolve() -> None:
+async def test_connect_reports_an_unresolvable_name_as_unreachable() -> None:
     trio.socket.set_custom_hostname_resolver(NoNames())
 
     with pytest.raises(ConnectFailed) as caught:
@@ -212,7 +214,7 @@ def os_error(number: int) -> OSError:
         ([os_error(errno.ENETUNREACH), os_error(errno.ECONNREFUSED)], FailureKind.REFUSED),
     ],
 )
-async def test_the_address_that_got_furthest_tells_why(
+async def test_connect_reports_the_error_of_the_address_that_got_furthest(
     errors: list[OSError], kind: FailureKind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A name has several addresses; trio reports what happened to each of them in one error."""
@@ -230,7 +232,7 @@ async def test_the_address_that_got_furthest_tells_why(
     assert "None" not in str(caught.value)
 
 
-async def test_silence_after_connecting_is_not_silence_before(
+async def test_connect_timeout_tells_whether_the_connection_was_accepted(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     peer = Peer()
@@ -257,7 +259,7 @@ async def test_silence_after_connecting_is_not_silence_before(
 # --- speaking -------------------------------------------------------------------------------------------
 
 
-async def test_many_requests_are_under_way_at_once_and_distinguished() -> None:
+async def test_concurrent_requests_are_matched_to_their_responses() -> None:
     async with connected() as (connection, peer):
         replies: dict[int, Any] = {}
 
@@ -275,7 +277,7 @@ async def test_many_requests_are_under_way_at_once_and_distinguished() -> None:
         assert connection.in_flight == 0
 
 
-async def test_a_call_waits_for_its_answer() -> None:
+async def test_call_waits_for_its_response() -> None:
     async with connected() as (connection, peer), trio.open_nursery() as nursery:
 
         async def play() -> None:
@@ -286,7 +288,7 @@ async def test_a_call_waits_for_its_answer() -> None:
         assert await connection.call(unregister(1), 1_000) == done("well")
 
 
-async def test_a_late_answer_is_dropped(autojump_clock: trio.testing.MockClock) -> None:
+async def test_response_after_the_timeout_is_dropped(autojump_clock: trio.testing.MockClock) -> None:
     async with connected() as (connection, peer):
         with pytest.raises(CallFailed) as caught:
             await connection.call(unregister(1), 500)
@@ -305,7 +307,9 @@ async def test_a_late_answer_is_dropped(autojump_clock: trio.testing.MockClock) 
         assert connection.is_open
 
 
-async def test_deadlines_pass_in_their_own_order(autojump_clock: trio.testing.MockClock) -> None:
+async def test_requests_time_out_in_the_order_of_their_deadlines(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
     async with connected() as (connection, _):
         ended: list[tuple[str, float]] = []
         began = trio.current_time()
@@ -321,7 +325,7 @@ async def test_deadlines_pass_in_their_own_order(autojump_clock: trio.testing.Mo
         assert [at for _, at in ended] == pytest.approx([0.3, 0.6, 0.9], abs=0.01)
 
 
-async def test_what_was_given_up_before_it_left_never_leaves(autojump_clock: trio.testing.MockClock) -> None:
+async def test_request_that_timed_out_unwritten_is_never_sent(autojump_clock: trio.testing.MockClock) -> None:
     """Its owner was told that it is safe to send it elsewhere."""
     async with connected() as (connection, peer):
         deliver = peer.ours.send_stream.send_all_hook
@@ -345,7 +349,7 @@ def never_written_before(seconds: float, deliver: Any) -> Callable[[], Any]:
     return hook
 
 
-async def test_a_loss_says_of_each_request_whether_it_may_have_been_seen() -> None:
+async def test_lost_connection_reports_for_each_request_whether_it_was_written() -> None:
     async with connected() as (connection, peer):
         replies: dict[int, Failure] = {}
         connection.send(unregister(1), lambda reply: replies.setdefault(1, reply))
@@ -391,7 +395,7 @@ async def test_each_request_ends_exactly_once() -> None:
         b"\xff\xff\xff\xff",
     ],
 )
-async def test_a_peer_that_breaks_the_protocol_is_left(said: bytes) -> None:
+async def test_protocol_violation_of_the_peer_closes_the_connection(said: bytes) -> None:
     async with connected() as (connection, peer):
         replies: list[Any] = []
         connection.send(unregister(1), replies.append)
@@ -404,7 +408,7 @@ async def test_a_peer_that_breaks_the_protocol_is_left(said: bytes) -> None:
         assert "broke the Kafka protocol" in failure.text
 
 
-async def test_what_comes_unasked_with_the_greeting_breaks_the_protocol_too() -> None:
+async def test_unsolicited_response_after_negotiation_is_a_protocol_violation() -> None:
     peer = Peer()
     unasked = encode_response(UNREGISTER, 0, 1, done("never asked"))
 
@@ -419,7 +423,7 @@ async def test_what_comes_unasked_with_the_greeting_breaks_the_protocol_too() ->
         assert (await connection.run()).kind is FailureKind.NOT_KAFKA
 
 
-async def test_what_the_peer_does_not_know_is_not_sent() -> None:
+async def test_request_that_the_peer_does_not_support_is_not_sent() -> None:
     async with connected() as (connection, peer):
         replies: list[Any] = []
         connection.send(RemoveRaftVoterRequest(voter_id=1, voter_directory_id=ZERO_UUID), replies.append)
@@ -435,7 +439,7 @@ async def test_what_the_peer_does_not_know_is_not_sent() -> None:
         assert (await peer.request()).api_key == API_VERSIONS
 
 
-async def test_a_limit_of_requests_under_way() -> None:
+async def test_request_above_the_in_flight_limit_fails() -> None:
     async with connected() as (connection, peer):
         replies: list[Any] = []
         for number in range(MAX_IN_FLIGHT + 1):
@@ -450,7 +454,7 @@ async def test_a_limit_of_requests_under_way() -> None:
         assert replies[1:] == [done("one")]
 
 
-async def test_running_says_why_it_ended() -> None:
+async def test_run_returns_the_reason_for_its_end() -> None:
     for end, kind in (("ours", FailureKind.CLOSED), ("theirs", FailureKind.RESET)):
         peer = Peer()
         reasons = []
@@ -471,7 +475,7 @@ async def test_running_says_why_it_ended() -> None:
         assert [reason.kind for reason in reasons] == [kind]
 
 
-async def test_a_connection_that_is_cancelled_fails_what_is_under_way() -> None:
+async def test_cancelled_connection_fails_its_requests_in_flight() -> None:
     peer = Peer()
     replies: list[Any] = []
     async with trio.open_nursery() as nursery:
@@ -492,7 +496,7 @@ def long_request(length: int) -> ApiVersionsRequest:
     return ApiVersionsRequest(client_software_name="n" * length)
 
 
-async def test_a_request_leaves_at_once_where_the_socket_takes_it() -> None:
+async def test_request_is_written_at_once_if_the_socket_accepts_it() -> None:
     async with connected(socket_pair()) as (connection, peer):
         replies: list[Any] = []
         connection.send(unregister(1), replies.append)
@@ -502,7 +506,7 @@ async def test_a_request_leaves_at_once_where_the_socket_takes_it() -> None:
         assert [(reply.kind, reply.written) for reply in replies] == [(FailureKind.CLOSED, True)]
 
 
-async def test_requests_do_not_fall_into_each_other() -> None:
+async def test_requests_on_a_full_socket_are_not_interleaved() -> None:
     """The first ones fill the socket; the later ones must wait until the last byte of those has left."""
     async with connected(socket_pair(4_608)) as (connection, peer):
         for number in range(20):
@@ -518,7 +522,7 @@ async def test_requests_do_not_fall_into_each_other() -> None:
         assert after == [unregister(number) for number in range(20)]
 
 
-async def test_a_request_that_was_begun_is_written_to_its_end(autojump_clock: trio.testing.MockClock) -> None:
+async def test_partly_written_request_is_completed(autojump_clock: trio.testing.MockClock) -> None:
     """Given up or not: the other side has half a frame and waits for the rest."""
     async with connected(socket_pair(4_608)) as (connection, peer):
         replies: list[Any] = []

@@ -54,7 +54,7 @@ def test_all_connections_together_are_limited_and_the_first_refusal_is_reported(
     assert again.first
 
 
-def test_one_address_does_not_take_the_place_of_others() -> None:
+def test_limit_of_one_address_does_not_affect_other_addresses() -> None:
     limiter = ConnectionLimiter(Limits(connections_per_address=2))
     greedy = [entering(limiter, "a") for _ in range(2)]
     refusals = [limiter.refusal("a") for _ in range(2)]
@@ -67,7 +67,7 @@ def test_one_address_does_not_take_the_place_of_others() -> None:
     assert limiter.connections == 3
 
 
-def test_connections_that_come_too_fast_wait() -> None:
+def test_connections_above_the_creation_rate_wait() -> None:
     limiter = ConnectionLimiter(Limits(connections_per_second=10))
     assert limiter.wait_ms(1_000) == 0
     for _ in range(10):
@@ -82,7 +82,7 @@ def test_connections_that_come_too_fast_wait() -> None:
     assert limiter.wait_ms(3_601_000) > 0
 
 
-def test_who_reads_least_is_cut_when_all_leave_too_much_unread() -> None:
+def test_connection_with_most_unread_bytes_is_closed_at_the_total_limit() -> None:
     limiter = ConnectionLimiter(Limits(unread_bytes_of_all=100))
     slow, other = entering(limiter, "a"), entering(limiter, "b")
     limiter.add_unread(slow, 60)
@@ -100,7 +100,7 @@ def test_who_reads_least_is_cut_when_all_leave_too_much_unread() -> None:
     assert other.why is None
 
 
-def test_only_what_is_asked_beyond_one_request_at_a_time_counts_as_pipelined() -> None:
+def test_only_requests_beyond_the_first_of_a_connection_count_as_pipelined() -> None:
     limiter = ConnectionLimiter(Limits())
     greedy, modest = entering(limiter, "a"), entering(limiter, "b")
     for _ in range(3):
@@ -165,7 +165,7 @@ def test_spare_connections_are_limited_in_number_and_time() -> None:
     assert limiter.wait_ms(3_001) == 0
 
 
-def test_spare_connection_takes_the_place_that_another_leaves() -> None:
+def test_spare_connection_is_admitted_when_another_closes() -> None:
     limiter, (client,) = full_node(Standing.CLIENT)
     spare = entering(limiter, "b")
 

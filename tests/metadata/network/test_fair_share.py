@@ -80,7 +80,7 @@ async def pipeline(client: Client, count: int) -> None:
 
 
 @pytest.mark.usefixtures("mock_clock")
-async def test_one_connection_has_so_many_requests_taken_in_a_turn_while_others_wait() -> None:
+async def test_turn_takes_a_limited_share_of_each_pipeline() -> None:
     async with serving(at_once=True) as (desk, source):
         for _ in range(3):
             await pipeline(source.connect(), 20 * SHARE)
@@ -98,7 +98,7 @@ async def test_one_connection_has_so_many_requests_taken_in_a_turn_while_others_
 
 
 @pytest.mark.usefixtures("mock_clock")
-async def test_a_request_that_takes_long_is_the_whole_share(mock_clock: Clock) -> None:
+async def test_slow_request_uses_up_the_share_of_its_connection(mock_clock: Clock) -> None:
     async with serving(at_once=True) as (desk, source):
         handle = desk.handle
 
@@ -129,7 +129,7 @@ async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -
 
 
 @pytest.mark.usefixtures("mock_clock")
-async def test_twenty_pipelines_divide_the_limit() -> None:
+async def test_twenty_pipelines_divide_the_limit_among_them() -> None:
     async with serving(at_once=False) as (desk, source):
         shares = [256, *[SHARE] * 7, 11, 10, 9, 9, 8, 7, 7, 7, 6, 6, 6, 5]
         for number, share in enumerate(shares, 1):
@@ -140,7 +140,7 @@ async def test_twenty_pipelines_divide_the_limit() -> None:
 
 
 @pytest.mark.usefixtures("mock_clock")
-async def test_all_connections_that_have_come_are_accepted_in_one_turn() -> None:
+async def test_queued_connections_are_accepted_in_one_turn() -> None:
     accepted_in: list[int] = []
 
     class Watched(Listener):

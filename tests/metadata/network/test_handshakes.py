@@ -23,12 +23,12 @@ def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
     ],
     ids=lambda error: type(error).__name__,
 )
-def test_a_connection_that_ended(error: BaseException) -> None:
+def test_end_of_stream_is_recognized_as_a_close_without_an_alert(error: BaseException) -> None:
     assert ended_without_a_word(error)
     assert explain_handshake(error) == "the other side ended the connection while it was being secured"
 
 
-def test_a_refusal_is_no_end() -> None:
+def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
     error = _failed(ssl.SSLError, "NO_SHARED_CIPHER")
 
     assert not ended_without_a_word(error)

@@ -60,7 +60,7 @@ def in_the_loop(monkeypatch: pytest.MonkeyPatch, name: str) -> list[Any]:
     return results
 
 
-async def test_a_client_is_not_read_from_until_its_large_request_is_answered() -> None:
+async def test_client_is_not_read_from_until_its_large_request_has_a_response() -> None:
     async with serving() as served:
         client, other = served.connect(), served.connect()
         await client.send(creating(1_000), 7, 1)
@@ -77,7 +77,7 @@ async def test_a_client_is_not_read_from_until_its_large_request_is_answered() -
         assert [(await client.answer(*api))[0] for api in ((CREATE, 7), (UNREGISTER, 0))] == [1, 2]
 
 
-async def test_a_large_request_is_decoded_outside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_large_request_is_decoded_outside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     threads, real = set(), CreatableTopic.__init__
 
     def init(self: Any, **fields: Any) -> None:
@@ -106,7 +106,7 @@ async def test_a_large_request_is_decoded_outside_the_loop(monkeypatch: pytest.M
     assert threading.current_thread() not in threads
 
 
-async def test_a_large_response_is_encoded_outside_the_loop_and_keeps_its_place(
+async def test_large_response_is_encoded_outside_the_event_loop_and_keeps_its_order(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     encoded = in_the_loop(monkeypatch, "encode_response")
@@ -123,7 +123,9 @@ async def test_a_large_response_is_encoded_outside_the_loop_and_keeps_its_place(
     assert max(map(len, encoded)) < 100
 
 
-async def test_a_write_over_its_limit_is_refused_outside_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_write_over_its_limit_is_rejected_outside_the_event_loop(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     refusals = in_the_loop(monkeypatch, "error_response")
     async with serving() as served:
         client = served.connect()
@@ -137,7 +139,7 @@ async def test_a_write_over_its_limit_is_refused_outside_the_loop(monkeypatch: p
     assert (served.desk.calls, refusals) == ([], [])
 
 
-async def test_a_request_over_the_limit_of_elements_closes_its_connection(
+async def test_request_over_the_limit_of_elements_closes_its_connection(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(sizes, "max_elements", lambda _: 999)
@@ -155,7 +157,7 @@ async def test_a_request_over_the_limit_of_elements_closes_its_connection(
 
 
 @pytest.mark.parametrize("end", ["answered", "disconnected"])
-async def test_large_requests_wait_for_room(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+async def test_large_requests_wait_for_the_memory_budget(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
     monkeypatch.setattr(intake, "ROOM_BYTES", 25_000)
     async with serving() as served:
         clients = [served.connect() for _ in range(4)]
@@ -174,7 +176,7 @@ async def test_large_requests_wait_for_room(monkeypatch: pytest.MonkeyPatch, end
         await until(lambda: len(calls) == 4)
 
 
-async def test_incomplete_requests_have_a_common_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_incomplete_requests_share_one_limit_of_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(intake, "MAX_RECEIVED_BYTES", 0)
     async with serving(frame_bytes=10_000) as served:
         clients = [served.connect() for _ in range(5)]

@@ -98,7 +98,7 @@ def watch_writes(client: Client) -> list[None]:
     return writes
 
 
-async def test_a_request_reaches_the_service_and_its_answer_the_client() -> None:
+async def test_request_reaches_the_service_and_its_response_the_client() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(4), 0, 77)
@@ -114,7 +114,7 @@ async def test_a_request_reaches_the_service_and_its_answer_the_client() -> None
         assert await client.answer(UNREGISTER, 0) == (77, UnregisterBrokerResponse(error_message="broker 4"))
 
 
-async def test_answers_leave_in_request_order_whatever_finishes_first() -> None:
+async def test_responses_are_sent_in_request_order() -> None:
     async with serving() as served:
         client = served.connect()
         for number in range(3):
@@ -131,7 +131,7 @@ async def test_answers_leave_in_request_order_whatever_finishes_first() -> None:
         assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(3)] == [100, 101, 102]
 
 
-async def test_a_burst_is_answered_in_one_write(mock_clock: trio.testing.MockClock) -> None:
+async def test_responses_to_a_burst_are_sent_in_one_write(mock_clock: trio.testing.MockClock) -> None:
     async with serving(at_once=True) as served:
         client = served.connect()
         writes = watch_writes(client)
@@ -142,7 +142,7 @@ async def test_a_burst_is_answered_in_one_write(mock_clock: trio.testing.MockClo
         assert len(writes) == 1
 
 
-async def test_one_byte_at_a_time() -> None:
+async def test_request_that_arrives_byte_by_byte_is_served() -> None:
     async with serving(at_once=True) as served:
         client = served.connect()
         for byte in encode_request(unregister(1), 0, 1, "slow") + encode_request(unregister(2), 0, 2, "slow"):
@@ -152,7 +152,7 @@ async def test_one_byte_at_a_time() -> None:
         assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(2)] == [1, 2]
 
 
-async def test_a_client_is_not_read_from_while_too_many_of_its_requests_wait() -> None:
+async def test_client_is_not_read_from_while_too_many_of_its_requests_wait() -> None:
     async with serving(pipelined=3) as served:
         client = served.connect()
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(5)))
@@ -170,7 +170,7 @@ async def test_a_client_is_not_read_from_while_too_many_of_its_requests_wait() -
         assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
 
 
-async def test_librdkafka_finds_the_version_of_api_versions_that_is_spoken() -> None:
+async def test_unknown_version_of_api_versions_lets_librdkafka_find_a_supported_one() -> None:
     """It sends its newest version first and, told error 35 in a v0 body, the greatest one of that body."""
     async with serving() as served:
         client = served.connect()
@@ -211,7 +211,7 @@ async def test_librdkafka_finds_the_version_of_api_versions_that_is_spoken() -> 
         ),
     ],
 )
-async def test_bad_bytes_cost_their_sender_its_connection_and_nobody_else(bad: bytes) -> None:
+async def test_invalid_bytes_close_only_the_connection_of_their_sender(bad: bytes) -> None:
     async with serving(at_once=True) as served:
         good, evil = served.connect(), served.connect()
 
@@ -228,7 +228,7 @@ async def test_bad_bytes_cost_their_sender_its_connection_and_nobody_else(bad: b
 
 @settings(max_examples=60, deadline=None)
 @given(chunks=st.lists(st.binary(min_size=1, max_size=60), max_size=6))
-def test_random_bytes_do_nothing_but_close_the_connection(chunks: list[bytes]) -> None:
+def test_random_bytes_only_close_the_connection(chunks: list[bytes]) -> None:
     async def main() -> None:
         async with serving(at_once=True) as served:
             noisy, good = served.connect(), served.connect()
@@ -245,7 +245,7 @@ def test_random_bytes_do_nothing_but_close_the_connection(chunks: list[bytes]) -
         trio.run(main)
 
 
-async def test_a_frame_that_is_cut_off_ends_the_connection_in_silence() -> None:
+async def test_truncated_frame_ends_the_connection_without_a_warning() -> None:
     async with serving() as served:
         client = served.connect()
         await client.stream.send_all(encode_request(unregister(1), 0, 1, None)[:-1])
@@ -256,7 +256,7 @@ async def test_a_frame_that_is_cut_off_ends_the_connection_in_silence() -> None:
         assert served.desk.calls == []
 
 
-async def test_a_service_hears_of_clients_that_left_and_may_answer_all_the_same() -> None:
+async def test_service_is_told_of_a_disconnect_and_may_still_respond() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
@@ -275,7 +275,7 @@ async def test_a_service_hears_of_clients_that_left_and_may_answer_all_the_same(
         answer(served.desk.calls[0])
 
 
-async def test_a_call_is_answered_once() -> None:
+async def test_second_response_to_a_call_is_an_error() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
@@ -287,7 +287,7 @@ async def test_a_call_is_answered_once() -> None:
             call.reject(ErrorCode.not_controller, "too late")
 
 
-async def test_an_answer_that_cannot_be_written_is_an_unknown_error() -> None:
+async def test_unencodable_response_becomes_unknown_server_error() -> None:
     """One odd value must not end the node that meets it, and then the next leader that meets it."""
     async with serving() as served:
         client = served.connect()
@@ -306,7 +306,7 @@ async def test_an_answer_that_cannot_be_written_is_an_unknown_error() -> None:
         assert [line["event"] for line in logs] == ["an answer could not be written"] * 2
 
 
-async def test_a_rejection_has_the_shape_of_its_api() -> None:
+async def test_rejection_uses_the_response_class_of_its_api() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(9), 0, 1)
@@ -318,7 +318,7 @@ async def test_a_rejection_has_the_shape_of_its_api() -> None:
         )
 
 
-async def test_what_another_node_answered_is_passed_on_unread() -> None:
+async def test_relayed_response_is_sent_without_decoding() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(9), 0, 3)
@@ -328,7 +328,7 @@ async def test_what_another_node_answered_is_passed_on_unread() -> None:
         assert await client.frame() == b"\0\0\0\3whatever"
 
 
-async def test_too_many_connections_are_closed_with_one_line() -> None:
+async def test_excess_connections_are_closed_with_one_warning() -> None:
     async with serving(connections=2, at_once=True) as served:
         kept = [served.connect(), served.connect()]
         with structlog.testing.capture_logs() as logs:
@@ -346,7 +346,7 @@ async def test_too_many_connections_are_closed_with_one_line() -> None:
         assert (await replacement.answer(UNREGISTER, 0))[0] == 1
 
 
-async def test_silent_connections_are_closed_and_busy_ones_are_not(
+async def test_idle_connections_are_closed_and_busy_ones_are_kept(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(idle_ms=10_000, at_once=True) as served:
@@ -361,7 +361,7 @@ async def test_silent_connections_are_closed_and_busy_ones_are_not(
         assert await silent.is_closed()
 
 
-async def test_a_client_that_never_reads_does_not_stay_for_ever(
+async def test_client_that_never_reads_is_disconnected(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(idle_ms=10_000, at_once=True) as served:
@@ -379,7 +379,7 @@ async def test_a_client_that_never_reads_does_not_stay_for_ever(
         assert served.listener.connections == 0
 
 
-async def test_stopping_lets_pending_answers_leave_and_reads_nothing_more() -> None:
+async def test_stop_sends_pending_responses_and_reads_no_more_requests() -> None:
     async with serving() as served:
         client, idle = served.connect(), served.connect()
         await client.send(unregister(1), 0, 1)
@@ -400,7 +400,7 @@ async def test_stopping_lets_pending_answers_leave_and_reads_nothing_more() -> N
         assert served.listener.connections == 0
 
 
-async def test_stopping_does_not_wait_longer_than_it_may(autojump_clock: trio.testing.MockClock) -> None:
+async def test_stop_waits_no_longer_than_its_timeout(autojump_clock: trio.testing.MockClock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
@@ -423,7 +423,7 @@ async def test_stopping_an_idle_listener_is_immediate(autojump_clock: trio.testi
         assert trio.current_time() == began
 
 
-async def test_accepting_goes_on_after_running_out_of_descriptors(
+async def test_accepting_continues_after_running_out_of_descriptors(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(at_once=True) as served:
@@ -451,7 +451,7 @@ class Doorkeeper:
         return AuthenticatedStream(stream, f"User:{name.decode()}")
 
 
-async def test_the_security_step_says_who_is_there() -> None:
+async def test_security_step_sets_the_principal_of_requests() -> None:
     async with serving(security=Doorkeeper(), at_once=True) as served:
         client = served.connect()
         await client.stream.send_all(framed(b"alice") + encode_request(unregister(1), 0, 1, None))
@@ -460,7 +460,7 @@ async def test_the_security_step_says_who_is_there() -> None:
         assert served.desk.calls[0].principal == "User:alice"
 
 
-async def test_a_rejected_client_learns_nothing() -> None:
+async def test_failed_authentication_closes_the_connection_and_is_logged() -> None:
     async with serving(security=Doorkeeper()) as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
@@ -470,7 +470,7 @@ async def test_a_rejected_client_learns_nothing() -> None:
         assert logs[0]["why"] == "mallory is not let in"
 
 
-async def test_who_does_not_say_who_he_is_has_limited_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_unfinished_authentication_times_out(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(security=Doorkeeper(), authentication_ms=3_000) as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
@@ -480,7 +480,7 @@ async def test_who_does_not_say_who_he_is_has_limited_time(autojump_clock: trio.
         assert logs[0]["why"] == "authentication timed out"
 
 
-async def test_who_leaves_at_the_door_is_forgotten() -> None:
+async def test_disconnect_during_authentication_is_not_counted_as_an_error() -> None:
     async with serving(security=Doorkeeper()) as served:
         client = served.connect()
         await client.stream.aclose()
@@ -488,7 +488,7 @@ async def test_who_leaves_at_the_door_is_forgotten() -> None:
         assert served.listener.cut == 0
 
 
-async def test_what_escapes_the_service_ends_the_listener() -> None:
+async def test_fatal_error_of_the_service_ends_the_listener() -> None:
     """A core that stepped halfway must not be asked again: failing is the only safe end."""
 
     class Broken(Desk):
@@ -503,7 +503,7 @@ async def test_what_escapes_the_service_ends_the_listener() -> None:
             await trio.sleep_forever()
 
 
-async def test_over_a_socket_an_answer_leaves_in_the_turn_that_made_it() -> None:
+async def test_response_is_written_to_the_socket_in_the_turn_that_made_it() -> None:
     async with serving() as served:
         client = served.source.connect_over_socket()
         await client.send(unregister(1), 0, 1)
@@ -515,7 +515,7 @@ async def test_over_a_socket_an_answer_leaves_in_the_turn_that_made_it() -> None
 
 
 @pytest.mark.parametrize("pipelined", [1, 2, 256])
-async def test_over_a_socket_answers_do_not_fall_into_each_other(pipelined: int) -> None:
+async def test_responses_on_a_full_socket_are_not_interleaved(pipelined: int) -> None:
     """The first ones fill the socket; the later ones wait until the last byte of those has left."""
     async with serving(pipelined=pipelined) as served:
         client = served.source.connect_over_socket(4_608)
@@ -543,7 +543,7 @@ async def test_over_a_socket_answers_do_not_fall_into_each_other(pipelined: int)
         assert received == sizes
 
 
-async def test_over_a_socket_the_next_request_is_read_when_there_is_room_again() -> None:
+async def test_reading_from_a_socket_resumes_below_the_pipelining_limit() -> None:
     async with serving(pipelined=1) as served:
         client = served.source.connect_over_socket()
         for number in range(3):
@@ -555,7 +555,7 @@ async def test_over_a_socket_the_next_request_is_read_when_there_is_room_again()
         await client.stream.aclose()
 
 
-async def test_over_a_socket_a_burst_is_answered_in_one_write(
+async def test_responses_to_a_burst_are_written_to_the_socket_at_once(
     monkeypatch: pytest.MonkeyPatch, mock_clock: trio.abc.Clock
 ) -> None:
     writes = []
@@ -572,7 +572,7 @@ async def test_over_a_socket_a_burst_is_answered_in_one_write(
         await client.stream.aclose()
 
 
-async def test_over_real_tcp() -> None:
+async def test_listener_serves_requests_over_tcp() -> None:
     desk = Desk(at_once=True)
     listener = Listener("CONTROLLER", desk)
     sources = await trio.open_tcp_listeners(0, host="127.0.0.1")

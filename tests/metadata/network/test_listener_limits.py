@@ -15,7 +15,7 @@ def long_answer(call: Call, size: int = 10_000) -> None:
     call.respond(UnregisterBrokerResponse(error_message="x" * size))
 
 
-async def test_one_address_may_have_so_many_connections_on_all_listeners_together() -> None:
+async def test_connections_above_the_limit_of_one_address_are_refused() -> None:
     async with serving(connections_per_address=2, at_once=True) as served:
         kept = [served.connect(), served.connect()]
         with structlog.testing.capture_logs() as logs:
@@ -46,7 +46,7 @@ async def test_connections_beyond_the_rate_are_accepted_later(
         assert served.listener.refused == 0
 
 
-async def test_a_client_is_not_read_from_while_it_leaves_too_much_unread() -> None:
+async def test_client_is_not_read_from_while_it_leaves_too_much_unread() -> None:
     async with serving(unread_bytes=25_000) as served:
         client = served.connect_over_socket()
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(5)))
@@ -63,7 +63,7 @@ async def test_a_client_is_not_read_from_while_it_leaves_too_much_unread() -> No
         await client.stream.aclose()
 
 
-async def test_who_leaves_most_unread_is_closed_and_its_memory_given_back() -> None:
+async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released() -> None:
     """A replica or a client that asks and asks and never reads: the node's memory does not grow with it."""
     async with serving(unread_bytes_of_all=200_000) as served:
         slow = served.connect_over_socket(4_096)

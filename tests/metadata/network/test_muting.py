@@ -43,7 +43,7 @@ def as_forwarded(call: Call, ms: int) -> None:
 
 
 @pytest.mark.parametrize("answered", [as_value, as_forwarded])
-async def test_what_a_throttled_client_sends_waits(
+async def test_requests_of_a_throttled_client_wait_for_the_throttle_time(
     autojump_clock: trio.testing.MockClock, answered: Any
 ) -> None:
     async with serving() as served:
@@ -68,7 +68,7 @@ async def test_what_a_throttled_client_sends_waits(
         assert served.desk.calls[2].request == unregister(1)
 
 
-async def test_of_several_the_longest_counts_and_then_all_is_as_before(
+async def test_longest_throttle_time_applies_and_then_reading_resumes(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving() as served:
@@ -88,7 +88,7 @@ async def test_of_several_the_longest_counts_and_then_all_is_as_before(
         assert trio.current_time() - began == pytest.approx(3, abs=0.2)
 
 
-async def test_an_answer_without_a_word_of_it_mutes_nobody(autojump_clock: trio.testing.MockClock) -> None:
+async def test_response_without_a_throttle_time_does_not_mute(autojump_clock: trio.testing.MockClock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(CREATE, 7, 1)
@@ -100,7 +100,7 @@ async def test_an_answer_without_a_word_of_it_mutes_nobody(autojump_clock: trio.
         assert trio.current_time() == began
 
 
-async def test_a_muted_connection_ends_when_the_node_stops(autojump_clock: trio.testing.MockClock) -> None:
+async def test_muted_connection_ends_when_the_node_stops(autojump_clock: trio.testing.MockClock) -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(CREATE, 7, 1)
@@ -119,14 +119,14 @@ async def test_a_muted_connection_ends_when_the_node_stops(autojump_clock: trio.
         (CreatePartitionsResponse(throttle_time_ms=77), range(4)),
     ],
 )
-def test_it_is_found_in_every_version(response: Any, versions: range) -> None:
+def test_throttle_time_is_read_from_every_response_version(response: Any, versions: range) -> None:
     assert response.api_key in THROTTLED
     for version in versions:
         frame = encode_response(response.api_key, version, 1, response)
         assert throttle_ms_of(response.api_key, version, frame) == 77
 
 
-def test_it_is_about_what_is_counted() -> None:
+def test_only_apis_with_a_mutation_quota_are_throttled() -> None:
     counted = (CreateTopicsRequest, DeleteTopicsRequest, CreatePartitionsRequest)
     assert {one.api_key for one in counted} == THROTTLED
     assert UNREGISTER not in THROTTLED

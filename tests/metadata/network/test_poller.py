@@ -79,7 +79,7 @@ async def fed(pair: Pair, take: Callable[[bytes], bool]) -> bool:
         return await pair.direct.feed(take)
 
 
-async def test_what_many_sockets_bring_is_handed_on_in_one_round_of_the_loop(pairs: Pairs) -> None:
+async def test_data_of_many_sockets_is_delivered_in_one_iteration_of_the_loop(pairs: Pairs) -> None:
     heard: list[tuple[bytes, int]] = []
     with counted() as rounds:
         async with trio.open_nursery() as nursery:
@@ -96,7 +96,7 @@ async def test_what_many_sockets_bring_is_handed_on_in_one_round_of_the_loop(pai
     assert len({round_ for _, round_ in heard}) == 1
 
 
-async def test_who_wants_no_more_gets_the_rest_the_next_time(pairs: Pairs) -> None:
+async def test_reader_that_stopped_gets_the_rest_at_its_next_feed(pairs: Pairs) -> None:
     pair, heard = pairs(), list[bytes]()
 
     def take(data: bytes) -> bool:
@@ -111,7 +111,7 @@ async def test_who_wants_no_more_gets_the_rest_the_next_time(pairs: Pairs) -> No
     assert heard == [b"first", b"more", b"more"]
 
 
-async def test_the_end_of_a_stream_is_reported_after_what_came_before_it(pairs: Pairs) -> None:
+async def test_end_of_stream_is_reported_after_the_data_before_it(pairs: Pairs) -> None:
     pair, heard = pairs(), list[bytes]()
     pair.say(b"last words")
     pair.far.close()
@@ -119,7 +119,7 @@ async def test_the_end_of_a_stream_is_reported_after_what_came_before_it(pairs: 
     assert heard == [b"last words"]
 
 
-async def test_a_connection_that_broke_is_an_error_that_says_why(pairs: Pairs) -> None:
+async def test_broken_connection_raises_an_error_with_the_reason(pairs: Pairs) -> None:
     pair = pairs()
     assert pair.direct.write(b"never read") == 10
     pair.far.close()  # with unread input, which resets the connection
@@ -128,7 +128,7 @@ async def test_a_connection_that_broke_is_an_error_that_says_why(pairs: Pairs) -
     assert isinstance(broken.value.__cause__, ConnectionResetError)
 
 
-async def test_what_goes_wrong_with_one_is_raised_there_and_the_others_go_on(pairs: Pairs) -> None:
+async def test_error_of_one_reader_is_raised_in_its_task_only(pairs: Pairs) -> None:
     one, other = pairs(), pairs()
 
     def fail(data: bytes) -> bool:
@@ -145,7 +145,7 @@ async def test_what_goes_wrong_with_one_is_raised_there_and_the_others_go_on(pai
         assert await fed(other, lambda data: data != b"go on") is True
 
 
-async def test_of_two_that_end_each_other_the_second_is_not_called(pairs: Pairs) -> None:
+async def test_reader_cancelled_by_another_reader_is_not_called(pairs: Pairs) -> None:
     called: list[int] = []
     scopes = [trio.CancelScope(), trio.CancelScope()]
 
@@ -168,7 +168,7 @@ async def test_of_two_that_end_each_other_the_second_is_not_called(pairs: Pairs)
     assert [scope.cancelled_caught for scope in scopes] == [called == [1], called == [0]]
 
 
-async def test_who_ends_itself_while_it_takes_is_woken_once_and_may_come_again(pairs: Pairs) -> None:
+async def test_reader_that_cancels_itself_is_woken_once_and_can_feed_again(pairs: Pairs) -> None:
     pair = pairs()
     pair.say(b"enough")
     with trio.CancelScope() as scope:
@@ -183,7 +183,7 @@ async def test_who_ends_itself_while_it_takes_is_woken_once_and_may_come_again(p
     assert await fed(pair, lambda data: data != b"again") is True
 
 
-async def test_what_goes_wrong_after_it_ended_its_own_wait_is_raised_all_the_same(pairs: Pairs) -> None:
+async def test_error_after_a_reader_cancelled_itself_is_still_raised(pairs: Pairs) -> None:
     pair = pairs()
     pair.say(b"nonsense")
     with trio.CancelScope() as scope:
@@ -196,7 +196,7 @@ async def test_what_goes_wrong_after_it_ended_its_own_wait_is_raised_all_the_sam
             await fed(pair, take)
 
 
-async def test_two_cannot_wait_for_what_one_socket_brings(pairs: Pairs) -> None:
+async def test_second_reader_of_one_socket_is_rejected(pairs: Pairs) -> None:
     pair = pairs()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(fed, pair, lambda _: True)
@@ -206,7 +206,7 @@ async def test_two_cannot_wait_for_what_one_socket_brings(pairs: Pairs) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_it_is_taken_with_the_context_of_who_waits(pairs: Pairs) -> None:
+async def test_callback_runs_in_the_context_of_the_waiting_task(pairs: Pairs) -> None:
     heard = dict[bytes, str]()
 
     async def wait(pair: Pair, who: str) -> None:
@@ -221,9 +221,7 @@ async def test_it_is_taken_with_the_context_of_who_waits(pairs: Pairs) -> None:
     assert heard == {b"one": "one", b"other": "other"}
 
 
-async def test_without_such_files_each_socket_is_waited_for_alone(
-    pairs: Pairs, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_feed_works_without_epoll(pairs: Pairs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "platform", "darwin")
     assert Poller.of_this_run() is None
     pair, heard = pairs(), list[bytes]()

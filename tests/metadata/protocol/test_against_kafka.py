@@ -104,7 +104,7 @@ def snake_case(name: str) -> str:
 
 
 @pytest.mark.parametrize(("key", "version", "text", "of_controllers", "size"), messages("request"))
-def test_a_request_of_kafka_has_its_size(
+def test_recorded_kafka_request_encodes_to_the_same_size(
     key: int, version: int, text: str, of_controllers: bool, size: int
 ) -> None:
     value = value_of(APIS[key].request, json.loads(text))
@@ -122,7 +122,7 @@ def test_a_request_of_kafka_has_its_size(
 
 
 @pytest.mark.parametrize(("key", "version", "text", "of_controllers", "size"), messages("response"))
-def test_a_response_of_kafka_has_its_size(
+def test_recorded_kafka_response_encodes_to_the_same_size(
     key: int, version: int, text: str, of_controllers: bool, size: int
 ) -> None:
     value = value_of(APIS[key].response, json.loads(text))
@@ -133,7 +133,7 @@ def test_a_response_of_kafka_has_its_size(
     assert decode_response(key, version, ours) == value
 
 
-def test_the_traces_were_understood() -> None:
+def test_recorded_traces_yield_test_cases() -> None:
     """An empty list of cases would pass silently."""
     assert len(messages("request")) >= 60
     assert len(messages("response")) >= 40

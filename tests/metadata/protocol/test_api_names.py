@@ -29,25 +29,25 @@ def _kafkas_names() -> dict[int, str]:
     return found
 
 
-def test_each_key_has_kafkas_name() -> None:
+def test_each_api_key_has_kafkas_name() -> None:
     kafkas = _kafkas_names()
 
     assert len(kafkas) > 70
     assert {key: API_NAMES[key] for key in kafkas} == kafkas
 
 
-def test_what_is_spoken_here_has_no_second_name() -> None:
+def test_supported_apis_have_the_same_name_in_both_tables() -> None:
     assert {key: (API_NAMES | OWN_NAMES)[key] for key in APIS} == {key: api.name for key, api in APIS.items()}
 
 
-def test_those_that_are_gone_and_those_that_never_were() -> None:
+def test_removed_apis_are_named_and_unknown_ones_numbered() -> None:
     assert api_called(4) == "LeaderAndIsr (API 4)"
     assert len(API_NAMES) == 95
     assert api_called(95) == "API 95"
 
 
 @pytest.mark.parametrize(("key", "called"), [(0, "Produce (API 0)"), (95, "API 95")])
-def test_a_request_that_is_not_spoken_is_called_by_its_name(key: int, called: str) -> None:
+def test_error_for_an_unsupported_request_names_its_api(key: int, called: str) -> None:
     frame = key.to_bytes(2, "big") + bytes(6) + b"\xff\xff"
     with pytest.raises(UnsupportedRequest, match=re.escape(f"{called} is not spoken here")):
         decode_request(frame)

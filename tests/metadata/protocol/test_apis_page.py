@@ -5,7 +5,7 @@ from quorate.metadata.protocol.table import APIS, Access
 from tests.metadata.protocol.apis_page import OWN, PAGE, PER_RESOURCE, is_offered, page, why_missing
 
 
-def test_the_api_page_matches_the_request_table() -> None:
+def test_api_page_matches_the_request_table() -> None:
     assert PAGE.read_text() == page(), "python -m tests.metadata.protocol.apis_page --rewrite"
 
 
@@ -23,7 +23,7 @@ def test_every_api_with_per_resource_acls_has_a_description() -> None:
     assert per_resource == PER_RESOURCE.keys()
 
 
-def test_the_api_page_names_acls_that_differ_at_controllers() -> None:
+def test_api_page_names_acls_that_differ_at_controllers() -> None:
     differing = [api.name for api in APIS.values() if api.access_at_controllers is not api.access]
 
     assert all("at controllers" in PER_RESOURCE[name] for name in differing)

@@ -21,7 +21,7 @@ def resaid(request: Any, version: int) -> Any:
     return decode_request(encode_request(request, version, 1, None)[4:]).body
 
 
-def test_a_request_is_not_written_without_what_it_means() -> None:
+def test_request_is_not_encoded_in_a_version_that_lacks_a_required_field() -> None:
     """validate_only came with UpdateFeatures v1: dropping it would carry out what was only to be tried."""
     trial = features.UpdateFeaturesRequest(validate_only=True)
 
@@ -30,14 +30,14 @@ def test_a_request_is_not_written_without_what_it_means() -> None:
     assert resaid(trial, 1) == trial
 
 
-def test_an_ignorable_field_of_a_request_is_dropped() -> None:
+def test_ignorable_field_of_a_request_is_dropped() -> None:
     request = cluster.ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
 
     assert resaid(request, 0) == cluster.ApiVersionsRequest()
     assert resaid(request, 3) == request
 
 
-def test_an_answer_is_never_withheld_from_an_old_asker() -> None:
+def test_response_is_encoded_for_an_old_version_without_its_newer_fields() -> None:
     answer = topics.CreateTopicsResponse(topics=(topics.CreatableTopicResult(name="a", num_partitions=3),))
 
     old = decode_response(19, 2, encode_response(19, 2, 1, answer)[4:])
@@ -45,13 +45,13 @@ def test_an_answer_is_never_withheld_from_an_old_asker() -> None:
     assert old == topics.CreateTopicsResponse(topics=(topics.CreatableTopicResult(name="a"),))
 
 
-def test_a_field_that_a_version_lacks_has_its_default_after_reading() -> None:
+def test_field_that_a_version_lacks_is_decoded_as_its_default() -> None:
     request = brokers.BrokerRegistrationRequest(broker_id=1, cluster_id="c", incarnation_id=ZERO_UUID)
 
     assert resaid(request, 0).previous_broker_epoch == -1
 
 
-def test_a_null_uuid_array_is_not_an_empty_one() -> None:
+def test_null_uuid_array_differs_from_an_empty_one() -> None:
     """A broker that does not know yet which directories are cordoned must not say that none is."""
     unknown = brokers.BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=7)
     none = brokers.BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=7, cordoned_log_dirs=())
@@ -65,7 +65,7 @@ def test_a_null_uuid_array_is_not_an_empty_one() -> None:
         encode_request(none, 1, 1, "1")
 
 
-def test_delete_topics_by_name_in_both_forms() -> None:
+def test_delete_topics_by_name_round_trips_in_old_and_new_versions() -> None:
     request = topics.DeleteTopicsRequest(
         topics=(topics.DeleteTopicState(name="a"), topics.DeleteTopicState(name="b")), timeout_ms=5
     )
@@ -74,14 +74,14 @@ def test_delete_topics_by_name_in_both_forms() -> None:
     assert resaid(request, 6) == request
 
 
-def test_delete_topics_by_id_needs_the_new_form() -> None:
+def test_delete_topics_by_id_needs_a_new_version() -> None:
     request = topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(topic_id=ZERO_UUID),), timeout_ms=5)
 
     with pytest.raises(UnencodableValue, match="by name only"):
         encode_request(request, 5, 1, None)
 
 
-def test_who_fetches_is_one_field_in_all_versions() -> None:
+def test_fetch_replica_id_is_one_field_in_all_versions() -> None:
     request = raft.FetchRequest(
         replica_state=raft.FetchReplicaState(replica_id=3), max_wait_ms=500, min_bytes=0
     )
@@ -90,7 +90,7 @@ def test_who_fetches_is_one_field_in_all_versions() -> None:
         assert resaid(request, version).replica_state.replica_id == 3
 
 
-def test_the_isr_without_epochs_means_unknown_epochs() -> None:
+def test_isr_without_epochs_is_decoded_with_unknown_epochs() -> None:
     partition = brokers.AlterPartitionRequestPartitionData(
         partition_index=0,
         leader_epoch=1,
@@ -122,7 +122,7 @@ def test_successors_keep_their_order_without_directory_ids() -> None:
 
 
 @pytest.mark.parametrize(("upgrade_type", "after"), [(1, 1), (2, 2), (3, 2)])
-def test_a_downgrade_is_allowed_or_not_in_the_oldest_form(upgrade_type: int, after: int) -> None:
+def test_upgrade_type_is_reduced_to_allow_downgrade_in_version_0(upgrade_type: int, after: int) -> None:
     update = features.FeatureUpdateKey(feature="f", max_version_level=1, upgrade_type=upgrade_type)
     request = features.UpdateFeaturesRequest(feature_updates=(update,))
 
@@ -130,7 +130,7 @@ def test_a_downgrade_is_allowed_or_not_in_the_oldest_form(upgrade_type: int, aft
     assert resaid(request, 1) == request
 
 
-def test_all_topics_and_no_topics_are_distinguished_where_the_version_can() -> None:
+def test_metadata_distinguishes_all_topics_from_none_where_the_version_can() -> None:
     everything, nothing = cluster.MetadataRequest(), cluster.MetadataRequest(topics=())
 
     assert resaid(everything, 0).topics is None
@@ -151,12 +151,12 @@ def test_all_topics_and_no_topics_are_distinguished_where_the_version_can() -> N
     ],
 )
 @pytest.mark.parametrize("version", [5, 7])
-def test_a_value_of_the_wrong_shape_is_unsayable(wrong: Any, version: int) -> None:
+def test_value_of_the_wrong_type_is_unencodable(wrong: Any, version: int) -> None:
     with pytest.raises(UnencodableValue):
         encode_response(19, version, 1, topics.CreateTopicsResponse(topics=(wrong,)))
 
 
-def test_an_error_code_that_we_do_not_know_is_an_unknown_error() -> None:
+def test_unknown_error_code_is_decoded_as_unknown_server_error() -> None:
     """A newer node may answer with one."""
     known = encode_response(64, 0, 1, brokers.UnregisterBrokerResponse(error_code=ErrorCode.not_controller))
     newer = known.replace(ErrorCode.not_controller.to_bytes(2, "big"), (30_000).to_bytes(2, "big"))
@@ -164,7 +164,7 @@ def test_an_error_code_that_we_do_not_know_is_an_unknown_error() -> None:
     assert decode_response(64, 0, newer[4:]).error_code is ErrorCode.unknown_server_error
 
 
-def test_a_tag_that_we_do_not_know_is_skipped() -> None:
+def test_unknown_tag_is_skipped() -> None:
     frame = encode_request(brokers.UnregisterBrokerRequest(broker_id=5), 0, 1, None)[4:]
     assert frame[-1] == 0
 
@@ -173,7 +173,7 @@ def test_a_tag_that_we_do_not_know_is_skipped() -> None:
     assert decode_request(with_tags).body == brokers.UnregisterBrokerRequest(broker_id=5)
 
 
-def test_the_tables_name_only_what_exists() -> None:
+def test_conversion_tables_name_only_existing_fields() -> None:
     """A misspelt entry would silently do nothing."""
     classes = {
         name: thing

@@ -18,11 +18,11 @@ def drain(buffer: FrameBuffer) -> list[bytes]:
     return frames
 
 
-def test_the_example_in_the_docstring() -> None:
+def test_docstring_example_passes() -> None:
     assert doctest.testmod(framing).failed == 0
 
 
-def test_one_byte_at_a_time() -> None:
+def test_frames_fed_byte_by_byte_are_complete() -> None:
     buffer = FrameBuffer()
     sent = [b"", b"a", b"hello" * 100]
     received = []
@@ -36,7 +36,7 @@ def test_one_byte_at_a_time() -> None:
 
 
 @given(st.lists(st.binary(max_size=50)), st.lists(st.integers(0, 400)))
-def test_any_cuts_give_the_same_frames(frames: list[bytes], cuts: list[int]) -> None:
+def test_any_split_of_the_input_gives_the_same_frames(frames: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(map(framed, frames))
     ends = sorted({min(cut, len(stream)) for cut in cuts} | {len(stream)})
     buffer = FrameBuffer()
@@ -49,7 +49,7 @@ def test_any_cuts_give_the_same_frames(frames: list[bytes], cuts: list[int]) -> 
     assert received == frames
 
 
-def test_what_is_left_over_is_counted() -> None:
+def test_size_counts_the_bytes_of_an_incomplete_frame() -> None:
     buffer = FrameBuffer()
 
     buffer.feed(framed(b"whole") + b"\0\0\0\5cut")
@@ -58,7 +58,7 @@ def test_what_is_left_over_is_counted() -> None:
     assert buffer.size == 7
 
 
-def test_the_limit_itself_is_allowed_and_one_more_is_not() -> None:
+def test_frame_at_the_limit_is_accepted_and_a_larger_one_rejected() -> None:
     buffer = FrameBuffer(limit=4)
     buffer.feed(framed(b"four"))
     assert drain(buffer) == [b"four"]
@@ -80,7 +80,7 @@ def test_the_limit_itself_is_allowed_and_one_more_is_not() -> None:
         (b"SSH-2.0-OpenSSH_9.6\r\n", "SSH"),
     ],
 )
-def test_a_stranger_is_named(start: bytes, told: str) -> None:
+def test_error_names_the_other_protocol(start: bytes, told: str) -> None:
     buffer = FrameBuffer(1_000_000)
 
     buffer.feed(start)

@@ -43,7 +43,7 @@ def written(value: Any, version: int, *, is_request: bool) -> bytes:
 @EVERY_MESSAGE
 @settings(max_examples=size(4, full=8), deadline=None)
 @given(data=st.data())
-def test_reading_undoes_writing_and_kio_agrees(
+def test_messages_round_trip_and_agree_with_kio(
     data: st.DataObject, api: Api, version: int, is_request: bool
 ) -> None:
     """An independent codec of the same protocol agrees, field by field and byte by byte."""
@@ -105,7 +105,7 @@ def assert_same(theirs: Any, ours: Any, version: int) -> None:
 @EVERY_MESSAGE
 @settings(max_examples=size(2, full=3), deadline=None)
 @given(data=st.data())
-def test_a_message_cut_short_is_none_and_a_longer_one_only_as_a_request(
+def test_truncated_message_is_rejected_and_only_requests_may_have_trailing_bytes(
     data: st.DataObject, api: Api, version: int, is_request: bool
 ) -> None:
     value = data.draw(values(api, version, is_request=is_request))
@@ -129,7 +129,9 @@ REQUEST_IDS = [f"{api.name}-v{version}" for api, version in REQUESTS]
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
 @settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())
-def test_every_request_can_be_refused_in_its_own_version(data: st.DataObject, api: Api, version: int) -> None:
+def test_every_request_has_an_error_response_in_its_own_version(
+    data: st.DataObject, api: Api, version: int
+) -> None:
     sent = data.draw(values(api, version, is_request=True))
     request = decode_request(encode_request(sent, version, 1, "me")[4:]).body
 
@@ -151,7 +153,7 @@ HOSTILE = (b"\0", b"\1", b"\2", b"\x7f\xff\xff\xff", b"\xff\xff\xff\xff\x0f", b"
     version=st.integers(0, 18) | st.integers(-(2**15), 2**15 - 1),
     rest=st.binary(max_size=120) | st.lists(st.sampled_from(HOSTILE)).map(b"".join),
 )
-def test_random_bytes_are_a_request_or_the_peers_fault(key: int, version: int, rest: bytes) -> None:
+def test_random_bytes_decode_or_raise_a_protocol_error(key: int, version: int, rest: bytes) -> None:
     frame = key.to_bytes(2, "big", signed=True) + version.to_bytes(2, "big", signed=True) + rest
     with suppress(RemoteProtocolError):
         decode_request(frame)
@@ -160,7 +162,7 @@ def test_random_bytes_are_a_request_or_the_peers_fault(key: int, version: int, r
 @pytest.mark.parametrize(("api", "version"), REQUESTS, ids=REQUEST_IDS)
 @settings(max_examples=size(3, full=5), deadline=None)
 @given(data=st.data())
-def test_a_damaged_request_is_a_request_or_the_peers_fault(
+def test_damaged_request_decodes_or_raises_a_protocol_error(
     data: st.DataObject, api: Api, version: int
 ) -> None:
     frame = bytearray(encode_request(data.draw(values(api, version, is_request=True)), version, 1, "me")[4:])

@@ -35,7 +35,7 @@ def test_every_list_counts_against_the_limit(name: str) -> None:
                 decode_request(frame, 99)
 
 
-def test_too_many_elements_are_refused_before_one_is_read() -> None:
+def test_too_many_elements_are_rejected_before_one_is_read() -> None:
     frame = long_request(KEYS["Metadata"], 9, ("topics",), sizes.MAX_ELEMENTS + 1)
     unreadable = frame[:16] + b"\xff" * (len(frame) - 16)
 
@@ -62,14 +62,14 @@ def test_reassignments_of_two_million_named_partitions_are_within_the_limits() -
         ("BrokerHeartbeat", 5_000, ErrorCode.invalid_request),
     ],
 )
-def test_an_api_has_its_own_limit(name: str, limit: int, code: ErrorCode) -> None:
+def test_check_elements_applies_the_limit_of_each_api(name: str, limit: int, code: ErrorCode) -> None:
     check_elements(KEYS[name], limit)
     with pytest.raises(RequestRejected) as refused:
         check_elements(KEYS[name], limit + 1)
     assert refused.value.code is code
 
 
-def test_only_reads_and_what_brokers_cannot_split_have_no_lower_limit() -> None:
+def test_only_reads_and_unsplittable_broker_requests_have_no_lower_limit() -> None:
     def is_unlimited(key: int) -> bool:
         try:
             check_elements(key, sizes.MAX_ELEMENTS)
@@ -92,7 +92,7 @@ def test_encoding_stops_at_the_limit() -> None:
         encode_response(KEYS["Metadata"], 12, 1, response, 1_000)
 
 
-def test_an_error_message_that_quotes_a_long_value_is_cut() -> None:
+def test_error_message_that_quotes_a_long_value_is_truncated() -> None:
     result = CreatableTopicResult(name="t", error_code=ErrorCode.invalid_config, error_message="é" * 20_000)
 
     frame = encode_response(KEYS["CreateTopics"], 7, 1, CreateTopicsResponse(topics=(result,)))

@@ -53,19 +53,19 @@ VERSIONS = {
 
 
 @pytest.mark.parametrize(("name", "versions"), VERSIONS.items())
-def test_the_versions_of_clients_and_brokers_are_spoken(name: str, versions: tuple[int, int]) -> None:
+def test_table_supports_the_versions_of_clients_and_brokers(name: str, versions: tuple[int, int]) -> None:
     (api,) = [api for api in APIS.values() if api.name == name]
 
     assert (api.first, api.last) == versions
 
 
-def test_each_row_names_its_own_classes() -> None:
+def test_each_api_resolves_to_its_own_classes() -> None:
     for key, api in APIS.items():
         assert (api.key, api.request.api_key) == (key, key)  # type: ignore[attr-defined]
         assert (api.request.__name__, api.response.__name__) == (f"{api.name}Request", f"{api.name}Response")
 
 
-def test_what_brokers_forward() -> None:
+def test_table_marks_the_apis_that_brokers_forward() -> None:
     """KIP-590, as Kafka's KafkaApis does it; the quorum's own requests and heartbeats never travel in an envelope.
     InitProducerId does not with Kafka's brokers, which hold blocks of ids; these ask for one when a producer does.
     """
@@ -96,13 +96,13 @@ def test_what_brokers_forward() -> None:
     }
 
 
-def test_only_other_nodes_may_speak_raft() -> None:
+def test_raft_apis_need_cluster_action() -> None:
     for key in (1, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82):
         assert APIS[key].access is Access.CLUSTER_ACTION
     assert APIS[API_VERSIONS].access is Access.NOTHING
 
 
-def test_a_read_is_not_a_write() -> None:
+def test_no_mutating_api_is_marked_as_a_read() -> None:
     reads = {api.name for api in APIS.values() if api.reads}
 
     assert reads >= {"Metadata", "DescribeQuorum", "DescribeConfigs"}
@@ -111,14 +111,14 @@ def test_a_read_is_not_a_write() -> None:
     )
 
 
-def test_offered_is_the_table_cut_down_to_what_is_served() -> None:
+def test_offered_lists_only_the_served_apis() -> None:
     assert offered({44, 18}) == (
         cluster.ApiVersion(api_key=18, min_version=0, max_version=5),
         cluster.ApiVersion(api_key=44, min_version=0, max_version=1),
     )
 
 
-def test_a_request_begins_as_kafka_writes_it() -> None:
+def test_request_header_is_encoded_as_kafka_does() -> None:
     """The head of a request that a Java admin client sent through an envelope."""
     head = bytes.fromhex("0013 0007 00000003 000d") + b"adminclient-1" + b"\0"
     request = topics.CreateTopicsRequest(topics=(topics.CreatableTopic(name="a"),))
@@ -136,7 +136,7 @@ def test_a_request_begins_as_kafka_writes_it() -> None:
         ({"cluster_id": "cid", "node_id": 7}, "0261 0231 04636964 00000007 00"),
     ],
 )
-def test_api_versions_5_as_kafka_4_4_writes_it(meant: dict[str, Any], body: str) -> None:
+def test_api_versions_5_matches_the_bytes_of_kafka_4_4(meant: dict[str, Any], body: str) -> None:
     request = cluster.ApiVersionsRequest(client_software_name="a", client_software_version="1", **meant)
 
     assert encode_request(request, 5, 3, None)[4:] == bytes.fromhex(f"0012 0005 00000003 ffff 00 {body}")
@@ -146,20 +146,20 @@ def test_api_versions_5_as_kafka_4_4_writes_it(meant: dict[str, Any], body: str)
     )
 
 
-def test_an_old_version_has_no_tags_in_its_head() -> None:
+def test_header_of_an_old_version_has_no_tags() -> None:
     frame = encode_request(topics.CreateTopicsRequest(), 4, 3, None)[4:]
 
     assert frame == bytes.fromhex("0013 0004 00000003 ffff00000000 0000ea60 00")
 
 
-def test_a_response_has_tags_in_its_head_where_its_version_is_flexible() -> None:
+def test_response_header_has_tags_in_flexible_versions() -> None:
     answer = topics.CreateTopicsResponse()
 
     assert encode_response(19, 4, 9, answer)[4:] == bytes.fromhex("0000000900000000 00000000")
     assert encode_response(19, 5, 9, answer)[4:] == bytes.fromhex("00000009 0000000000 01 00")
 
 
-def test_the_answer_to_api_versions_never_has_tags_in_its_head() -> None:
+def test_api_versions_response_header_never_has_tags() -> None:
     """A client must be able to read it before it knows which versions the node speaks (KIP-511)."""
     answer = cluster.ApiVersionsResponse(api_keys=offered({18}))
 
@@ -176,7 +176,7 @@ def test_api_versions_in_an_unknown_version_returns_the_range_as_v0() -> None:
     assert data[4:] == bytes.fromhex("000000090023000000010012 0000 0005")
 
 
-def test_a_feature_from_0_is_shown_from_v4_on_only() -> None:
+def test_feature_with_minimum_0_is_shown_only_from_v4() -> None:
     """Parsers of the time of v3 break on it."""
     answer = cluster.ApiVersionsResponse(
         supported_features=(
@@ -199,7 +199,7 @@ def test_a_feature_from_0_is_shown_from_v4_on_only() -> None:
 
 
 @pytest.mark.parametrize("head", ["0012 0063 00000007 0002 6d65", "7fff 0000 00000007 0002 6d65"])
-def test_what_is_not_spoken_is_reported_with_its_head(head: str) -> None:
+def test_unsupported_request_is_reported_with_its_header(head: str) -> None:
     frame = bytes.fromhex(head) + b"anything"
 
     with pytest.raises(UnsupportedRequest) as caught:
@@ -212,30 +212,30 @@ def test_what_is_not_spoken_is_reported_with_its_head(head: str) -> None:
 @pytest.mark.parametrize(
     "frame", [b"", b"\0\x12\0\0\0\0\0\1\0", bytes.fromhex("0012 0000 00000001 0005") + b"ab"]
 )
-def test_a_head_that_does_not_fit_is_the_peers_fault(frame: bytes) -> None:
+def test_malformed_header_raises_a_protocol_error(frame: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         decode_header(frame)
 
 
-def test_a_client_id_need_not_be_there() -> None:
+def test_client_id_may_be_null() -> None:
     header, end = decode_header(bytes.fromhex("0012 0000 00000001 ffff"))
 
     assert header.client_id is None
     assert end == 10
 
 
-def test_a_response_too_short_for_its_id_is_the_peers_fault() -> None:
+def test_response_too_short_for_its_id_raises_a_protocol_error() -> None:
     with pytest.raises(RemoteProtocolError):
         correlation_id_of(b"\0\0\0")
 
 
-def test_a_memoryview_is_a_frame_too() -> None:
+def test_decode_request_accepts_a_memoryview() -> None:
     frame = encode_request(cluster.MetadataRequest(), 13, 5, "me")[4:]
 
     assert decode_request(memoryview(frame)).correlation_id == 5
 
 
-def test_ten_hostile_bytes_cost_nothing() -> None:
+def test_impossible_lengths_are_rejected_before_allocation() -> None:
     """Lengths that no frame could hold are refused before anything is made for them."""
     for length in ("ffffffff0f", "8080808008", "ffffffffff"):
         frame = bytes.fromhex("002c 0001 00000001 0000 00" + length)
@@ -245,7 +245,7 @@ def test_ten_hostile_bytes_cost_nothing() -> None:
         decode_request(bytes.fromhex("0003 0001 00000001 00007fffffff"))
 
 
-def test_a_refusal_lands_where_the_api_keeps_its_errors() -> None:
+def test_error_response_has_the_code_where_its_api_keeps_errors() -> None:
     alter = configs.IncrementalAlterConfigsRequest(
         resources=(configs.IncrementalAlterConfigsResource(resource_type=2, resource_name="a"),)
     )
@@ -273,7 +273,7 @@ def test_a_refusal_lands_where_the_api_keeps_its_errors() -> None:
     ] * 2
 
 
-def test_an_error_is_found_at_any_depth() -> None:
+def test_has_error_finds_a_code_at_any_depth() -> None:
     deep = topics.AlterPartitionReassignmentsResponse(
         responses=(
             topics.ReassignableTopicResponse(
@@ -303,7 +303,7 @@ def test_an_error_is_found_at_any_depth() -> None:
         (bytes(8) + b"\0\3a", "a client id of 3 bytes in a frame of 11"),
     ],
 )
-def test_a_frame_without_a_head_is_said_to_be_one(frame: bytes, text: str) -> None:
+def test_frame_shorter_than_a_header_is_reported_as_such(frame: bytes, text: str) -> None:
     with pytest.raises(RemoteProtocolError) as said:
         decode_request(frame)
 

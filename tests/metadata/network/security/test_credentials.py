@@ -24,7 +24,7 @@ def after(image: MetadataImage, *records: object) -> MetadataImage:
     return delta.apply(image.provenance)
 
 
-def test_a_credential_counts_while_it_is_in_the_image() -> None:
+def test_scram_credential_is_valid_while_it_is_in_the_image() -> None:
     made = CREDENTIALS[SCRAM_SHA_256]
     record = UserScramCredentialRecord(
         name="alice",
@@ -44,7 +44,7 @@ def test_a_credential_counts_while_it_is_in_the_image() -> None:
     assert known.credential_of("alice", SCRAM_SHA_256) is None
 
 
-def test_a_token_lets_its_owner_in_until_it_expires_and_only_where_its_secret_is_known() -> None:
+def test_token_authenticates_its_owner_until_expiry_and_needs_the_secret() -> None:
     token = DelegationTokenRecord(
         owner="User:bob",
         requester="User:bob",

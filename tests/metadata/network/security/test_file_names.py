@@ -10,7 +10,7 @@ from quorate.metadata.network.security.file_names import parse_path
 @pytest.mark.parametrize(
     "text", ["/var/lib/quorate", "data/one", "./~", "/mnt/Disk #1/a, b", "/c$/x", "/a%20b", "/x:y", "C"]
 )
-def test_a_path(text: str) -> None:
+def test_parse_path_accepts_ordinary_paths(text: str) -> None:
     assert parse_path(text) == pathlib.Path(text)
 
 
@@ -34,6 +34,6 @@ def test_a_path(text: str) -> None:
         ("/data\temp", "a control character"),
     ],
 )
-def test_no_path_of_this_machine(text: str, why: str) -> None:
+def test_parse_path_rejects_urls_variables_and_windows_paths(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_path(text)

@@ -5,7 +5,7 @@ import pytest
 from quorate.metadata.network.security.jaas import PLAIN, SCRAM, parse_login
 
 
-def test_an_entry_with_its_options() -> None:
+def test_parse_login_reads_module_and_options() -> None:
     entry = parse_login(
         f'  {PLAIN} required\n  username="alice"\n  password="a;b=c" user_bob=\'x y\' user_eve=z ; '
     )
@@ -15,15 +15,15 @@ def test_an_entry_with_its_options() -> None:
     assert entry.users == {"bob": "x y", "eve": "z"}
 
 
-def test_quotation_marks_and_backslashes_within_a_value() -> None:
+def test_parse_login_unescapes_quotes_and_backslashes() -> None:
     assert parse_login(rf'{PLAIN} required password="a\"b\\c";').password == 'a"b\\c'
 
 
-def test_a_token_says_so() -> None:
+def test_tokenauth_option_marks_a_token_login() -> None:
     assert parse_login(f'{SCRAM} required username="id" password="hmac" tokenauth="true";').by_token
 
 
-def test_its_text_shows_no_secret() -> None:
+def test_repr_of_a_login_entry_hides_passwords() -> None:
     assert "hush" not in repr(parse_login(f'{PLAIN} required password="hush";'))
 
 
@@ -40,7 +40,7 @@ def test_its_text_shows_no_secret() -> None:
         (f'{PLAIN} required a="1"; {SCRAM} required;', "more than one"),
     ],
 )
-def test_what_is_no_entry_is_refused_without_being_quoted(text: str, why: str) -> None:
+def test_parse_login_rejects_malformed_entries_without_quoting_them(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why) as refusal:
         parse_login(text)
     assert 'username="a' not in str(refusal.value)

@@ -12,19 +12,19 @@ SUBJECT = (
 )
 
 
-def test_the_most_special_part_comes_first() -> None:
+def test_distinguished_name_starts_with_the_most_specific_part() -> None:
     """X500Principal.getName(), RFC 2253."""
     assert distinguished_name(SUBJECT) == r"CN=alice,OU=Ops,O=Example\, Inc.,C=DE"
 
 
-def test_parts_of_several_attributes_and_those_that_have_no_word() -> None:
+def test_distinguished_name_writes_multi_valued_parts_and_numeric_attributes() -> None:
     subject = ((("commonName", "a"), ("userId", "b")), (("emailAddress", "a@b"),))
 
     assert distinguished_name(subject) == "1.2.840.113549.1.9.1=#1603614062,CN=a+UID=b"
 
 
 @pytest.mark.parametrize(("value", "written"), [("#x", r"\#x"), (" x ", r"\ x\ "), ('"<>', r"\"\<\>")])
-def test_signs_with_a_meaning_are_escaped(value: str, written: str) -> None:
+def test_distinguished_name_escapes_special_characters(value: str, written: str) -> None:
     assert distinguished_name(((("commonName", value),),)) == f"CN={written}"
 
 
@@ -42,7 +42,9 @@ def test_signs_with_a_meaning_are_escaped(value: str, written: str) -> None:
         ("RULE:^CN=bob,.*$/bob/", None),
     ],
 )
-def test_the_first_rule_that_matches_the_whole_name_counts(rules: str, principal: str | None) -> None:
+def test_first_rule_that_matches_the_whole_name_gives_the_principal(
+    rules: str, principal: str | None
+) -> None:
     """SslPrincipalMapper: a rule has to match all of the name (KIP-371)."""
     assert parse_rules(rules).principal("CN=alice,OU=Ops,O=Example") == principal
 
@@ -57,6 +59,6 @@ def test_the_first_rule_that_matches_the_whole_name_counts(rules: str, principal
         ("RULE:^CN=(.*?)$/$2/", "1 groups"),
     ],
 )
-def test_what_is_no_rule_is_refused(rules: str, why: str) -> None:
+def test_parse_rules_rejects_malformed_rules(rules: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse_rules(rules)

@@ -41,7 +41,7 @@ def log_in(
 
 
 @pytest.mark.parametrize("name", MECHANISMS)
-def test_who_knows_the_password_is_let_in(name: str) -> None:
+def test_correct_password_authenticates(name: str) -> None:
     assert log_in(name, "alice", PASSWORDS[name]) == Identity(principal="User:alice")
 
 
@@ -49,13 +49,13 @@ def test_who_knows_the_password_is_let_in(name: str) -> None:
 @pytest.mark.parametrize(
     ("user", "password"), [("alice", "wrong"), ("alice", "pencil "), ("mallory", "secret")]
 )
-def test_others_are_not(name: str, user: str, password: str) -> None:
+def test_wrong_credentials_fail_authentication(name: str, user: str, password: str) -> None:
     with pytest.raises(SaslAuthenticationError, match=r"[Aa]uthentication failed"):
         log_in(name, user, password)
 
 
 @pytest.mark.parametrize("salt", [b"s", b"8 bytes.", b"eleven byte"])
-def test_a_short_salt_will_do_as_for_kafka(salt: bytes) -> None:
+def test_scram_accepts_a_short_salt_as_kafka_does(salt: bytes) -> None:
     salted = salted_password(SCRAM_SHA_256, "pencil", salt, 4096)
     people = People()
     people.scram = {
@@ -73,14 +73,14 @@ def test_a_short_salt_will_do_as_for_kafka(salt: bytes) -> None:
 
 
 @pytest.mark.parametrize("name", SCRAM)
-def test_a_token_lets_its_owner_in(name: str) -> None:
+def test_token_authenticates_as_its_owner(name: str) -> None:
     found = log_in(name, "token-1", "pencil", by_token=True)
 
     assert found == Identity(principal="User:bob", by_token=True, expires_ms=60_000)
 
 
 @pytest.mark.parametrize("name", SCRAM)
-def test_a_token_is_no_user_and_a_user_no_token(name: str) -> None:
+def test_tokens_and_user_credentials_are_not_interchangeable(name: str) -> None:
     with pytest.raises(SaslAuthenticationError):
         log_in(name, "token-1", "pencil")
     with pytest.raises(SaslAuthenticationError):
@@ -100,7 +100,7 @@ def test_a_token_is_no_user_and_a_user_no_token(name: str) -> None:
         b"\xff\0a\0b",
     ],
 )
-def test_no_odd_plain_message_lets_anyone_in(token: bytes) -> None:
+def test_malformed_plain_messages_fail_authentication(token: bytes) -> None:
     server = server_mechanism(PLAIN, People(), str)
 
     with pytest.raises(SaslAuthenticationError):
@@ -108,7 +108,7 @@ def test_no_odd_plain_message_lets_anyone_in(token: bytes) -> None:
     assert server.identity is None
 
 
-def test_an_empty_password_in_the_configuration_lets_nobody_in() -> None:
+def test_empty_configured_password_authenticates_nobody() -> None:
     people = People()
     people.plain["alice"] = ""
 
@@ -116,7 +116,7 @@ def test_an_empty_password_in_the_configuration_lets_nobody_in() -> None:
         server_mechanism(PLAIN, people, str).respond(b"\0alice\0")
 
 
-def test_a_recorded_scram_login_is_of_no_use_to_who_recorded_it() -> None:
+def test_replayed_scram_exchange_fails() -> None:
     """A replay meets another nonce of the server."""
     client = client_mechanism("SCRAM-SHA-256", "alice", "pencil", lambda: "same")
     honest = server_mechanism("SCRAM-SHA-256", People(), lambda: "one")
@@ -132,7 +132,7 @@ def test_a_recorded_scram_login_is_of_no_use_to_who_recorded_it() -> None:
     assert replayed.identity is None
 
 
-def test_a_server_that_does_not_know_the_password_is_not_believed() -> None:
+def test_scram_client_rejects_a_server_without_the_password() -> None:
     client = client_mechanism("SCRAM-SHA-256", "alice", "other", lambda: "client")
     server = server_mechanism("SCRAM-SHA-256", People(), lambda: "server")
     client.next(server.respond(client.first()))
@@ -145,7 +145,7 @@ def test_a_server_that_does_not_know_the_password_is_not_believed() -> None:
     st.lists(st.binary(max_size=60) | st.text(max_size=60).map(str.encode), max_size=3),
     st.sampled_from(MECHANISMS),
 )
-def test_no_bytes_let_anyone_in_or_raise_anything_else(tokens: list[bytes], name: str) -> None:
+def test_random_tokens_raise_only_authentication_errors(tokens: list[bytes], name: str) -> None:
     server = server_mechanism(name, People(), lambda: "server")
     try:
         for token in tokens:
@@ -155,13 +155,13 @@ def test_no_bytes_let_anyone_in_or_raise_anything_else(tokens: list[bytes], name
     assert server.identity is None
 
 
-def test_what_plain_cannot_say_is_refused_at_once() -> None:
+def test_plain_client_rejects_zero_bytes_in_credentials() -> None:
     with pytest.raises(ValueError, match="zero byte"):
         client_mechanism(PLAIN, "a\0b", "c", str)
 
 
 @pytest.mark.parametrize("name", SCRAM)
-def test_a_salted_password_makes_the_credential_of_the_password(name: str) -> None:
+def test_salted_password_gives_the_same_credential_as_the_password(name: str) -> None:
     mechanism, salt = SCRAM[name], b"some salt of 16B"
     # A soft hyphen and a Roman numeral: RFC 4013 prepares both before they are hashed.
     for password in ("secret", "I\u00adX", "\u2168"):
@@ -171,6 +171,6 @@ def test_a_salted_password_makes_the_credential_of_the_password(name: str) -> No
         assert hmac.digest(salted, b"Server Key", algorithm) == kept.server_key
 
 
-def test_a_password_that_scram_forbids_is_refused() -> None:
+def test_salted_password_rejects_characters_that_scram_forbids() -> None:
     with pytest.raises(ValueError):
         salted_password(1, "bell\x07", b"salt", 4096)

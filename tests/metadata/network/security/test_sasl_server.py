@@ -29,7 +29,7 @@ def login(
     return SaslLogin(begin, lifetime_ms=lifetime_ms, before=before)
 
 
-def test_handshake_then_token() -> None:
+def test_handshake_and_token_authenticate_the_client() -> None:
     one = login("SCRAM-SHA-256", PLAIN)
 
     assert one.handshake(BY_PLAIN, 1).mechanisms == ("SCRAM-SHA-256", PLAIN)
@@ -38,14 +38,14 @@ def test_handshake_then_token() -> None:
     assert one.failure is None
 
 
-def test_a_login_that_holds_for_a_while_says_so() -> None:
+def test_response_reports_the_session_lifetime() -> None:
     one = login(lifetime_ms=lambda mechanism, identity: 5_000 if mechanism == PLAIN else 1)
     one.handshake(BY_PLAIN, 1)
 
     assert one.authenticate(GOOD).session_lifetime_ms == 5_000
 
 
-def test_a_wrong_password_ends_it() -> None:
+def test_wrong_password_fails_the_login() -> None:
     one = login()
     one.handshake(BY_PLAIN, 1)
 
@@ -58,7 +58,7 @@ def test_a_wrong_password_ends_it() -> None:
     assert one.proven is None
 
 
-def test_a_mechanism_that_is_not_enabled_is_refused_with_those_that_are() -> None:
+def test_disabled_mechanism_is_rejected_with_the_enabled_ones() -> None:
     one = login(PLAIN)
 
     answer = one.handshake(SaslHandshakeRequest(mechanism="SCRAM-SHA-256"), 1)
@@ -67,7 +67,7 @@ def test_a_mechanism_that_is_not_enabled_is_refused_with_those_that_are() -> Non
     assert one.failure is not None
 
 
-def test_no_token_before_a_handshake_and_no_second_handshake() -> None:
+def test_token_before_a_handshake_and_second_handshake_are_rejected() -> None:
     early, twice = login(), login()
     twice.handshake(BY_PLAIN, 1)
 
@@ -77,7 +77,7 @@ def test_no_token_before_a_handshake_and_no_second_handshake() -> None:
     assert twice.failure is not None
 
 
-def test_old_clients_send_bare_tokens() -> None:
+def test_handshake_v0_is_followed_by_bare_tokens() -> None:
     one = login()
     one.handshake(BY_PLAIN, 0)
 
@@ -86,7 +86,7 @@ def test_old_clients_send_bare_tokens() -> None:
     assert one.proven is not None
 
 
-def test_a_bare_token_that_is_wrong_is_not_answered() -> None:
+def test_wrong_bare_token_gets_no_response() -> None:
     one = login()
     one.handshake(BY_PLAIN, 0)
 
@@ -94,14 +94,14 @@ def test_a_bare_token_that_is_wrong_is_not_answered() -> None:
     assert one.failure is not None
 
 
-def test_after_a_handshake_for_bare_tokens_there_are_no_requests() -> None:
+def test_sasl_authenticate_is_rejected_after_handshake_v0() -> None:
     one = login()
     one.handshake(BY_PLAIN, 0)
 
     assert one.authenticate(GOOD).error_code is ErrorCode.illegal_sasl_state
 
 
-def test_nobody_else_takes_a_connection_over() -> None:
+def test_reauthentication_cannot_change_the_principal() -> None:
     """KIP-368: the principal must stay."""
     bob = Proven(identity=Identity(principal="User:bob"), mechanism=PLAIN, lifetime_ms=1000)
     one = login(before=bob)
@@ -114,7 +114,7 @@ def test_nobody_else_takes_a_connection_over() -> None:
 @pytest.mark.parametrize(
     ("mechanism", "code"), [(PLAIN, "none"), ("SCRAM-SHA-256", "unsupported_sasl_mechanism")]
 )
-def test_the_mechanism_stays_too(mechanism: str, code: str) -> None:
+def test_reauthentication_cannot_change_the_mechanism(mechanism: str, code: str) -> None:
     one = login(PLAIN, "SCRAM-SHA-256", before=ALICE)
 
     assert one.handshake(SaslHandshakeRequest(mechanism=mechanism), 1).error_code is ErrorCode[code]

@@ -112,7 +112,7 @@ async def authenticate(client: Client, token: bytes = b"\0alice\0secret") -> Any
 # ---- SASL
 
 
-async def test_who_logs_in_is_known_to_the_service(autojump_clock: trio.testing.MockClock) -> None:
+async def test_service_gets_the_authenticated_principal(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl()) as served:
         client = served.connect()
         await handshake(client)
@@ -121,7 +121,7 @@ async def test_who_logs_in_is_known_to_the_service(autojump_clock: trio.testing.
         assert await served.principal(client) == "User:alice"
 
 
-async def test_a_wrong_password_is_rejected_after_a_delay_and_ends_the_connection(
+async def test_wrong_password_is_rejected_after_a_delay_and_closes_the_connection(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -139,7 +139,7 @@ async def test_a_wrong_password_is_rejected_after_a_delay_and_ends_the_connectio
         assert served.listener.cut == 1
 
 
-async def test_before_the_login_only_what_leads_to_it_is_answered(
+async def test_only_api_versions_and_sasl_are_served_before_authentication(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -155,7 +155,7 @@ async def test_before_the_login_only_what_leads_to_it_is_answered(
 
 @pytest.mark.parametrize("asks", [sasl(), sasl(max_session_ms={"PLAIN": 60_000}), None])
 @pytest.mark.parametrize("half", [{"cluster_id": "ours"}, {"node_id": 1}])
-async def test_a_cluster_without_a_node_is_refused_before_the_login_and_after_it(
+async def test_cluster_id_without_node_id_is_rejected_before_and_after_authentication(
     autojump_clock: trio.testing.MockClock, asks: ListenerSettings | None, half: dict[str, Any]
 ) -> None:
     """`ApiVersionsRequest.isValid` of Kafka 4.4, which both of its layers ask (KIP-1242)."""
@@ -173,7 +173,7 @@ async def test_a_cluster_without_a_node_is_refused_before_the_login_and_after_it
             assert answer == ApiVersionsResponse(error_code=ErrorCode.invalid_request)
 
 
-async def test_a_new_client_that_asks_in_a_version_of_tomorrow_is_answered_in_todays(
+async def test_unknown_version_of_api_versions_gets_the_supported_range_before_authentication(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -184,7 +184,7 @@ async def test_a_new_client_that_asks_in_a_version_of_tomorrow_is_answered_in_to
         assert answer.error_code is ErrorCode.unsupported_version
 
 
-async def test_old_clients_send_bare_tokens(autojump_clock: trio.testing.MockClock) -> None:
+async def test_old_client_authenticates_with_bare_tokens(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl()) as served:
         client = served.connect()
         await handshake(client, version=0)
@@ -195,7 +195,7 @@ async def test_old_clients_send_bare_tokens(autojump_clock: trio.testing.MockClo
         assert await served.principal(client) == "User:alice"
 
 
-async def test_what_is_sent_right_behind_the_login_is_not_lost(
+async def test_request_pipelined_behind_authentication_is_served(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -208,7 +208,7 @@ async def test_what_is_sent_right_behind_the_login_is_not_lost(
         assert served.desk.calls[0].principal == "User:alice"
 
 
-async def test_a_token_over_the_limit_is_not_read(autojump_clock: trio.testing.MockClock) -> None:
+async def test_token_over_the_size_limit_is_not_read(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl(max_token_bytes=1000)) as served:
         client = served.connect()
         await handshake(client)
@@ -217,7 +217,7 @@ async def test_a_token_over_the_limit_is_not_read(autojump_clock: trio.testing.M
         assert await client.is_closed()
 
 
-async def test_who_says_nothing_does_not_hold_a_connection_for_ever(
+async def test_silent_client_is_disconnected_after_the_authentication_timeout(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -232,7 +232,7 @@ async def test_who_says_nothing_does_not_hold_a_connection_for_ever(
     [b"", b"\0\0\0\0", os.urandom(50), b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00"],
     ids=["nothing", "zeros", "random", "http", "tls"],
 )
-async def test_garbage_costs_its_sender_the_connection_and_nobody_else(
+async def test_garbage_closes_only_the_connection_of_its_sender(
     autojump_clock: trio.testing.MockClock, tail: bytes
 ) -> None:
     async with serving(sasl()) as served:
@@ -249,7 +249,7 @@ async def test_garbage_costs_its_sender_the_connection_and_nobody_else(
 # ---- a login that ends (KIP-368)
 
 
-async def test_a_login_that_is_not_renewed_in_time_ends(autojump_clock: trio.testing.MockClock) -> None:
+async def test_session_expires_without_reauthentication(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl(max_session_ms={"PLAIN": 5_000})) as served:
         client = served.connect()
         await handshake(client)
@@ -263,7 +263,7 @@ async def test_a_login_that_is_not_renewed_in_time_ends(autojump_clock: trio.tes
         assert len(served.desk.calls) == 1
 
 
-async def test_a_login_is_renewed_on_the_living_connection(autojump_clock: trio.testing.MockClock) -> None:
+async def test_client_reauthenticates_on_the_open_connection(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl(max_session_ms={"PLAIN": 5_000})) as served:
         client = served.connect()
         await handshake(client)
@@ -276,7 +276,7 @@ async def test_a_login_is_renewed_on_the_living_connection(autojump_clock: trio.
         assert await served.principal(client) == "User:alice"
 
 
-async def test_who_fails_to_renew_is_cut_off_and_what_he_sent_behind_it_is_not_taken(
+async def test_failed_reauthentication_closes_the_connection_and_drops_later_requests(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl(max_session_ms={"PLAIN": 5_000})) as served:
@@ -293,7 +293,7 @@ async def test_who_fails_to_renew_is_cut_off_and_what_he_sent_behind_it_is_not_t
         assert served.desk.calls == []
 
 
-async def test_where_no_login_ends_a_second_one_is_out_of_place(
+async def test_reauthentication_is_rejected_if_the_session_has_no_expiry(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with serving(sasl()) as served:
@@ -305,7 +305,7 @@ async def test_where_no_login_ends_a_second_one_is_out_of_place(
         assert await client.is_closed()
 
 
-async def test_a_tokens_login_ends_with_the_token(autojump_clock: trio.testing.MockClock) -> None:
+async def test_session_of_a_token_expires_with_the_token(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl(max_session_ms={"SCRAM-SHA-256": 100_000})) as served:
         served.people.token_expires_ms = int(trio.current_time() * 1000) + 3_000
         entry = LoginEntry("scram", {"username": "token-1", "password": "pencil", "tokenauth": "true"})
@@ -337,7 +337,7 @@ async def connected(
 
 
 @pytest.mark.parametrize("mechanism", ALL)
-async def test_our_client_logs_in(autojump_clock: trio.testing.MockClock, mechanism: str) -> None:
+async def test_own_client_authenticates(autojump_clock: trio.testing.MockClock, mechanism: str) -> None:
     password = "secret" if mechanism == "PLAIN" else "pencil"
     entry = LoginEntry("any", {"username": "alice", "password": password})
     async with (
@@ -349,7 +349,7 @@ async def test_our_client_logs_in(autojump_clock: trio.testing.MockClock, mechan
         assert served.desk.calls[0].principal == "User:alice"
 
 
-async def test_our_client_renews_its_login_again_and_again(autojump_clock: trio.testing.MockClock) -> None:
+async def test_own_client_reauthenticates_repeatedly(autojump_clock: trio.testing.MockClock) -> None:
     async with (
         serving(sasl(max_session_ms={"PLAIN": 2_000})) as served,
         connected(served, login=SaslClientSettings(mechanism="PLAIN", login=ALICE)) as connection,
@@ -368,7 +368,7 @@ async def test_our_client_renews_its_login_again_and_again(autojump_clock: trio.
         ("PLAIN", {"username": "a\0", "password": "no"}, "zero byte"),
     ],
 )
-async def test_our_client_says_why_it_is_not_let_in(
+async def test_own_client_reports_why_authentication_failed(
     autojump_clock: trio.testing.MockClock, mechanism: str, options: dict[str, str], why: str
 ) -> None:
     async with serving(sasl()) as served:
@@ -381,7 +381,7 @@ async def test_our_client_says_why_it_is_not_let_in(
         assert "Check" in str(failed.value) or "zero byte" in str(failed.value)
 
 
-async def test_an_unauthenticated_client_gets_a_hint_to_log_in(
+async def test_unauthenticated_client_gets_a_hint_about_sasl(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """ApiVersions is answered to everybody, so that a client only learns it from its first request."""
@@ -402,7 +402,7 @@ def tls_listener(identity: Pem, *, rules: str = "DEFAULT", **own: Any) -> Listen
     )
 
 
-async def test_over_tls_a_client_without_a_certificate_is_anonymous(
+async def test_tls_client_without_a_certificate_is_anonymous(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
 ) -> None:
     trusted = TlsSettings(trusted=Pem(path=certificates.authority))
@@ -412,7 +412,7 @@ async def test_over_tls_a_client_without_a_certificate_is_anonymous(
         assert served.desk.calls[0].principal == "User:ANONYMOUS"
 
 
-async def test_a_certificate_makes_a_principal(
+async def test_client_certificate_gives_the_principal(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
 ) -> None:
     alice = Pem(path=certificates.issue("alice.pem", "alice@example.org", common_name="alice"))
@@ -427,7 +427,7 @@ async def test_a_certificate_makes_a_principal(
         assert served.desk.calls[0].principal == "User:alice"
 
 
-async def test_no_rule_no_entry(
+async def test_certificate_without_a_matching_rule_is_refused(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
 ) -> None:
     alice = Pem(path=certificates.issue("alice2.pem", "alice@example.org", common_name="alice"))
@@ -441,7 +441,7 @@ async def test_no_rule_no_entry(
 
 
 @pytest.mark.parametrize("whose", ["nobody's", "a stranger's", "an expired one"])
-async def test_without_a_certificate_that_is_believed_nobody_gets_in(
+async def test_client_without_a_trusted_certificate_is_refused(
     autojump_clock: trio.testing.MockClock,
     tmp_path: pathlib.Path,
     certificates: Certificates,
@@ -466,7 +466,7 @@ async def test_without_a_certificate_that_is_believed_nobody_gets_in(
     ("address", "check_host", "why"),
     [("other.example.org", True, "not valid for|mismatch"), ("other.example.org", False, None)],
 )
-async def test_a_servers_certificate_must_name_its_host(
+async def test_client_checks_the_host_name_of_the_server_certificate(
     autojump_clock: trio.testing.MockClock,
     certificates: Certificates,
     node: Pem,
@@ -486,7 +486,7 @@ async def test_a_servers_certificate_must_name_its_host(
                 await greeting
 
 
-async def test_an_expired_certificate_of_a_server_is_not_believed(
+async def test_client_refuses_an_expired_server_certificate(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
     old = Pem(path=certificates.issue("node-old.pem", "localhost", common_name="node", expired=True))
@@ -498,7 +498,7 @@ async def test_an_expired_certificate_of_a_server_is_not_believed(
         assert served.desk.calls == []
 
 
-async def test_plaintext_to_a_listener_that_speaks_tls(
+async def test_plaintext_client_fails_at_a_tls_listener(
     autojump_clock: trio.testing.MockClock, node: Pem
 ) -> None:
     async with serving(tls_listener(node)) as served:
@@ -512,7 +512,7 @@ async def test_plaintext_to_a_listener_that_speaks_tls(
         assert "does not speak TLS" in logs[-1]["why"]
 
 
-async def test_tls_to_a_listener_that_speaks_plaintext(
+async def test_tls_client_fails_at_a_plaintext_listener(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
     way = ClientLogin(ClientSettings(tls=TlsSettings(trusted=Pem(path=certificates.authority))))
@@ -543,7 +543,7 @@ async def test_changed_certificates_are_used_for_the_next_connection(
         assert any("the former ones stay" in line["event"] for line in logs)
 
 
-async def test_sasl_over_tls_together(
+async def test_client_authenticates_with_sasl_over_tls(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
 ) -> None:
     asks = attrs.evolve(sasl(SecurityProtocol.SASL_SSL), tls=TlsSettings(identity=node))
@@ -562,7 +562,7 @@ async def test_sasl_over_tls_together(
 
 @settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.lists(st.binary(min_size=1, max_size=80), max_size=4))
-def test_no_bytes_reach_the_service_without_a_login(data: list[bytes]) -> None:
+def test_random_bytes_never_reach_the_service_without_authentication(data: list[bytes]) -> None:
     async def main() -> None:
         async with serving(sasl()) as served:
             client = served.connect()

@@ -47,14 +47,14 @@ def problems(more: dict[str, str]) -> dict[str, str]:
     return {one.key: one.why for one in refusal.value.problems}
 
 
-def test_in_the_clear_by_default() -> None:
+def test_listeners_are_plaintext_by_default() -> None:
     found = ControllerConfig.of(BASE)
 
     assert found.listener_security["CONTROLLER"].protocol is SecurityProtocol.PLAINTEXT
     assert found.controller_security.protocol is SecurityProtocol.PLAINTEXT
 
 
-def test_a_listeners_own_value_comes_first() -> None:
+def test_listener_value_overrides_the_node_value() -> None:
     own = {
         "listener.name.controller.plain.sasl.jaas.config": f'{MODULE} required username="n" password="p" user_a="b";',
         "connections.max.reauth.ms": "1000",
@@ -67,7 +67,7 @@ def test_a_listeners_own_value_comes_first() -> None:
     assert sasl(own).max_session_ms == {"PLAIN": 2000}
 
 
-def test_a_node_logs_in_at_the_controllers_as_their_listener_wants_it() -> None:
+def test_controller_client_uses_the_settings_of_the_controller_listener() -> None:
     way = ControllerConfig.of(BASE | SASL).controller_security
 
     assert way.protocol is SecurityProtocol.SASL_PLAINTEXT
@@ -75,7 +75,7 @@ def test_a_node_logs_in_at_the_controllers_as_their_listener_wants_it() -> None:
     assert (way.sasl.mechanism, way.sasl.login.username, way.sasl.login.password) == ("PLAIN", "n", "hush")
 
 
-def test_what_has_an_effect_is_not_warned_of_and_what_has_none_is() -> None:
+def test_only_security_keys_without_effect_get_a_warning() -> None:
     given = (
         BASE
         | SASL
@@ -88,7 +88,7 @@ def test_what_has_an_effect_is_not_warned_of_and_what_has_none_is() -> None:
     assert [one.key for one in warnings] == ["listener.name.other.ssl.keystore.location"]
 
 
-def test_certificates_and_logins_that_nothing_uses_are_warned_of() -> None:
+def test_unused_certificates_and_logins_get_a_warning() -> None:
     """Or an operator believes that a listener in the clear is secured."""
     _, warnings = ControllerConfig.from_raw(
         RawSettings.of(BASE | TLS | {"sasl.enabled.mechanisms": "PLAIN", "sasl.jaas.config": ENTRY})
@@ -103,7 +103,7 @@ def test_certificates_and_logins_that_nothing_uses_are_warned_of() -> None:
     assert ControllerConfig.from_raw(RawSettings.of(BASE | TLS | TLS_MAP))[1] == ()
 
 
-def test_passwords_are_not_in_the_text_of_a_configuration() -> None:
+def test_repr_of_a_configuration_hides_passwords() -> None:
     assert "hush" not in repr(ControllerConfig.of(BASE | SASL))
     assert "hush" not in repr(ControllerConfig.of(BASE | SASL).listener_security)
     assert "hush" not in repr(ControllerConfig.of(BASE | SASL).controller_security)
@@ -168,9 +168,7 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
         (SASL | {"principal.builder.class": "x.Y"}, "principal.builder.class", "Java classes"),
     ],
 )
-def test_what_would_leave_a_door_open_or_shut_for_ever_is_refused(
-    more: dict[str, str], key: str, why: str
-) -> None:
+def test_unsafe_or_unusable_security_settings_are_rejected(more: dict[str, str], key: str, why: str) -> None:
     found = problems(more)
 
     assert why in found[key]
@@ -183,7 +181,7 @@ def client(tmp_path: pathlib.Path, *lines: str) -> pathlib.Path:
     return path
 
 
-def test_a_clients_file(tmp_path: pathlib.Path) -> None:
+def test_client_settings_are_read_from_a_client_file(tmp_path: pathlib.Path) -> None:
     path = client(
         tmp_path,
         "security.protocol=SASL_SSL",
@@ -227,7 +225,7 @@ def test_a_clients_file(tmp_path: pathlib.Path) -> None:
         (["sasl.client.callback.handler.class=x.Y"], "sasl.client.callback.handler.class", "Java"),
     ],
 )
-def test_what_is_wrong_with_a_clients_file(
+def test_invalid_client_file_reports_its_problems(
     tmp_path: pathlib.Path, lines: list[str], key: str, why: str
 ) -> None:
     with pytest.raises(InvalidSettings) as refusal:

@@ -81,7 +81,7 @@ REFUSED_KEYSTORES = {
 
 @pytest.mark.parametrize("use", [FOR_CLIENTS, BETWEEN_PEERS], ids=lambda use: use.name)
 @pytest.mark.parametrize("why", REFUSED_KEYSTORES)
-def test_a_keystore_that_would_not_work_is_refused_and_the_next_one_adopted(tmp_path, use, why):
+def test_unusable_keystore_is_rejected_and_the_next_one_adopted(tmp_path, use, why):
     node = Node(tmp_path, use)
 
     assert why in node.renew(REFUSED_KEYSTORES[why])
@@ -112,14 +112,14 @@ def test_client_auth_is_needed_only_where_the_certificate_is_presented_to_a_serv
     assert ("lacks clientAuth" in why, node.adopted) == (refused, not refused)
 
 
-def test_a_client_needs_no_server_auth(tmp_path):
+def test_client_certificate_needs_no_server_auth(tmp_path):
     node = Node(tmp_path, AS_CLIENT)
 
     assert node.renew(issue("node", CA, purposes=[CLIENT], host="127.0.0.2").keystore()) == ""
     assert node.adopted
 
 
-def test_a_certificate_is_adopted_as_soon_as_it_is_valid(tmp_path):
+def test_certificate_is_adopted_as_soon_as_it_is_valid(tmp_path):
     node, early = Node(tmp_path), issue("node", CA, days=(1, 5))
     assert "not valid before" in node.renew(early.keystore())
 
@@ -129,7 +129,7 @@ def test_a_certificate_is_adopted_as_soon_as_it_is_valid(tmp_path):
     assert (node.presents, node.contexts.has_refused_renewal) == (early.pem, False)
 
 
-def test_restoring_the_old_file_ends_a_refusal(tmp_path):
+def test_restoring_the_old_file_clears_a_rejected_renewal(tmp_path):
     node = Node(tmp_path)
     node.keystore.unlink()
     assert "No such file" in node.renew()
@@ -140,7 +140,7 @@ def test_restoring_the_old_file_ends_a_refusal(tmp_path):
     assert not node.contexts.has_refused_renewal
 
 
-def test_a_renewal_must_keep_its_intermediate(tmp_path):
+def test_renewal_without_its_intermediate_is_rejected(tmp_path):
     node = Node(tmp_path, FOR_CLIENTS, issue("node", INTERMEDIATE).keystore(INTERMEDIATE), client_auth="none")
     renewed = issue("node", INTERMEDIATE)
 
@@ -150,7 +150,7 @@ def test_a_renewal_must_keep_its_intermediate(tmp_path):
 
 
 @pytest.mark.parametrize(("use", "refused"), [(BETWEEN_PEERS, True), (FOR_CLIENTS, False)])
-def test_another_authority_is_refused_where_peers_share_the_truststore(tmp_path, use, refused):
+def test_certificate_of_another_authority_is_rejected_if_peers_share_the_truststore(tmp_path, use, refused):
     node = Node(tmp_path, use)
 
     why = node.renew(issue("node", OTHER_CA).keystore())
@@ -169,7 +169,7 @@ def test_another_authority_is_refused_where_peers_share_the_truststore(tmp_path,
     ],
     ids=["empty", "half written", "expired", "another authority", "the same name with another key"],
 )
-def test_a_truststore_that_would_not_work_is_refused(tmp_path, truststore, why):
+def test_unusable_truststore_is_rejected(tmp_path, truststore, why):
     node = Node(tmp_path)
     before = node.contexts.client()
 
@@ -177,7 +177,7 @@ def test_a_truststore_that_would_not_work_is_refused(tmp_path, truststore, why):
     assert node.contexts.client() is before
 
 
-def test_the_authority_is_changed_in_three_steps(tmp_path):
+def test_authority_can_be_replaced_in_three_steps(tmp_path):
     node, renewed = Node(tmp_path), issue("node", OTHER_CA)
 
     assert node.renew(truststore=CA.pem + OTHER_CA.pem) == ""
@@ -186,7 +186,7 @@ def test_the_authority_is_changed_in_three_steps(tmp_path):
     assert (node.presents, node.trusts) == (renewed.pem, {"other"})
 
 
-def test_a_pair_that_is_written_file_by_file_is_adopted_when_it_is_complete(tmp_path):
+def test_stores_written_one_by_one_are_adopted_when_both_are_complete(tmp_path):
     node, renewed = Node(tmp_path), issue("node", OTHER_CA)
 
     assert "does not trust" in node.renew(truststore=OTHER_CA.pem)
@@ -194,7 +194,7 @@ def test_a_pair_that_is_written_file_by_file_is_adopted_when_it_is_complete(tmp_
     assert (node.presents, node.trusts) == (renewed.pem, {"other"})
 
 
-def test_a_refused_keystore_does_not_hold_up_the_truststore(tmp_path):
+def test_rejected_keystore_does_not_block_the_truststore(tmp_path):
     node = Node(tmp_path)
 
     assert "expired" in node.renew(REFUSED_KEYSTORES["CN=node expired at"], CA.pem + OTHER_CA.pem)
@@ -202,7 +202,7 @@ def test_a_refused_keystore_does_not_hold_up_the_truststore(tmp_path):
     assert node.contexts.has_refused_renewal
 
 
-def test_a_fault_of_the_certificate_in_use_does_not_hold_up_its_renewal(tmp_path):
+def test_fault_of_the_certificate_in_use_does_not_block_its_renewal(tmp_path):
     old, new = (issue("node", OTHER_CA, host="127.0.0.2", purposes=[SERVER]) for _ in range(2))
     node = Node(tmp_path, keystore=old.keystore())
     assert {fault.kind.name for fault in node.contexts.faults(NOW)} == {"CLIENT_USAGE", "HOST", "TRUST"}
@@ -220,14 +220,14 @@ def test_any_valid_certificate_replaces_an_expired_one(tmp_path):
     assert node.presents == elsewhere.pem
 
 
-def test_the_host_is_not_checked_without_endpoint_identification(tmp_path):
+def test_host_is_not_checked_without_endpoint_identification(tmp_path):
     node = Node(tmp_path, check_host=False)
 
     assert node.renew(issue("node", CA, host="127.0.0.2").keystore()) == ""
     assert node.adopted
 
 
-def test_a_renewal_must_stay_a_super_user(tmp_path):
+def test_renewal_that_loses_super_user_status_is_rejected(tmp_path):
     node = Node(
         tmp_path, attrs.evolve(BETWEEN_PEERS, super_users=frozenset({"User:CN=node", "User:CN=next"}))
     )
@@ -236,7 +236,7 @@ def test_a_renewal_must_stay_a_super_user(tmp_path):
     assert node.renew(issue("next", CA).keystore()) == ""
 
 
-def test_a_store_expires_with_the_first_certificate_that_it_depends_on(tmp_path):
+def test_store_expires_with_the_first_certificate_that_it_depends_on(tmp_path):
     short = authority("short", CA, days=(-1, 7))
     unused = authority("unused", days=(-9, -1))
     node = Node(tmp_path, keystore=issue("node", short).keystore(short), truststore=unused.pem + CA.pem)
@@ -246,7 +246,7 @@ def test_a_store_expires_with_the_first_certificate_that_it_depends_on(tmp_path)
     assert found == {"keystore": ("CN=short", NOW + 7 * DAY), "truststore": ("CN=ca", NOW + 1000 * DAY)}
 
 
-def test_a_truststore_from_a_pipe_is_read_once():
+def test_truststore_from_a_pipe_is_read_once():
     reading, writing = os.pipe()
     os.write(writing, CA.pem.encode())
     os.close(writing)
@@ -259,7 +259,7 @@ def test_a_truststore_from_a_pipe_is_read_once():
     assert not contexts.has_refused_renewal
 
 
-def test_a_store_without_an_end_is_refused():
+def test_endless_store_file_is_rejected():
     with pytest.raises(TlsConfigError, match="more than 16777216 bytes"):
         TlsContexts(TlsSettings(trusted=Pem(path=pathlib.Path("/dev/zero"))), AS_CLIENT)
 
@@ -295,7 +295,7 @@ def patient_with_peers(monkeypatch):
 
 @pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
 @pytest.mark.parametrize(("own", "peers"), [("none", "required"), ("required", "none")])
-async def test_the_server_decides_whether_a_client_needs_client_auth(tmp_path, own, peers, version):
+async def test_handshake_with_the_server_decides_whether_client_auth_is_needed(tmp_path, own, peers, version):
     node = Node(tmp_path, AS_CLIENT, client_auth=own)
     async with peer(node, client_auth=peers, versions=(version,)) as renew:
         why = await renew(issue("node", CA, purposes=[SERVER]).keystore())
@@ -303,7 +303,7 @@ async def test_the_server_decides_whether_a_client_needs_client_auth(tmp_path, o
     assert ("a handshake with 127.0.0.1" in why, node.adopted) == (peers == "required", peers == "none")
 
 
-async def test_a_truststore_must_trust_the_servers(tmp_path):
+async def test_truststore_that_does_not_trust_the_servers_is_rejected(tmp_path):
     node = Node(tmp_path, AS_CLIENT, client_auth="none")
     async with peer(node, client_auth="none") as renew:
         assert "its certificate is not believed" in await renew(None, OTHER_CA.pem)
@@ -314,7 +314,7 @@ async def test_a_truststore_must_trust_the_servers(tmp_path):
     assert node.trusts == {"other"}
 
 
-async def test_a_certificate_waits_until_the_peers_trust_its_authority(tmp_path):
+async def test_certificate_is_adopted_once_the_peers_trust_its_authority(tmp_path):
     node, renewed = Node(tmp_path, truststore=CA.pem + OTHER_CA.pem), issue("node", OTHER_CA)
     async with peer(node) as renew:
         assert "does not believe our certificate" in await renew(renewed.keystore())

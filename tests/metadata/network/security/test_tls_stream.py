@@ -67,13 +67,13 @@ def written_until_full(stream: TlsStream) -> bytes:
     raise AssertionError("a socket with a small buffer takes everything")
 
 
-async def test_a_short_message_leaves_at_once(contexts: Contexts) -> None:
+async def test_write_sends_a_short_message_at_once(contexts: Contexts) -> None:
     async with connected(contexts) as (client, server):
         assert server.write(b"hello") == 5
         assert await received(client, 5) == b"hello"
 
 
-async def test_a_long_one_is_left_to_who_may_wait(contexts: Contexts) -> None:
+async def test_write_leaves_a_long_message_to_send_all(contexts: Contexts) -> None:
     long = bytes(range(256)) * 400
     async with connected(contexts) as (client, server):
         assert server.write(long) == 0
@@ -82,7 +82,7 @@ async def test_a_long_one_is_left_to_who_may_wait(contexts: Contexts) -> None:
             assert await received(client, len(long)) == long
 
 
-async def test_what_a_full_socket_takes_in_parts_arrives_whole_and_in_order(contexts: Contexts) -> None:
+async def test_partial_writes_to_a_full_socket_arrive_whole_and_in_order(contexts: Contexts) -> None:
     """Once something is left over nothing more is taken at once, or it would overtake it."""
     async with connected(contexts, 4096) as (client, server):
         expected = written_until_full(server)
@@ -93,7 +93,7 @@ async def test_what_a_full_socket_takes_in_parts_arrives_whole_and_in_order(cont
         assert await received(client, 5) == b"again"
 
 
-async def test_who_may_wait_sends_what_was_left_over_first(contexts: Contexts) -> None:
+async def test_send_all_sends_leftover_bytes_first(contexts: Contexts) -> None:
     async with connected(contexts, 4096) as (client, server):
         expected = written_until_full(server)
         async with trio.open_nursery() as nursery:
@@ -101,7 +101,7 @@ async def test_who_may_wait_sends_what_was_left_over_first(contexts: Contexts) -
             assert await received(client, len(expected) + 7) == expected + b"the end"
 
 
-async def test_it_is_fed_from_what_came_with_the_handshake_what_comes_later_and_its_end(
+async def test_feed_delivers_early_data_later_data_and_the_end(
     contexts: Contexts,
 ) -> None:
     heard: list[bytes] = []
@@ -128,7 +128,7 @@ async def test_it_is_fed_from_what_came_with_the_handshake_what_comes_later_and_
         assert heard[3:] == [b"four"]
 
 
-async def test_what_openssl_wants_to_say_while_it_is_fed_is_said_at_once(contexts: Contexts) -> None:
+async def test_feed_sends_pending_tls_alerts_at_once(contexts: Contexts) -> None:
     async with connected(contexts) as (client, server):
 
         def take(_: bytes) -> bool:
@@ -143,7 +143,7 @@ async def test_what_openssl_wants_to_say_while_it_is_fed_is_said_at_once(context
             await trio.aclose_forcefully(server)
 
 
-async def test_a_cut_ends_what_is_fed_like_a_goodbye(contexts: Contexts) -> None:
+async def test_feed_treats_an_abrupt_close_as_the_end_of_the_stream(contexts: Contexts) -> None:
     async with connected(contexts) as (client, server):
         assert server.write(b"one") == 3
         await trio.aclose_forcefully(server._transport)
@@ -152,7 +152,7 @@ async def test_a_cut_ends_what_is_fed_like_a_goodbye(contexts: Contexts) -> None
         assert heard == [b"one"]
 
 
-async def test_what_is_no_tls_ends_what_is_fed_with_an_error(contexts: Contexts) -> None:
+async def test_feed_raises_on_bytes_that_are_not_tls(contexts: Contexts) -> None:
     async with connected(contexts) as (client, server):
         assert DirectSocket(server._transport).write(b"GET / HTTP/1.1\r\n") == 16
         with pytest.raises(trio.BrokenResourceError, match="TLS failed"):
@@ -164,7 +164,7 @@ async def fed(stream: TlsStream, take: Callable[[bytes], bool], more: bool) -> N
         assert await DirectSocket(stream).feed(take) is more
 
 
-async def test_its_end_is_an_end_and_not_an_error(contexts: Contexts) -> None:
+async def test_closed_peer_ends_the_stream_without_an_error(contexts: Contexts) -> None:
     async with connected(contexts) as (client, server):
         server.write(b"bye")
         await server.aclose()
@@ -173,7 +173,7 @@ async def test_its_end_is_an_end_and_not_an_error(contexts: Contexts) -> None:
         assert await client.receive_some() == b""
 
 
-async def test_it_says_goodbye_so_that_other_peoples_libraries_do_not_complain(contexts: Contexts) -> None:
+async def test_close_sends_close_notify(contexts: Contexts) -> None:
     """close_notify: without it OpenSSL 3 tells its user that the connection was cut."""
     ours, theirs = socket_pair()
     strict = trio.SSLStream(ours, contexts[1], server_hostname="localhost", https_compatible=False)
@@ -190,7 +190,7 @@ async def test_it_says_goodbye_so_that_other_peoples_libraries_do_not_complain(c
         await trio.aclose_forcefully(server)
 
 
-async def test_after_the_socket_is_closed_nothing_is_written(contexts: Contexts) -> None:
+async def test_write_accepts_nothing_after_the_socket_is_closed(contexts: Contexts) -> None:
     async with connected(contexts) as (_, server):
         await server.aclose()
 
@@ -199,7 +199,7 @@ async def test_after_the_socket_is_closed_nothing_is_written(contexts: Contexts)
             await server.send_all(b"x")
 
 
-async def test_an_untrusted_peer_gets_the_reason(contexts: Contexts, tmp_path: pathlib.Path) -> None:
+async def test_untrusted_peer_receives_the_reason(contexts: Contexts, tmp_path: pathlib.Path) -> None:
     stranger = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     stranger.load_cert_chain(Certificates(tmp_path).issue("stranger.pem", "localhost"))
     ours, theirs = socket_pair()
