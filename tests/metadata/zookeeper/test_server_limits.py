@@ -25,7 +25,7 @@ PING = kazoo.int_int_struct.pack(PING_XID, 11)
 
 
 @contextlib.asynccontextmanager
-async def serving(directory, disk=None, tick_ms=5000, **limits):
+async def serving(directory, disk=None, tick_ms=60_000, **limits):
     files = None if disk is None else disk.files()
     async with (
         running_server(directory, tick_ms=tick_ms, files=files, limits=ServerLimits(**limits)) as running,
@@ -55,7 +55,7 @@ async def pipeline(client, messages) -> None:
 
 
 async def with_large_znode(rig):
-    client = await rig.connected(timeout_ms=100_000)
+    client = await rig.connected()
     await client.request(1, create("/large"))
     assert await client.request(2, kazoo.SetData("/large", bytes(LARGE), -1)) == 0
     return client
@@ -194,8 +194,8 @@ async def test_clients_that_read_survive_nearly_full_buffers(tmp_path) -> None:
 async def test_long_first_message_closes_the_connection(tmp_path) -> None:
     async with serving(tmp_path) as rig:
         client = await rig.open()
-        await client.stream.send_all((100_000).to_bytes(4, "big"))
         with structlog.testing.capture_logs() as logs:
+            await client.stream.send_all((100_000).to_bytes(4, "big"))
             assert await client.receive() is None
             await until(lambda: rig.server.connections == 0)
 
@@ -229,8 +229,11 @@ async def test_session_does_not_expire_while_its_request_waits_for_a_turn(tmp_pa
         async with rig.server._turn:
             await waiting.send(1, create("/a"))
             await until(lambda: rig.server._delayed)
-            now_ms[0] = 60_000
-            await until(lambda: sessions[waiting.session].ends_ms > 60_000)
+            while (
+                sessions[silent.session].ends_ms > now_ms[0]
+            ):  # a pause of this process extends all sessions
+                now_ms[0] += 60_000
+                await until(lambda: sessions[waiting.session].ends_ms > now_ms[0])
 
         assert (await waiting.response())[2] == 0
         assert await silent.receive() is None
