@@ -12,6 +12,7 @@ from tests.fork_server import NEW_INTERPRETER
 from tests.sizes import FULL
 
 
+@pytest.mark.slow
 def test_a_forked_command_has_the_output_and_exit_code_of_a_new_interpreter(tmp_path):
     (tmp_path / "café.toml").write_text("node.id = [")
     words = ("controller", "start", "café.toml")

@@ -15,6 +15,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer()
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
 
 
+@pytest.mark.slow
 def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixture[str]) -> None:
     """The real simulator, with few seeds; pytest is only asked for its version."""
     code = full.main(["--first-seed", "11", "--seeds", "2", "--fuzz-seconds", "0", "--", "--version"])
@@ -26,6 +27,7 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
     assert said.out.count("          ok  ") == 2
 
 
+@pytest.mark.slow
 def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     capfd: pytest.CaptureFixture[str],
 ) -> None:

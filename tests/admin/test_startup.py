@@ -28,6 +28,7 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
 """trio and Kafka's definitions; no rich without a terminal, no structlog, and SCRAM only for a login."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "code", "packages", "ours"),
     [

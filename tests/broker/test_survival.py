@@ -59,6 +59,7 @@ def creating(name):
     return CreateTopicsRequest(topics=(topic,), timeout_ms=TIMEOUT_MS)
 
 
+@pytest.mark.slow
 async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_errors):
     names = [
         "controller.main.keep_registered",

@@ -32,7 +32,7 @@ from quorate.metadata.zookeeper.znodes import (
 )
 from tests.contracts.zookeepers import Embedded, Ensemble, ThroughKazoo, ours, real_zookeeper
 
-KINDS: Final = ("embedded", "ours", "ours in a chroot", "real")
+KINDS: Final = ("embedded", "ours", "ours in a chroot", pytest.param("real", marks=pytest.mark.slow))
 _PATIENCE_S: Final = 30.0
 """Timeout for events and state changes."""
 
@@ -582,6 +582,7 @@ def _flat(seen: object) -> Iterator[object]:
             yield seen
 
 
+@pytest.mark.slow
 async def test_sasl_login_at_a_real_zookeeper_protects_secrets(tmp_path: pathlib.Path) -> None:
     """By SASL, with DIGEST-MD5, as Kafka's brokers do it; with zookeeper.set.acl secrets are for it alone."""
     login = {"mechanism": "DIGEST-MD5", "service": "zookeeper", "username": "kafka", "password": "secret"}

@@ -30,6 +30,7 @@ def output(program: str, *words: str | pathlib.Path) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ["controller", "broker"])
 def test_the_systemd_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
     unit = tmp_path / f"quorate@{role}.service"
@@ -106,6 +107,7 @@ def test_the_pod_spec_matches_the_containerfile() -> None:
     assert container["image"] == f"quorate:{quorate.__version__}"
 
 
+@pytest.mark.slow
 def test_promtool_accepts_the_configuration_and_every_alert_has_a_test() -> None:
     assert f"{len(alerts())} rules found" in output(
         "promtool", "check", "config", "prometheus/prometheus.yml"

@@ -13,7 +13,7 @@ from tests.deploy.site import PODS, WITHIN_S, Site, until
 from tests.e2e.conftest import full, needs
 from tests.sizes import size
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 PANELS = {panel["title"]: [target["expr"] for target in panel["targets"]] for panel in DASHBOARD["panels"]}
 

@@ -16,7 +16,7 @@ from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
 from tests.secured import Secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _WRITTEN_BY_0491D6F = ROOT / "tests" / "artefacts/quorate/wrong-addresses.tar.xz"
 

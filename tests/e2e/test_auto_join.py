@@ -14,7 +14,7 @@ from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
 from tests.e2e.test_membership import quorum, voters
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
 def let_it_join(files: NodeFiles) -> None:

@@ -25,7 +25,7 @@ from tests.e2e.texts import check_golden, last_text
 from tests.fork_server import forking
 from tests.secured import Secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _DISK_MIB: Final = 64
 _FLOOR_MIB: Final = 8

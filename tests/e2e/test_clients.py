@@ -42,6 +42,7 @@ def test_each_client_library_administers_topics_with_the_same_results(
     }
 
 
+@pytest.mark.slow
 def test_kcat_lists_brokers_at_a_broker(dev: dict[str, Any], security: Secured) -> None:
     needs("kcat")
 
@@ -51,6 +52,7 @@ def test_kcat_lists_brokers_at_a_broker(dev: dict[str, Any], security: Secured) 
     assert listed["controllerid"] in {one["id"] for one in dev["brokers"]}
 
 
+@pytest.mark.slow
 def test_kcat_lists_brokers_and_the_active_controller_at_a_controller(
     dev: dict[str, Any], security: Secured
 ) -> None:

@@ -20,7 +20,7 @@ from tests.extremes.client import Client
 from tests.extremes.routes import write_log
 from tests.extremes.scenarios import SCENARIOS, Shape
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _PATIENCE_S = 5 * WITHIN_S
 _NOBODY_IS_FENCED = {"broker.session.timeout.ms": "3600000", "auto.leader.rebalance.enable": "false"}

@@ -32,6 +32,7 @@ async def test_every_acknowledged_write_survives_killed_leaders(make_cluster: Ma
         await _check_nothing_is_lost(cluster, writer)
 
 
+@pytest.mark.slow
 async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_once(
     make_cluster: MakeCluster,
 ) -> None:
@@ -51,6 +52,7 @@ async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_on
         await _check_nothing_is_lost(cluster, writer)
 
 
+@pytest.mark.slow
 async def test_a_paused_leader_becomes_a_follower_when_it_resumes(make_cluster: MakeCluster) -> None:
     async with make_cluster() as cluster:
         await create_topics(cluster.files)
@@ -85,6 +87,7 @@ async def test_a_leader_hands_over_at_sigterm(make_cluster: MakeCluster) -> None
         await _check_nothing_is_lost(cluster, writer)
 
 
+@pytest.mark.slow
 async def test_restarting_followers_never_unseats_the_leader(make_cluster: MakeCluster) -> None:
     async with make_cluster(brokers=0) as cluster:
         leader = await _leader(cluster)

@@ -67,6 +67,7 @@ def voters(document: dict[str, Any]) -> list[int]:
     return [one["id"] for one in document["voters"]]
 
 
+@pytest.mark.slow
 async def test_a_quorum_of_three_grows_to_five_and_shrinks_to_one_other_node(
     make_cluster: MakeCluster,
 ) -> None:
@@ -103,6 +104,7 @@ async def test_a_quorum_of_three_grows_to_five_and_shrinks_to_one_other_node(
         assert not {one.value for one in writer.acknowledged} - await values_in_log(cluster.files)
 
 
+@pytest.mark.slow
 async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_cluster: MakeCluster) -> None:
     async with make_cluster(controllers=3, brokers=2) as cluster:
         await create_topics(cluster.files)
@@ -131,6 +133,7 @@ async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_clus
         assert not {one.value for one in writer.acknowledged} - await values_in_log(cluster.files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["21", "33"])
 async def test_unregister_controller_accepts_only_a_stopped_non_voter(
     make_cluster: MakeCluster, level: str

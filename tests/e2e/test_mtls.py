@@ -15,7 +15,7 @@ from tests.e2e.clients import librdkafka
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.secured import Certificates, Secured, secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ from tests.e2e.test_process import QUORATE, process_of, serves, single, until
 
 __all__ = ["single"]
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 LIMIT = 256
 WITHIN_MS = int(WITHIN_S * 1000)

@@ -117,6 +117,7 @@ async def test_controller_counts_lines_while_its_pipe_has_no_reader_and_reports_
     assert entries[-1]["event"] == "stopped"
 
 
+@pytest.mark.slow
 async def test_controller_without_stdout_and_stderr_keeps_its_files_off_their_descriptors(single):
     files, port = single
     with process_of(["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command(files.controllers[0])]) as process:

@@ -26,7 +26,7 @@ from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
 from tests.e2e.test_membership import quorum, registered, voters
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
 async def command(*words: object, code: int = 0) -> dict[str, Any]:

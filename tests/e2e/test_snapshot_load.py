@@ -22,7 +22,7 @@ from quorate.metadata.raft.log.layout import segment_base
 from tests.e2e.conftest import WITHIN_S, full
 from tests.secured import Secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 TOPICS: Final = 1_000 if full() else 30
 PARTITIONS_EACH: Final = 100

@@ -33,6 +33,7 @@ def test_every_api_that_writes_has_a_scenario():
     assert {request for requests in SCENARIOS.values() for request in requests} == set(HANDLERS)
 
 
+@pytest.mark.slow
 @each_scenario
 @few_examples
 @given(shape=SHAPES)
@@ -59,6 +60,7 @@ def test_acknowledged_extremes_arrive_on_every_route(scenario, shape):
     assert arrived == dict.fromkeys(arrived, digest(image))
 
 
+@pytest.mark.slow
 @each_scenario
 @few_examples
 @given(shape=SHAPES)

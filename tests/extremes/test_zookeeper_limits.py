@@ -81,6 +81,7 @@ def test_a_quorum_without_zookeeper_accepts_writes_beyond_zookeepers_limits(word
     assert client.wrote
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [words for words in REFUSED if "/config" in words])
 async def test_zookeeper_mode_rejects_what_zookeeper_cannot_hold_and_stays_active(words, autojump_clock):
     async with broker_cluster(brokers=(1,)) as cluster:
@@ -100,6 +101,7 @@ async def test_a_token_too_large_for_its_znode_is_rejected(autojump_clock):
     assert not client.wrote
 
 
+@pytest.mark.slow
 async def test_a_topic_that_outgrows_its_znode_is_rejected(autojump_clock):
     made = await copied()
     ids = tuple(range(2**31 - 100, 2**31))

@@ -85,6 +85,7 @@ def test_a_repair_deletes_only_what_was_not_acknowledged(seed):
     assert seen == [(1, "A"), (1, "AB"), (0, "AB"), (0, "AB")]
 
 
+@pytest.mark.slow
 def test_an_old_entry_on_a_majority_is_not_committed_and_can_vanish(seed):
     seen = [(len(model.holders("X")), applied(model)) for model in at_captions(raft.LESSON, 6, seed)]
 

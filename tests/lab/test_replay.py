@@ -21,6 +21,7 @@ STATE = State("cluster", 1, 7, {"voters": 3}, (Click(900, "write", ("n1",), "<ü
 each_lesson = pytest.mark.parametrize("lesson", MENU, ids=lambda lesson: lesson.name)
 
 
+@pytest.mark.slow
 @each_lesson
 def test_a_replay_matches_the_run_of_its_script(lesson):
     assert lesson.name == "cluster" or (3 <= len(lesson.steps) <= 6 and lesson.answer and lesson.challenge)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import attrs
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -64,6 +65,7 @@ def test_an_image_survives_a_round_trip_through_records(history: list[AnyDataRec
     assert list(image_records(back)) == written
 
 
+@pytest.mark.slow
 @LAW
 @given(histories(), histories(), st.data())
 def test_digests_are_equal_exactly_where_images_are(

@@ -8,6 +8,7 @@ It proves little: its 20 examples found 6 of 15 planted bugs. Use the simulator 
 
 from collections.abc import Callable
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -170,5 +171,5 @@ def _log_matching(mine: dict[Offset, RecordBatch], other: dict[Offset, RecordBat
     assert all(mine[base].data == other[base].data for base in common[: last + 1])
 
 
-TestAnyOrderOfEvents = QuorumMachine.TestCase
+TestAnyOrderOfEvents = pytest.mark.slow(QuorumMachine.TestCase)
 TestAnyOrderOfEvents.settings = settings(max_examples=size(8, full=20), stateful_step_count=20, deadline=None)

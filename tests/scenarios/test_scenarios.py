@@ -7,6 +7,7 @@ import pytest
 from tests.scenarios.runner import play, scenarios, split
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", scenarios(), ids=lambda path: path.stem)
 def test_each_scenario_produces_its_recorded_transcript(path: pathlib.Path) -> None:
     script, expected = split(path.read_text())

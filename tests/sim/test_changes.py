@@ -81,6 +81,7 @@ def test_restoring_a_voters_old_disk_loses_committed_records() -> None:
         world.run_until(10_000)
 
 
+@pytest.mark.slow
 def test_a_voter_with_a_new_directory_cannot_vote_until_it_is_added() -> None:
     """The way out for who has nothing but an old disk: without the leader's disk nobody is elected, nothing is lost."""
     world = World(1, WorldOptions(propose_every_ms=None))

@@ -34,6 +34,7 @@ def run(seed: int, steps: int = 4_000) -> tuple[str | None, Counter[str]]:
     return outcome.violation, met
 
 
+@pytest.mark.slow
 def test_no_simulated_response_would_crash_a_kafka_broker() -> None:
     met: Counter[str] = Counter()
     for seed in SEEDS:
@@ -72,6 +73,7 @@ def test_the_strict_broker_detects_a_leader_without_an_address(monkeypatch: pyte
     assert is_noticed("without an address")
 
 
+@pytest.mark.slow
 def test_the_strict_broker_detects_two_leaders_in_one_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every second answer names another one."""
     answers = itertools.count()

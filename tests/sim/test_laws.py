@@ -19,6 +19,8 @@ from tests.sim.law_book import GAP, LAWS, Law, broken_by, law
 from tests.sim.planted_bugs import PlantedBug
 from tests.sizes import size
 
+pytestmark = pytest.mark.slow
+
 FIRST: Final = {
     "… leads epoch … without …": (
         "vote_without_comparing_logs",

@@ -10,6 +10,7 @@ from tests.sim.gaps import keep_writing
 from tests.sizes import size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(size(2, full=4)))
 def test_observers_leave_a_leader_that_is_cut_off_from_the_other_voters(seed: int) -> None:
     """They still reach it, and it still answers: only that it leads no more (KAFKA-15489)."""
@@ -43,6 +44,7 @@ def test_an_observer_that_restarts_with_an_empty_log_catches_up() -> None:
     assert world.laws.committed_end - broker.machine.applied <= 5
 
 
+@pytest.mark.slow
 def test_a_hundred_observers_follow_without_a_violation() -> None:
     outcome = World(1, WorldOptions(observers=100, propose_every_ms=5, resign_every_ms=1000)).run(12_000)
 

@@ -48,6 +48,7 @@ def test_recording_a_run_changes_nothing_in_it() -> None:
     assert (outcome.events, outcome.marks, outcome.epoch) == (plain.events, plain.marks, plain.epoch)
 
 
+@pytest.mark.slow
 def test_the_page_holds_the_run_and_loads_nothing() -> None:
     world, recording, outcome, lines = recorded(3, KINDS["changing"](3), 800)
 
@@ -105,6 +106,7 @@ def test_no_text_of_the_run_can_end_the_script() -> None:
     assert "</script><!--<script>" in data_of(text)["texts"]
 
 
+@pytest.mark.slow
 def test_trace_and_page_are_the_same_bytes_in_every_process(tmp_path: pathlib.Path) -> None:
     """Of a whole cluster whose voters change."""
     told: set[tuple[str, bytes]] = set()

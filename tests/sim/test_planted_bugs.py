@@ -21,6 +21,7 @@ from tests.sim.planted_bugs import PlantedBug
 from tests.sizes import size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.only is None], ids=lambda bug: bug.name)
 def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
     caught = first_caught(bug, start=known_seed(bug), by_consequences_only=True)
@@ -28,6 +29,7 @@ def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
     assert caught, f"{bug.name} stayed undetected for {bug.within} seeds: {bug.story}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", {bug.where: bug for bug in BUGS}.values(), ids=lambda bug: bug.where)
 def test_the_same_seeds_pass_without_the_planted_bug(bug: PlantedBug) -> None:
     """Else the tests above would pass for another reason."""

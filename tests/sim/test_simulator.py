@@ -83,6 +83,7 @@ def test_a_simulated_cluster_stays_safe_and_recovers_after_healing(seed: int, ki
     assert outcome.violation is None, f"{replay}: {outcome.violation}"
 
 
+@pytest.mark.slow
 def test_a_cluster_with_eligible_leader_replicas_stays_safe() -> None:
     marks: Counter[str] = Counter()
     for seed in range(12):
@@ -96,6 +97,7 @@ def test_a_cluster_with_eligible_leader_replicas_stays_safe() -> None:
     assert marks["an ISR is empty"]
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_trace_in_every_process() -> None:
     command = [
         sys.executable,
@@ -118,6 +120,7 @@ def test_a_seed_gives_the_same_trace_in_every_process() -> None:
     assert hashes != {""}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "voters", "restarts", "pauses"),
     [(1, 3, 0.3, 0.0), (2, 5, 0.3, 0.0), (3, 3, 0.0, 0.0), (4, 3, 1.0, 0.0), (5, 5, 0.1, 0.1)],
@@ -137,6 +140,7 @@ def test_connection_resets_never_unseat_an_idle_leader() -> None:
     assert {node.core.election.epoch for node in world.nodes if node.up} == {1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("way", "median_ms", "at_most_ms"),
     [
@@ -157,6 +161,7 @@ def test_the_gap_without_a_leader_is_short(
     assert gaps[-1] <= at_most_ms
 
 
+@pytest.mark.slow
 def test_whole_cluster_seeds_cover_client_broker_and_disk_events() -> None:
     marks: Counter[str] = Counter()
     for seed in (145, 229, *range(100, 130)):  # the first ones show what is seldom seen
@@ -178,6 +183,7 @@ def test_whole_cluster_seeds_cover_client_broker_and_disk_events() -> None:
     assert set(EXPECTED_OF_WHOLE_CLUSTERS) <= set(marks)
 
 
+@pytest.mark.slow
 def test_the_seeds_cover_every_kind_of_fault() -> None:
     """A simulator that never cuts a log proves nothing about cutting logs."""
     marks: Counter[str] = Counter()

@@ -27,6 +27,7 @@ def takeover_ms(seed: int) -> int:
     return world.run_while(lambda: world.marks["controller becomes active"] == before, 30_000, "takeover")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("without", [None, "head_start_ms", "has_successor"])
 def test_either_takeover_rule_lets_a_caught_up_controller_lead(
     without: str | None, monkeypatch: pytest.MonkeyPatch
@@ -46,6 +47,7 @@ def test_without_both_takeover_rules_the_cluster_waits_for_the_replay(
     assert any(takeover_ms(seed) > REPLAY_MS - 1000 for seed in SEEDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(size(2, full=4)))
 def test_the_invariants_hold_if_all_controllers_replay_slowly(seed: int) -> None:
     world = World(

@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.conftest import needs
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ROOT = pathlib.Path(__file__).parents[2]
 

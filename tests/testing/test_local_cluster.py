@@ -45,6 +45,7 @@ def test_a_killed_broker_is_fenced_when_the_cluster_is_ready() -> None:
         assert listens(running, 101)
 
 
+@pytest.mark.slow
 def test_a_paused_leader_is_replaced() -> None:
     with cluster(brokers=0, processes=True) as running:
         paused = running.leader()

@@ -119,6 +119,7 @@ def _is_settled(cluster: BrokerCluster) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [*Fault, REPLACED])
 async def test_acknowledged_changes_survive_a_fault_at_any_call(
     kind: Fault | str, autojump_clock: MockClock

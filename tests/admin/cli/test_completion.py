@@ -13,6 +13,7 @@ def _offered(line):
     return ran.out.split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "offered"),
     [

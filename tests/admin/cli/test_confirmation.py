@@ -13,6 +13,7 @@ from tests.admin.disks import Disk
 _CLOSED_PORT = 9  # discard: nobody listens on it here
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "code", "asides"), [("n", 1, 0), ("y", 0, 1)])
 def test_recover_on_a_terminal_changes_nothing_unless_confirmed(tmp_path, answer, code, asides):
     Disk(tmp_path / "one", port=_CLOSED_PORT)

@@ -499,6 +499,7 @@ def test_a_closed_stdout_exits_with_1_and_prints_no_error(tmp_path):
     assert ran.returncode == 1
 
 
+@pytest.mark.slow
 def test_the_process_exits_with_the_code_that_main_returns():
     assert quorate("storage", "random-uuid").code == 0
     assert quorate("log", "dump", "/nowhere").code == 1

@@ -91,6 +91,7 @@ def test_dev_prints_one_ready_line_and_stops_all_nodes_on_sigterm(tmp_path):
     assert not any(map(_runs, pids))
 
 
+@pytest.mark.slow
 def test_dev_in_zookeeper_mode_restarts_the_cluster_of_its_directory(tmp_path):
     words = ("--zookeeper", "--dir", str(tmp_path / "c"), "--brokers", "2")
     with Dev(*words) as dev:
@@ -127,6 +128,7 @@ def test_dev_in_zookeeper_mode_refuses_the_directory_of_a_quorum(tmp_path):
     assert "This directory has a cluster with a quorum." in ran.err
 
 
+@pytest.mark.slow
 def test_dev_restarts_the_cluster_of_its_directory(tmp_path):
     with Dev("--dir", str(tmp_path / "c"), "--controllers", "1", "--brokers", "1", "--in-process") as dev:
         first = dev.ready
@@ -148,6 +150,7 @@ def test_dev_restarts_the_cluster_of_its_directory(tmp_path):
     assert [topic["name"] for topic in json.loads(found.out)["topics"]] == ["kept"]
 
 
+@pytest.mark.slow
 def test_a_killed_node_is_reported_and_can_be_started_by_hand(tmp_path):
     with Dev("--dir", str(tmp_path / "c"), "--brokers", "0") as dev:
         _, before = _status(dev.ready)
@@ -190,6 +193,7 @@ def test_dev_reports_a_clean_shutdown_and_refuses_to_secure_an_existing_cluster(
     assert "created without --secure" in run("dev", "--secure", "--dir", str(tmp_path)).err
 
 
+@pytest.mark.slow
 def test_a_secure_cluster_stays_secure_and_its_client_files_work(tmp_path, run):
     needs("kcat")
     directory = tmp_path / "café 1"
@@ -251,6 +255,7 @@ def test_any_failure_of_the_demo_has_exit_code_1(failure):
     assert result.text().startswith(("The demo failed.", "The demo timed out."))
 
 
+@pytest.mark.slow
 def test_the_demo_succeeds_and_removes_its_processes_and_files(tmp_path):
     ran = quorate("demo", env={"TMPDIR": str(tmp_path), **NEW_INTERPRETER})
 
@@ -263,6 +268,7 @@ def test_the_demo_succeeds_and_removes_its_processes_and_files(tmp_path):
     assert not any(map(_runs, map(int, re.findall(r"process (\d+)", ran.out))))
 
 
+@pytest.mark.slow
 def test_an_interrupted_demo_removes_its_processes_and_files(tmp_path):
     with subprocess.Popen(
         [sys.executable, "-P", "-m", "quorate.admin", "demo"],

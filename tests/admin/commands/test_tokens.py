@@ -105,6 +105,7 @@ def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     _until(lambda: by_token(token, "features describe")[0], lambda code: code == 1)
 
 
+@pytest.mark.slow
 def test_creating_for_another_owner_and_renewing_an_unknown_token_are_rejected(as_alice):
     code, refused = as_alice("tokens create --owner-principal User:bob")
     assert (code, refused["error"]["why"]) == (1, "DELEGATION_TOKEN_AUTHORIZATION_FAILED")

@@ -188,6 +188,7 @@ def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log):
     assert len(summaries(log, kind="config")) == 4
 
 
+@pytest.mark.slow
 def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
     log.create("wide", 128)
     for step in range(600):

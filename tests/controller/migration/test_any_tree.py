@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -105,6 +106,7 @@ def _tree(different: dict[str, bytes | str | None]) -> dict[str, Znode]:
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=size(20, full=60))
 @given(differences())
 def test_plan_and_verify_report_any_corrupt_znode_without_raising(

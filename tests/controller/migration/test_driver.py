@@ -467,6 +467,7 @@ async def test_migration_recovers_from_a_crash_at_every_write(autojump_clock: ob
     assert moment > 20
 
 
+@pytest.mark.slow
 async def test_rollback_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
     ready = await copied()
     ready.quorum.call(create("since", partitions=2))
@@ -484,6 +485,7 @@ async def test_rollback_recovers_from_a_crash_at_every_write(autojump_clock: obj
     assert moment > 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", list(Fault))
 async def test_migration_and_rollback_survive_a_failure_of_any_zookeeper_write(
     fault: Fault, autojump_clock: object

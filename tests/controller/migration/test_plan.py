@@ -55,6 +55,7 @@ def test_plan_counts_match_kafkas_own_copy() -> None:
     assert found.total == 404
 
 
+@pytest.mark.slow
 def test_plan_groups_batches_by_the_configured_size() -> None:
     large = plan(real("large"), OPTIONS)
 

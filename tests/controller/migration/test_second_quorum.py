@@ -54,6 +54,7 @@ async def end(made: Migration) -> None:
     await made.finalize()
 
 
+@pytest.mark.slow
 async def test_second_quorum_writes_nothing_after_a_crash_during_the_copy(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = migration(crashes=Crashes(at=moment))
@@ -66,6 +67,7 @@ async def test_second_quorum_writes_nothing_after_a_crash_during_the_copy(autoju
     assert moment > 20
 
 
+@pytest.mark.slow
 async def test_crash_during_finalize_recovers_and_a_second_quorum_writes_nothing(
     autojump_clock: object,
 ) -> None:
@@ -111,6 +113,7 @@ async def replaced_by(first: Migration, *, run: bool = True) -> Migration:
     return other
 
 
+@pytest.mark.slow
 async def test_a_quorum_that_was_replaced_at_any_moment_writes_nothing_more(autojump_clock: object) -> None:
     """Also if its successor has rolled back since, so that ZooKeeper shows no claim."""
     for moment in itertools.count(1):

@@ -192,6 +192,7 @@ def _mutations(records: list[AnyDataRecord], rng: random.Random) -> Iterator[tup
             yield f"{kind.__name__}.{field.name} of {place}", changed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_verify_finds_any_changed_field_in_the_log(seed: int) -> None:
     tree = real("rich")

@@ -48,6 +48,7 @@ def briefly(*script: str, small_disks: bool = False, seed: int | None = None) ->
     return plan if seed is None else attrs.evolve(plan, draws_settings=True, seed=seed)
 
 
+@pytest.mark.slow
 async def test_a_cluster_survives_killed_and_paused_processes_on_an_unreliable_network(
     tmp_path: pathlib.Path,
 ) -> None:
@@ -96,6 +97,7 @@ def _check_that_tampering_is_detected(finding: Finding) -> None:
     assert "not linearizable" in told[1]
 
 
+@pytest.mark.slow
 async def test_a_cluster_with_random_settings_survives_host_faults_and_a_full_disk(
     tmp_path: pathlib.Path,
 ) -> None:

@@ -10,7 +10,7 @@ from tests.e2e.conftest import WITHIN_S, MakeCluster, needs
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.jvm import Jvm, Ran
 
-pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
+pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 
 
 class Tools:

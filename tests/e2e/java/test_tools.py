@@ -34,7 +34,7 @@ from tests.e2e.java.shape import without_error_texts, without_random_order
 from tests.e2e.java.walk import Place, arguments, golden_path, tell
 from tests.secured import ADMIN, MODES, Secured, secured
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _SCRAM: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
 SCRAM_PASSWORD: Final = "in-the-log"

@@ -14,7 +14,7 @@ from tests.e2e.kafka import scenes
 from tests.e2e.kafka.cluster import Cell, kafka_cluster
 from tests.e2e.kafka.scenes import Scene
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 NEWEST: Final = "4.4.0"
 MIDDLE: Final = "4.3.1"

@@ -12,7 +12,7 @@ from quorate.admin.directories.kafka_broker_files import KafkaBrokerFiles
 from tests.e2e.conftest import needs
 from tests.e2e.java.artifacts import VERSIONS, class_path
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _WITHIN_S = 60.0
 

@@ -20,7 +20,7 @@ from tests.admin.command import Ran, environment
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 WITHIN_S: Final = 180.0
 _POLL_S: Final = 0.05

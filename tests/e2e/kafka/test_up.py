@@ -16,7 +16,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.e2e.conftest import needs, started
 from tests.e2e.kafka.messages import everything, produce
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 _WITHIN_S = 120.0
 

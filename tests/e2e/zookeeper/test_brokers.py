@@ -41,6 +41,7 @@ async def test_acknowledged_writes_survive_killed_controllers_in_zookeeper_mode(
         await _nothing_is_lost(cluster, writer)
 
 
+@pytest.mark.slow
 async def test_a_paused_controller_that_wakes_up_changes_nothing(tmp_path: pathlib.Path) -> None:
     async with zookeeper_cluster(tmp_path) as cluster:
         await create_topics(cluster.brokers.files)

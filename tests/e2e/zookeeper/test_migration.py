@@ -27,7 +27,7 @@ from quorate.metadata.zookeeper.kafka_znodes.paths import topic_config
 from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.conftest import WITHIN_S, full
 
-pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
+pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 
 
 class _Titles(html.parser.HTMLParser):

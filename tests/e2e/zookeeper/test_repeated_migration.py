@@ -36,7 +36,7 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id, dec
 from tests.e2e.conftest import full
 from tests.e2e.zookeeper.test_migration import on_a_real_zookeeper
 
-pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
+pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 
 _WITHIN_S = 240.0
 _DONE = (ErrorCode.none, ErrorCode.topic_already_exists)

@@ -30,6 +30,7 @@ def test_the_picture_shows_the_damage() -> None:
     assert [step.play().model.scene().tone for step in LESSON.steps] == ["plain", *["bad"] * 5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", LESSON.steps, ids=lambda step: step.title)
 def test_raft_keeps_one_log_with_all_that_it_acknowledged(step: Step) -> None:
     assert step.play().model.raft.acknowledged

@@ -40,11 +40,13 @@ def test_the_search_finds_an_old_read_for_every_choice_without_overlap() -> None
             assert (model.results[-1].content.value, model.scene().tone) == ("old", "bad"), options
 
 
+@pytest.mark.slow
 def test_majorities_read_no_old_value_in_1000_runs_of_the_lesson() -> None:
     assert list(seeds_with_old_read(0, {"n": 5, "w": 3, "r": 3}, 1000)) == []
     assert OVERLAP.play().model.results[-1].content.value == "new"
 
 
+@pytest.mark.slow
 def test_overlapping_quorums_read_no_old_value_in_1000_runs_with_faults() -> None:
     reads = 0
     for seed in range(1000):

@@ -51,11 +51,13 @@ def first_violation(seeds: range) -> str | None:
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, size(250, full=10_000), 250))
 def test_learners_never_differ_and_all_learn_after_healing(first: int) -> None:
     assert first_violation(range(first, first + 250)) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BUGS)
 def test_each_planted_paxos_bug_violates_an_invariant(name: str) -> None:
     with mutated(*BUGS[name]):

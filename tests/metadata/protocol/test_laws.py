@@ -102,6 +102,7 @@ def assert_same(theirs: Any, ours: Any, version: int) -> None:
         assert theirs == ours
 
 
+@pytest.mark.slow
 @EVERY_MESSAGE
 @settings(max_examples=size(2, full=3), deadline=None)
 @given(data=st.data())

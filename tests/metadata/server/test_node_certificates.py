@@ -110,6 +110,7 @@ def from_secret(secret, settings, prefix=""):
     return PROVIDERS | {prefix + key: value.replace("SECRET", str(secret)) for key, value in settings.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["", "listener.name.controller."])
 @pytest.mark.parametrize(
     "settings", [{"ssl.keystore.location": "SECRET/tls.pem"}, FROM_PROVIDERS], ids=["file", "providers"]
@@ -351,6 +352,7 @@ async def test_running_controllers_and_brokers_renew_their_certificates(tmp_path
         await until_expiry_is(second.metrics, "PLAINTEXT", 200)
 
 
+@pytest.mark.slow
 async def test_a_running_broker_in_zookeeper_mode_renews_its_certificates(tmp_path, keystore):
     context, settings = zookeeper_tls(tmp_path, keystore)
     async with running_server(tmp_path / "zk", tls=context) as server, trio.open_nursery() as nursery:

@@ -187,6 +187,7 @@ def check_recovered_log(files: FaultyFiles, known: Expected) -> SegmentedLog:
     return log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_flushed_data_survives_a_crash_at_every_operation(seed: int) -> None:
     whole = FaultyFiles()

@@ -75,6 +75,7 @@ def test_partitions_are_reported_as_the_model_has_them(cluster: Cluster) -> None
             assert attrs.asdict(one) == expected
 
 
+@pytest.mark.slow
 @given(
     clusters(),
     st.lists(st.sampled_from([*TOPIC_NAMES, "nowhere"]), min_size=1),
