@@ -21,7 +21,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.admin.commands.test_documented_shapes import EXAMPLES
-from tests.admin.commands.zookeeper.test_commands import asked, server
+from tests.admin.commands.zookeeper.test_commands import json_of, server
 from tests.compatibility.record import keys, members, metrics
 
 RELEASES: Final = ("0491d6f", "2c718cc")
@@ -126,6 +126,6 @@ async def test_nodes_start_on_released_directories(stored: pathlib.Path, tmp_pat
 @pytest.mark.e2e
 def test_the_zookeeper_server_starts_on_a_released_journal(stored: pathlib.Path) -> None:
     with server(stored / "zookeeper-mode" / "zookeeper") as ready:
-        topics = asked(f"{ready['address']}/kafka", "ls", "/brokers/topics")
+        topics = json_of(f"{ready['address']}/kafka", "ls", "/brokers/topics")
 
     assert {one["name"] for one in topics["children"]} == {"orders", "payments"}

@@ -5,7 +5,7 @@ import pytest
 from quorate.lab.lessons.controller_failover import LESSON, measure
 from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.zookeeper.live_tree import _Reading
+from quorate.metadata.zookeeper.live_tree import _Traversal
 from tests.lab.models.mutation import mutated
 from tests.sizes import size
 
@@ -45,6 +45,6 @@ def test_the_successor_of_a_loading_controller_starts_from_nothing() -> None:
 
 
 def test_loading_code_that_skips_the_partition_states_breaks_the_lesson() -> None:
-    bug = mutated(_Reading.below, "path != paths.CONSUMERS", "not path.endswith('/partitions')")
+    bug = mutated(_Traversal.below, "path != paths.CONSUMERS", "not path.endswith('/partitions')")
     with bug, pytest.raises(InvariantViolated, match="without knowing the leader of each partition"):
         ZOOKEEPER_MODE.play(partitions=10)
