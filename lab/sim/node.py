@@ -114,6 +114,7 @@ class SimNode:
         self._effects_left: int | None = None
         """The number of effects left before the planned crash, or None."""
         self._summary: Summary | None = None
+        self._committed: Offset | None = None
         self._checked_to = FIRST_OFFSET
         """The offset up to which this incarnation's commits have been checked."""
 
@@ -154,7 +155,7 @@ class SimNode:
         self.incarnation += 1
         self.up = True
         self._held.clear()
-        self.planned_crash = self._effects_left = self._summary = None
+        self.planned_crash = self._effects_left = self._summary = self._committed = None
         self._checked_to = FIRST_OFFSET
         log = self.disk.log
         log.reopen()
@@ -231,6 +232,8 @@ class SimNode:
         incarnation = self.incarnation
         while self._held and self.incarnation == incarnation:
             self.run(self._held.popleft())
+        if self.incarnation == incarnation:
+            self.run(self.replica.turn_soon)  # for its timers: requests in its sockets may come first
 
     # ---- input -------------------------------------------------------------------------------------------
 
@@ -336,6 +339,7 @@ class SimNode:
 
     def on_committed(self, high_watermark: Offset) -> None:
         self.count_effect()
+        self._committed = high_watermark
         first = max(self._checked_to, self.disk.log.start)
         if first < high_watermark:
             self.laws.on_committed(self, self.disk.log.read(first, high_watermark, 1 << 30))
@@ -344,7 +348,7 @@ class SimNode:
     def on_turn_ended(self, *, is_busy: bool) -> None:
         if self.replica.is_suspended:
             return
-        self.laws.on_applied(self, None if is_busy else self.core.high_watermark)
+        self.laws.on_applied(self, None if is_busy else self._committed)
         self.on_commit(self)
         self.trace.state(self)
         if self.core.shutdown_complete:

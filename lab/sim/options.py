@@ -356,7 +356,7 @@ def with_small_limits(options: WorldOptions, seed: int) -> WorldOptions:
         bytes_per_read=rng.choice([1, 400, 1 << 18]),
         far_behind_records=rng.choice([5, 50_000]),
         snapshot_batch_records=rng.choice([1, 3, 320]),
-        snapshot_batch_bytes=rng.choice([100, 600, 1 << 19]),
+        snapshot_batch_bytes=rng.choice([60, 600, 1 << 19]),
         snapshot_bytes=rng.choice([500, 3_000, _NEVER, _NEVER]),
         segment_bytes=rng.choice([1, 400, 2_000]),
         retention_bytes=rng.choice([0, 3_000, 10_000, _NEVER]),

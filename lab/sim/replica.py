@@ -148,13 +148,13 @@ class SimReplica(Replica):
     def wall_ms(self) -> int:
         return self._process.schedule.now_ms
 
-    def after(self, delay_ms: int, action: Callable[[], None], *, in_thread: bool = False) -> None:
-        """Unless the process ends first. The disk goes on during a pause; the event loop does not."""
+    def after(self, delay_ms: int, action: Callable[[], None], *, during_pause: bool = False) -> None:
+        """Runs the action, unless the process ends first. It waits for the end of a pause by default."""
         process = self._process
 
         def run() -> None:
             if process.incarnation == self._incarnation:
-                (process.run if in_thread else process.when_running)(action)
+                (process.run if during_pause else process.when_running)(action)
 
         process.schedule.after(delay_ms, run)
 
@@ -229,13 +229,13 @@ class SimReplica(Replica):
         due = max(now, self._process.when(deadline))
         if self._timer_at is None or due < self._timer_at:
             self._timer_at = due
-            self.after(due - now, partial(self._on_timer, due))
+            self.after(due - now, partial(self._on_timer, due), during_pause=True)
 
     def _on_timer(self, due: int) -> None:
         if self._timer_at != due:
             return
         self._timer_at = None
-        if self._turn_planned:
+        if self._turn_planned or self._process.paused:
             return
         deadline = self.next_deadline()
         if deadline is not None and deadline <= self.now_ms():
@@ -299,7 +299,7 @@ class SimReplica(Replica):
             delay = self._rng.randint(*DISK_CALL_STALL_MS)
             process.marks["suspended by its disk"] += 1
             process.trace.fault(process.name, f"waits {delay} ms for its disk")
-            self.after(delay, make_late, in_thread=True)
+            self.after(delay, make_late, during_pause=True)
         else:
             make()
         return running
@@ -318,7 +318,7 @@ class SimReplica(Replica):
             self.join_flush()
             self.flush = None
             return True
-        self.after(delay, partial(self.end_flush, flush), in_thread=True)
+        self.after(delay, partial(self.end_flush, flush), during_pause=True)
         return False
 
     def join_flush(self) -> None:

@@ -171,6 +171,22 @@ def test_a_fetch_before_the_log_start_gets_the_newest_snapshot(offset: int, epoc
     assert response.diverging is None
 
 
+@pytest.mark.parametrize(("last_epoch", "gets_snapshot"), [(2, True), (3, False)])
+def test_a_log_that_starts_before_its_snapshots_asks_for_no_truncation_at_its_start(
+    last_epoch: int, gets_snapshot: bool
+) -> None:
+    """KIP-630, Fetch: SnapshotId. After a restart the log starts at its oldest segment, where no snapshot ends. That
+    offset may lie inside a batch of a replica whose last epoch is older."""
+    snapshot_id = OffsetAndEpoch(Offset(6), Epoch(3))
+    rig = CoreRig(snapshots=(snapshot_id,), epochs=(EpochStart(Epoch(3), Offset(2)),))
+    rig.core.log.start = Offset(2)
+    rig.become_leader()
+    rig.fetch(2, offset=4, last_epoch=last_epoch)
+
+    response = rig.answered(FetchResponse)
+    assert (response.snapshot_id, response.diverging) == (snapshot_id if gets_snapshot else None, None)
+
+
 def test_a_log_that_diverges_after_the_log_start_is_truncated_without_a_snapshot() -> None:
     """KIP-630, Fetch: DivergingEpoch where the common point is in the log."""
     rig = CoreRig(

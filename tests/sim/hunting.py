@@ -1,8 +1,13 @@
 """Looking for a planted bug, seed after seed: by all laws, or by consequences alone."""
 
+import re
+
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
 from tests.sim.planted_bugs import PlantedBug
+
+_BROKEN_PLANT = re.compile(r"died of (TypeError|AttributeError|NameError)")
+"""Such an error comes from a patch with an outdated signature, not from the bug."""
 
 
 def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False) -> str | None:
@@ -37,5 +42,6 @@ def first_caught(
         for seed in seeds_from(start, bug.within if seeds is None else seeds):
             found = violation(bug, seed, by_consequences_only=by_consequences_only)
             if found is not None:
+                assert not _BROKEN_PLANT.search(found), f"{bug.name} no longer fits the code: {found}"
                 return seed, found
     return None

@@ -442,8 +442,8 @@ def pre_votes_counted_as_votes() -> Iterator[None]:
 def equals_refuse_each_other() -> Iterator[None]:
     real = elections._grants_pre_vote
 
-    def grants(core: RaftCore, request: VoteRequest) -> bool:
-        return real(core, request) and request.last != core.log.end
+    def grants(core: RaftCore, request: VoteRequest, now_ms: int) -> bool:
+        return real(core, request, now_ms) and request.last != core.log.end
 
     with patch.object(elections, "_grants_pre_vote", grants):
         yield

@@ -52,7 +52,7 @@ def one_leader(seed: int) -> options.WorldOptions:
 
 
 def one_leader_with_snapshots(seed: int) -> options.WorldOptions:
-    return attrs.evolve(one_leader(seed), snapshot_every_ms=200)
+    return attrs.evolve(one_leader(seed), snapshot_every_ms=40, retention_bytes=0)
 
 
 def alone(seed: int) -> options.WorldOptions:
@@ -506,7 +506,6 @@ def _sealed_anew(batch: RecordBatch) -> RecordBatch:
     "A follower commits part of a batch.",
     within=5,
     worlds=one_leader,
-    only="… applied all below",
 )
 def commit_in_the_midst_of_a_batch() -> Iterator[None]:
     real = fetching._follow_high_watermark

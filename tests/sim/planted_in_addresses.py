@@ -33,7 +33,10 @@ def log_addresses_alone() -> Iterator[None]:
     def candidates(_core: RaftCore, known: KnownAddresses) -> list[Endpoint]:
         return [] if known.in_log is None else [known.in_log]
 
-    with patch.object(addresses, "_candidates", candidates):
+    with (
+        patch.object(addresses, "_candidates", candidates),
+        patch.object(addresses, "on_found", lambda *_: None),
+    ):
         yield
 
 
@@ -43,7 +46,7 @@ def log_addresses_alone() -> Iterator[None]:
     worlds=two_quorums,
 )
 def peer_identity_not_checked() -> Iterator[None]:
-    with patch.object(Peer, "is_meant", lambda peer, found: True):
+    with patch.object(Peer, "accepts", lambda peer, found: True):
         yield
 
 
@@ -57,12 +60,12 @@ def observers_beside_two_quorums(seed: int) -> WorldOptions:
     worlds=observers_beside_two_quorums,
 )
 def observers_believe_anybody() -> Iterator[None]:
-    is_meant = Peer.is_meant
+    accepts = Peer.accepts
 
     def lax(peer: Peer, found: ReplicaKey | None) -> bool:
-        return peer.replica is None or is_meant(peer, found)
+        return peer.replica is None or accepts(peer, found)
 
-    with patch.object(Peer, "is_meant", lax):
+    with patch.object(Peer, "accepts", lax):
         yield
 
 

@@ -55,7 +55,7 @@ def impatient_operators(seed: int) -> WorldOptions:
     only="… changes the voters at …, and",
 )
 def two_changes_at_once() -> Iterator[None]:
-    def not_now(core: RaftCore, own: VoterChange | None = None) -> membership.Refusal | None:
+    def not_now(core: RaftCore, own: VoterChange | None = None) -> membership.Rejection | None:
         refused = real_not_now(core, own)
         excused = refused is not None and refused[1].startswith(("Another change", "The last change"))
         return None if excused else refused
@@ -114,10 +114,15 @@ def voters_not_rolled_back() -> Iterator[None]:
         yield
 
 
+def removals(seed: int) -> WorldOptions:
+    """No faults; an operator changes the voters often."""
+    return WorldOptions(voters=4, spares=1, members_every_ms=100 + seed)
+
+
 @planted(
     "A removed voter is added again without a request (KAFKA-19850).",
-    within=1,
-    worlds=draw_changing,
+    within=3,
+    worlds=removals,
     only="… … …, without a request",
 )
 def removed_voter_returns() -> Iterator[None]:

@@ -68,6 +68,21 @@ def busy_failovers(seed: int) -> options.WorldOptions:
     )
 
 
+def cut_off_leader(seed: int) -> str | None:
+    """The leader and half of the clients are cut off from the rest. Clocks differ by up to a fifth."""
+    quick_clients = options.WorldOptions(
+        propose_every_ms=None, brokers=1, clients=8, think_ms=30, topics=1, patience_ms=(30, 60), drift=0.2
+    )
+    world = World(seed, quick_clients)
+    for client in world.sessions.clients:
+        client.at_broker = False
+    world.run_until(600)
+    if (leader := world.leader()) is not None:
+        world.network.split(frozenset([leader.id, *world.network.clients[::2]]), inward=True, outward=True)
+    world.run_until(4_500)
+    return world.run(0).violation
+
+
 def bad_disks(seed: int) -> options.WorldOptions:
     """Flushes fail, appends find no room, logs rot."""
     return options.WorldOptions(
@@ -190,7 +205,7 @@ def lost_write_sent_again() -> Iterator[None]:
 @planted(
     "A leader serves reads without confirming its leadership (etcd#20418, Jepsen etcd).",
     within=20,
-    worlds=busy_failovers,
+    trial=cut_off_leader,
 )
 def reads_not_confirmed() -> Iterator[None]:
     with patch.object(Replica, "confirm_read", lambda replica, done: done(True)):
@@ -320,7 +335,7 @@ def answer_not_held_until_it_shows() -> Iterator[None]:
     worlds=busy_failovers,
 )
 def speculative_image_kept() -> Iterator[None]:
-    real_leave, real_claimed = ActiveController._lose_leadership, ActiveController._on_claimed
+    real_leave, real_claimed = ActiveController._lose_leadership, ActiveController._on_became_active
     kept: dict[ActiveController, MetadataImage] = {}
 
     def leave(controller: ActiveController) -> Any:
@@ -336,7 +351,7 @@ def speculative_image_kept() -> Iterator[None]:
 
     with (
         patch.object(ActiveController, "_lose_leadership", leave),
-        patch.object(ActiveController, "_on_claimed", claimed),
+        patch.object(ActiveController, "_on_became_active", claimed),
     ):
         yield
 

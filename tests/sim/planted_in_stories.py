@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
+import attrs
+
 from quorate.metadata.ids import NodeId, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core import fetching, membership
 from quorate.metadata.raft.core.core import RaftCore
@@ -134,7 +136,7 @@ def voters_changed_before_the_epochs_first_commit() -> Iterator[None]:
 def first_commit_not_waited_for() -> Iterator[None]:
     real = membership._cannot_change_now
 
-    def not_now(core: RaftCore, *own: object) -> membership.Refusal | None:
+    def not_now(core: RaftCore, *own: object) -> membership.Rejection | None:
         role = core.role
         if not isinstance(role, Leader):
             return real(core, *own)  # type: ignore[arg-type]
@@ -234,10 +236,9 @@ def removed_and_cut_off(seed: int) -> str | None:
 def removed_voter_stands_again() -> Iterator[None]:
     real = RaftCore._voter_status
 
-    def judge(core: RaftCore) -> tuple[VoterSet, bool, bool]:
-        voters, is_voter, entry_is_old = real(core)
+    def judge(core: RaftCore):
         once = any(known.contains(core.config.replica) for _, known in core.log.voters.sets)
-        return voters, is_voter or once, entry_is_old and is_voter
+        return attrs.evolve(real(core), is_voter=real(core).is_voter or once)
 
     with patch.object(RaftCore, "_voter_status", judge):
         yield

@@ -248,7 +248,8 @@ def _needs_snapshot(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | 
     """The newest snapshot if the replica's log ends before the log start, or is empty (cheaper than a replay).
 
     Also if its last epoch is older than the record before the log start: then the logs diverge below the start, and no
-    diverging epoch could make the replica truncate.
+    diverging epoch could make the replica truncate. After a restart the log may start where no snapshot ends. The
+    epoch before that start is unknown, and the epoch of the first record takes its place.
     """
     log = core.log
     newest = log.newest_snapshot
@@ -257,7 +258,8 @@ def _needs_snapshot(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | 
     if request.offset == 0:
         return newest
     before_start = core.log.epoch_before(log.start)
-    behind = request.offset < log.start or request.last_fetched_epoch < before_start
+    oldest_known = before_start or (log.epochs.epoch_before(Offset(log.start + 1)) if log.start else 0)
+    behind = request.offset < log.start or request.last_fetched_epoch < oldest_known
     at_start = request.offset == log.start and log.start > 0 and request.last_fetched_epoch != before_start
     return newest if behind or at_start else None
 

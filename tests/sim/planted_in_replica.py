@@ -1,0 +1,155 @@
+"""Bugs put in on purpose between the core and the state machine: in `Replica`, its applier and its snapshots.
+
+See `planted_bugs`, which lists them too. Their worlds have the small limits of `options.with_small_limits`.
+"""
+
+from collections.abc import Iterator
+from unittest.mock import patch
+
+import attrs
+
+from quorate.lab.sim import options
+from quorate.lab.sim.world import World
+from quorate.metadata.raft import applier
+from quorate.metadata.raft.applier import Applier
+from quorate.metadata.raft.core import replication
+from quorate.metadata.raft.log import snapshot_format
+from quorate.metadata.raft.replica import Replica
+from tests.sim.planted_bugs import planted
+from tests.sim.planted_in_services import busy_failovers
+
+
+def slow_replay(seed: int) -> options.WorldOptions:
+    """Controllers apply one batch in each turn, so they are often behind their log."""
+    return attrs.evolve(
+        busy_failovers(seed), small_slices=True, slice_pause_ms=100, records_at_once=1, small_batches=True
+    )
+
+
+def snapshot_during_replay(seed: int) -> str | None:
+    """One observer applies so slowly that it falls behind the leader's log start."""
+    quick = options.WorldOptions(observers=1, propose_every_ms=10, snapshot_bytes=1_000, retention_bytes=0)
+    world = World(seed, quick)
+    world.nodes[-1].options = attrs.evolve(quick, small_slices=True, records_at_once=1, slice_pause_ms=300)
+    return world.run().violation
+
+
+def sliced_replay(seed: int) -> options.WorldOptions:
+    """No faults; a turn applies one batch."""
+    return options.WorldOptions(propose_every_ms=20, small_slices=True, records_at_once=1)
+
+
+def paced_observers(seed: int) -> options.WorldOptions:
+    """Commits are so frequent that observers' Fetches stay parked, while the leader deletes its log."""
+    return options.WorldOptions(observers=2, propose_every_ms=2, snapshot_bytes=500, retention_bytes=0)
+
+
+# ---- the applier -----------------------------------------------------------------------------------------
+
+
+@planted("The applier leaves out the last batch of a group.", within=10, worlds=options.draw)
+def applier_drops_a_batch() -> Iterator[None]:
+    real = applier._in_groups
+
+    def in_groups(batches, max_records):
+        *full, last = real(batches, max_records)
+        return [*(group[:-1] or group for group in full), last]
+
+    with patch.object(applier, "_in_groups", in_groups):
+        yield
+
+
+@planted(
+    "The applier goes on with the log that a fetched snapshot has replaced.",
+    within=20,
+    trial=snapshot_during_replay,
+)
+def applier_continues_a_replaced_log() -> Iterator[None]:
+    real = Applier._load
+
+    def load(self, snapshot_id):
+        applying, loading = self._applying, real(self, snapshot_id)
+        self._applying = applying
+        return loading
+
+    with patch.object(Applier, "_load", load):
+        yield
+
+
+@planted(
+    "The applier reports no work left after each slice: committed records wait for the next event.",
+    within=5,
+    worlds=sliced_replay,
+    only="… applied all below",
+)
+def applier_stops_after_one_slice() -> Iterator[None]:
+    real = Applier.run_slice
+
+    with patch.object(Applier, "run_slice", lambda self: real(self) and self.is_loading):
+        yield
+
+
+# ---- becoming active -------------------------------------------------------------------------------------
+
+
+@planted(
+    "A leader becomes active before it has applied all committed records.", within=10, worlds=slow_replay
+)
+def active_before_the_log_is_applied() -> Iterator[None]:
+    with patch.object(Applier, "is_current", property(lambda self: not self.is_loading)):
+        yield
+
+
+@planted("A leader becomes active before a record of its epoch is committed.", within=10, worlds=options.draw)
+def active_before_the_first_commit() -> Iterator[None]:
+    real = Replica._become_active_if_current
+
+    def become_active(replica):
+        if not replica.leads:
+            return
+        with patch.object(replica._core.role, "high_watermark_known", True):
+            real(replica)
+
+    with patch.object(Replica, "_become_active_if_current", become_active):
+        yield
+
+
+# ---- snapshots and retention -----------------------------------------------------------------------------
+
+
+@planted(
+    "Snapshots are cut into batches by count only (our own: large config values ended whole quorums).",
+    within=10,
+    worlds=options.draw_whole,
+    only="… writes a snapshot batch of",
+)
+def snapshot_cut_by_count_only() -> Iterator[None]:
+    real = snapshot_format.cut_into_batches
+
+    def cut(records, limit):
+        return real(records, limit._replace(max_bytes=1 << 40))
+
+    with patch.object(snapshot_format, "cut_into_batches", cut):
+        yield
+
+
+@planted("The cutting of a snapshot loses its last, partly filled batch.", within=10, worlds=options.draw)
+def snapshot_loses_its_last_batch() -> Iterator[None]:
+    real = snapshot_format.cut_into_batches
+
+    def cut(records, limit):
+        parts = list(real(records, limit))
+        return parts[:-1] or parts
+
+    with patch.object(snapshot_format, "cut_into_batches", cut):
+        yield
+
+
+@planted(
+    "Retention deletes the log that a parked Fetch is about to read (our own: it ended the leader).",
+    within=20,
+    worlds=paced_observers,
+)
+def retention_under_a_parked_fetch() -> Iterator[None]:
+    with patch.object(replication, "complete_parked_before", lambda core, start, now_ms: None):
+        yield
