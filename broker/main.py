@@ -18,7 +18,7 @@ from quorate.broker.metrics import broker_samples
 from quorate.broker.publishers import Publishers, log_changes
 from quorate.broker.server import BrokerServer
 from quorate.broker.state_machine import BrokerMachine
-from quorate.metadata.clock import now_ms, wall_ms
+from quorate.metadata.clock import now_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
@@ -29,7 +29,6 @@ from quorate.metadata.records import FeatureRange, features
 from quorate.metadata.server.bootstrap_check import check_bootstrap_servers
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.server.queries.quorum_status import quorum_status
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
 from quorate.metadata.server.startup import (
@@ -162,7 +161,7 @@ class _Broker:
             forwarder=self._forwarder,
             scheduler=self._scheduler,
             kraft_version=lambda: self._parts.node.voters.kraft_version,
-            quorum=lambda: quorum_status(self._parts.node.core, now_ms(), wall_ms()),
+            quorum=lambda: self._parts.node.quorum_status(),
             controller_versions=self._versions_of_controller,
         )
         self._listeners = make_listeners(config, certificates, self._server, lambda: self._machine.image)

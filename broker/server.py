@@ -20,12 +20,13 @@ from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
+from quorate.metadata.raft.status.quorum import QuorumStatus
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.coordinators import find_coordinator_response
 from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
-from quorate.metadata.server.queries.quorum import QuorumStatus, describe_quorum_response
+from quorate.metadata.server.queries.quorum import describe_quorum_response
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 

@@ -14,7 +14,6 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.handlers.policy_checks import Policies
-from quorate.controller.health import controller_checks
 from quorate.controller.metrics import controller_samples
 from quorate.controller.partition_health import PartitionHealth
 from quorate.controller.policy_loading import load_policies
@@ -229,9 +228,7 @@ async def _serve_metrics(
             listeners=lambda: listeners,
             certificates=certificates,
             of_the_role=lambda: chain(controller_samples(active), health.samples()),
-            readiness=lambda: controller_checks(
-                parts.node.core, parts.node.applied, now_ms(), parts.node.flush_overdue_ms
-            ),
+            readiness=parts.node.readiness,
             stop=stop,
         )
     )

@@ -151,7 +151,7 @@ class ControllerServer:
     def _observers(self) -> frozenset[ReplicaKey]:
         """Without Apache Kafka's brokers, which are recognised by the form of their Fetch: its directory id need not be
         one that they register."""
-        return self._quorum.live_observers() - self._kafka.brokers
+        return self._node.live_observers() - self._kafka.brokers
 
     def _voter_id_conflict(self, node_id: int) -> str | None:
         """Why a controller with this id may not become a voter. The Raft core does not know brokers.

@@ -47,7 +47,9 @@ class RejectedBrokers:
     def recent(self, now_ms: int) -> dict[int, str]:
         """The reasons by id, for brokers that still retry."""
         found: dict[int, str] = {}
-        for (broker_id, _), rejection in self._rejections.items():
+        for (broker_id, _), rejection in list(
+            self._rejections.items()
+        ):  # a copy, for callers in worker threads
             if now_ms < rejection.last_ms + FORGET_AFTER_MS:
                 found[broker_id] = " ".join(
                     [*([found[broker_id]] if broker_id in found else []), rejection.why]

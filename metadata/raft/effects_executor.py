@@ -72,19 +72,11 @@ DiskCall = Callable[[], None]
 """Waits for the disk. Any thread may make the call; the next effect must wait for its end."""
 
 
-def carry_out(effects: Effects, handler: EffectHandler) -> SnapshotInstalled | None:
-    """Executes the effects of a step. The returned event, if any, must be the core's next one."""
-    installed = None
-    for step in effect_steps(effects, handler):
-        if isinstance(step, SnapshotInstalled):
-            installed = step
-        else:
-            step()
-    return installed
-
-
 def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall | SnapshotInstalled]:
-    """As `carry_out`, but the caller makes the calls that wait for the disk. The event, if any, comes last."""
+    """Executes the effects of a step, but yields the calls that wait for the disk.
+
+    An event, if any, comes last; it must be the core's next one.
+    """
     for note in effects.notes:
         handler.note(note)
     for warning in effects.warnings:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from quorate.metadata.errors import check
-from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.raft import retention
 from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core import pacing, replication
@@ -53,6 +53,9 @@ from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, Snapshotter, SnapshotWrite
 from quorate.metadata.raft.state_machine import StateCache, StateMachine
+from quorate.metadata.raft.status.metrics import ReplicaMetrics, replica_metrics
+from quorate.metadata.raft.status.quorum import QuorumStatus, live_observers, quorum_status
+from quorate.metadata.raft.status.readiness import readiness_checks
 
 Respond = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
@@ -293,9 +296,18 @@ class Replica(ABC):
         """Of the newest snapshot."""
         return self._applier.snapshot_end
 
-    @property
-    def core(self) -> RaftCore:
-        return self._core
+    def quorum_status(self) -> QuorumStatus:
+        return quorum_status(self._core, self.now_ms(), self.wall_ms())
+
+    def live_observers(self) -> frozenset[ReplicaKey]:
+        """The observers that fetched from this leader within the fetch timeout; none on other replicas."""
+        return live_observers(self._core, self.now_ms())
+
+    def readiness(self) -> dict[str, str | None]:
+        return readiness_checks(self._core, self.applied, self.now_ms(), self.flush_overdue_ms)
+
+    def metrics(self) -> ReplicaMetrics:
+        return replica_metrics(self._core, self.now_ms())
 
     def next_deadline(self) -> int | None:
         """When the next turn is due without an event."""

@@ -4,14 +4,12 @@ from collections.abc import Callable, Iterable
 
 import attrs
 
-from quorate.metadata.clock import wall_ms
-from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.raft import DescribeQuorumRequest, DescribeQuorumResponse
 from quorate.metadata.raft.disk.disk_speed import overdue
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.raft.service import RaftService
 from quorate.metadata.server.queries.quorum import describe_quorum_response
-from quorate.metadata.server.queries.quorum_status import live_observers, quorum_status
 
 
 class QuorumService:
@@ -26,17 +24,13 @@ class QuorumService:
     def describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
         """A leader with a stalled disk does not call itself the leader: the quorum has continued without it."""
         node = self._node
-        status = quorum_status(node.core, node.now_ms(), wall_ms())
+        status = node.quorum_status()
         remarks = [*status.remarks, *(self._leader_remarks() if status.leads else ())]
         if (waited_ms := node.flush_overdue_ms) is not None:
             remarks.append(f"controller {node.id} has a stalled disk: {overdue(waited_ms)}")
         if node.is_stalled and status.leads:
             status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
         return describe_quorum_response(attrs.evolve(status, remarks=tuple(remarks)), request)
-
-    def live_observers(self) -> frozenset[ReplicaKey]:
-        """The observers that fetched from this leader within the fetch timeout; none on other replicas."""
-        return live_observers(self._node.core, self._node.now_ms())
 
     def observed_disk(self) -> dict[str, str]:
         """The speed of this node's disk, as the configs that `quorum status` asks for."""

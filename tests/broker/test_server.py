@@ -57,7 +57,7 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsResponse,
     DescribeTopicPartitionsRequest,
 )
-from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus
+from quorate.metadata.raft.status.quorum import QuorumStatus, ReplicaStatus
 from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.broker.wire import Sent, Wire, failure, leader

@@ -63,7 +63,6 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.records import (
@@ -75,6 +74,7 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
+from tests.metadata.raft.executing import carry_out
 
 CLUSTER_ID = "scenario"
 MESSAGE_MS = 1

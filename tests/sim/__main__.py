@@ -14,11 +14,11 @@ from collections.abc import Iterable, Sequence
 import attrs
 
 from quorate.lab.sim.options import KINDS, WITHOUT, WorldOptions, difference, with_value, without
-from quorate.lab.sim.page import write_page
 from quorate.lab.sim.recording import Recording
-from quorate.lab.sim.shrink import EVENTS_A_SECOND, SHRINK_EVENTS, shrink
 from quorate.lab.sim.world import Outcome, World
 from tests.sim.figures import Figures
+from tests.sim.page import write_page
+from tests.sim.shrink import EVENTS_A_SECOND, SHRINK_EVENTS, shrink
 
 FEW = 20
 """So many worlds are reported one by one."""

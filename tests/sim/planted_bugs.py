@@ -18,10 +18,8 @@ from unittest.mock import patch
 import attrs
 
 from quorate.lab.sim import options
-from quorate.lab.sim.replica import SimReplica
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft import replica as replica_module
 from quorate.metadata.raft.core import elections, fetching, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, Peer
@@ -47,8 +45,9 @@ from quorate.metadata.raft.core.state import Outstanding
 from quorate.metadata.raft.core.transitions import Why
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.effects_executor import EffectHandler as Machine
-from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.memory import MemoryLog
+from tests.metadata.raft.executing import carry_out
+from tests.sim.effects import executing
 
 Plant = Callable[[], Any]
 Worlds = Callable[[int], options.WorldOptions]
@@ -185,24 +184,6 @@ def planted(
         return plant
 
     return register
-
-
-def executing(carry: Callable[[Effects, Machine], SnapshotInstalled | None]) -> Any:
-    """Replicas execute their effects by this function instead, with a chance to crash before each call to the disk."""
-
-    def effect_steps(effects: Effects, replica: SimReplica) -> Iterator[SnapshotInstalled]:
-        real = replica.write_election
-
-        def write_election(election: ElectionState) -> None:
-            replica._process.count_effect()
-            real(election)
-
-        with patch.object(replica, "write_election", write_election):
-            installed = carry(effects, replica)
-        if installed is not None:
-            yield installed
-
-    return patch.object(replica_module, "effect_steps", effect_steps)
 
 
 # ---- what must be on disk before it is said ------------------------------------------------------------

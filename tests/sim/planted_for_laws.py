@@ -37,10 +37,11 @@ from quorate.metadata.raft.core.roles import (
 )
 from quorate.metadata.raft.core.transitions import Why
 from quorate.metadata.raft.effects_executor import EffectHandler as Shell
-from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records.batch import RecordBatch
-from tests.sim.planted_bugs import executing, half_is_enough, planted
+from tests.metadata.raft.executing import carry_out
+from tests.sim.effects import executing
+from tests.sim.planted_bugs import half_is_enough, planted
 from tests.sim.planted_in_services import busy_failovers
 
 

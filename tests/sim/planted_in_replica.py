@@ -39,6 +39,11 @@ def sliced_replay(seed: int) -> options.WorldOptions:
     return options.WorldOptions(propose_every_ms=20, small_slices=True, records_at_once=1)
 
 
+def small_snapshot_batches(seed: int) -> options.WorldOptions:
+    """The whole state exceeds the bytes of a batch, but not its count."""
+    return options.WorldOptions(propose_every_ms=20, snapshot_bytes=500, snapshot_batch_bytes=100)
+
+
 def paced_observers(seed: int) -> options.WorldOptions:
     """Commits are so frequent that observers' Fetches stay parked, while the leader deletes its log."""
     return options.WorldOptions(observers=2, propose_every_ms=2, snapshot_bytes=500, retention_bytes=0)
@@ -119,8 +124,8 @@ def active_before_the_first_commit() -> Iterator[None]:
 
 @planted(
     "Snapshots are cut into batches by count only (our own: large config values ended whole quorums).",
-    within=10,
-    worlds=options.draw_whole,
+    within=3,
+    worlds=small_snapshot_batches,
     only="… writes a snapshot batch of",
 )
 def snapshot_cut_by_count_only() -> Iterator[None]:

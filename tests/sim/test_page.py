@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from quorate.lab.sim.options import KINDS, WorldOptions
-from quorate.lab.sim.page import TEMPLATE, page
 from quorate.lab.sim.recording import Recording
 from quorate.lab.sim.world import Outcome, World
 from tests.sim import planted_bugs
+from tests.sim.page import TEMPLATE, page
 
 
 def recorded(seed: int, options: WorldOptions, steps: int) -> tuple[World, Recording, Outcome, list[str]]:

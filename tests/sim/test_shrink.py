@@ -6,12 +6,12 @@ from unittest.mock import patch
 import pytest
 
 from quorate.lab.sim.options import WITHOUT, WorldOptions, difference, draw, draw_plain, with_value, without
-from quorate.lab.sim.shrink import law_of, shrink
 from quorate.lab.sim.world import Outcome, World
 from quorate.metadata.errors import check
 from quorate.metadata.raft.log import memory
 from tests.sim import planted_bugs, planted_in_membership
 from tests.sim.__main__ import options_of, parse, replay_command
+from tests.sim.shrink import law_of, shrink
 
 
 def failing(worlds: planted_bugs.Worlds) -> tuple[Outcome, WorldOptions]:

@@ -96,7 +96,7 @@ class CountedListener(Protocol):
 
 def node_samples(node: RaftNode) -> Iterator[Sample]:
     now = now_ms()
-    yield from quorum_samples(node.core, now)
+    yield from quorum_samples(node.metrics())
     yield FLUSH_TIME.of(node.flushes.seconds)
     yield FLUSHES_SLOW.of(node.flushes.slow)
     yield DISK_SLOW.of(node.flushes.speed.slow or node.flush_overdue_ms is not None)

@@ -3,21 +3,15 @@
 Kafka's names, in the declarations, are those of `raft-metrics` (KIP-595, KIP-853).
 """
 
-import heapq
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorate.metadata.ids import uuid_to_text
-from quorate.metadata.raft.core.core import RaftCore
-from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
+from quorate.metadata.raft.status.metrics import MAX_OBSERVER_SERIES, LeaderMetrics, ReplicaMetrics
 from quorate.metadata.server.metrics.families import Sample, counter, gauge, state_set
 
-MAX_OBSERVER_SERIES: Final = 1_000
-"""Only the observers that are furthest behind get series: each costs time on the event loop of the leader."""
 _REPLICA: Final = ("replica", "directory", "kind")
-_OBSERVER_IS_GONE_MS: Final = 300_000
-"""As in Kafka: an observer that was silent for so long is no longer counted or reported."""
 
 ROLE: Final = state_set(
     "quorum_role",
@@ -93,24 +87,24 @@ SNAPSHOT_END: Final = gauge(
 SNAPSHOT_EPOCH: Final = gauge("snapshot_epoch", "The epoch of that snapshot; -1 if there is none.")
 
 
-def quorum_samples(core: RaftCore, now_ms: int) -> Iterator[Sample]:
-    leader = core.leader_and_epoch.leader_id
-    voted = core.election.voted
-    yield ROLE.of(core.role.name.value)
-    yield VOTER.of(core.is_voter)
-    yield EPOCH.of(core.election.epoch)
+def quorum_samples(replica: ReplicaMetrics) -> Iterator[Sample]:
+    leader = replica.leader_id
+    voted = replica.voted
+    yield ROLE.of(replica.role.value)
+    yield VOTER.of(replica.is_voter)
+    yield EPOCH.of(replica.epoch)
     yield LEADER.of(-1 if leader is None else leader)
     yield VOTED.of(-1 if voted is None else voted.id)
-    yield HIGH_WATERMARK.of(-1 if core.high_watermark is None else core.high_watermark)
-    yield VOTERS.of(len(core.voters.voters))
-    yield from _elections(core)
-    yield from _log(core)
-    if isinstance(core.role, Leader):
-        yield from _replicas(core, core.role, now_ms)
+    yield HIGH_WATERMARK.of(-1 if replica.high_watermark is None else replica.high_watermark)
+    yield VOTERS.of(replica.voter_count)
+    yield from _elections(replica)
+    yield from _log(replica)
+    if replica.leader is not None:
+        yield from _followers(replica.leader)
 
 
-def _elections(core: RaftCore) -> Iterator[Sample]:
-    changes = core.counters.role_changes
+def _elections(replica: ReplicaMetrics) -> Iterator[Sample]:
+    changes = replica.role_changes
     won = (RoleName.CANDIDATE, Why.VOTES_WON)
     yield PRE_VOTES.of(sum(changes[step] for step in _into(RoleName.PROSPECTIVE)))
     yield ELECTIONS_STARTED.of(sum(changes[step] for step in _into(RoleName.CANDIDATE)))
@@ -127,41 +121,25 @@ def _out_of(role: RoleName) -> Iterable[tuple[RoleName, Why]]:
     return (step for step in TRANSITIONS if step[0] is role)
 
 
-def _log(core: RaftCore) -> Iterator[Sample]:
-    log, newest = core.log, core.log.newest_snapshot
-    yield LOG_START.of(log.start)
-    yield LOG_END.of(log.end.offset)
-    yield LOG_END_EPOCH.of(log.end.epoch)
-    yield FLUSHED_END.of(log.flushed_end)
-    yield BATCHES.of(core.counters.batches_appended)
-    yield RECORDS.of(core.counters.records_appended)
+def _log(replica: ReplicaMetrics) -> Iterator[Sample]:
+    newest = replica.newest_snapshot
+    yield LOG_START.of(replica.log_start)
+    yield LOG_END.of(replica.log_end.offset)
+    yield LOG_END_EPOCH.of(replica.log_end.epoch)
+    yield FLUSHED_END.of(replica.flushed_end)
+    yield BATCHES.of(replica.batches_appended)
+    yield RECORDS.of(replica.records_appended)
     yield SNAPSHOT_END.of(-1 if newest is None else newest.offset)
     yield SNAPSHOT_EPOCH.of(-1 if newest is None else newest.epoch)
 
 
-def _replicas(core: RaftCore, role: Leader, now_ms: int) -> Iterator[Sample]:
-    """The series of the other replicas that have fetched in this epoch."""
-    end = core.log.end.offset
-    voters: list[Progress] = []
-    observers: list[Progress] = []
-    for key, progress in role.progress.items():
-        if key.id == core.id:
-            continue
-        if core.voters.contains(key):
-            voters.append(progress)
-        elif not _is_gone(progress, now_ms):
-            observers.append(progress)
-    behind = heapq.nsmallest(MAX_OBSERVER_SERIES, observers, key=lambda one: one.end_offset or 0)
-    for kind, replicas in (("voter", voters), ("observer", behind)):
-        for progress in replicas:
-            key = progress.key
+def _followers(leader: LeaderMetrics) -> Iterator[Sample]:
+    for kind, followers in (("voter", leader.voters), ("observer", leader.slowest_observers)):
+        for follower in followers:
+            key = follower.key
             labels = (str(key.id), "" if key.directory_id is None else uuid_to_text(key.directory_id), kind)
-            if progress.end_offset is not None:
-                yield REPLICA_LAG.of(max(0, end - progress.end_offset), *labels)
-            if progress.last_fetch_ms is not None:
-                yield REPLICA_SILENCE.of(max(0, now_ms - progress.last_fetch_ms) / 1000, *labels)
-    yield OBSERVERS.of(len(observers))
-
-
-def _is_gone(observer: Progress, now_ms: int) -> bool:
-    return observer.last_fetch_ms is None or now_ms - observer.last_fetch_ms > _OBSERVER_IS_GONE_MS
+            if follower.lag is not None:
+                yield REPLICA_LAG.of(follower.lag, *labels)
+            if follower.silence_ms is not None:
+                yield REPLICA_SILENCE.of(follower.silence_ms / 1000, *labels)
+    yield OBSERVERS.of(leader.observer_count)

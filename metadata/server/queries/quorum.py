@@ -3,16 +3,13 @@
 Other controllers return an error, as in Kafka, but with the voters, the epoch, and the leader if known. Without a
 leader that is the only way to find missing voters.
 
-The quorum's state is not in the image; the owner of the core provides a `QuorumStatus`.
+The quorum's state is not in the image; the replica provides a `QuorumStatus`.
 """
 
-from collections.abc import Mapping
 from typing import Final
 
-import attrs
-
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID, Endpoint, Epoch, NodeId, Offset, ReplicaKey
+from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID, Endpoint, NodeId
 from quorate.metadata.protocol.raft import (
     DescribeQuorumNode,
     DescribeQuorumReplicaState,
@@ -22,40 +19,10 @@ from quorate.metadata.protocol.raft import (
     DescribeQuorumResponseTopicData,
     Listener,
 )
+from quorate.metadata.raft.status.quorum import UNKNOWN, QuorumStatus, ReplicaStatus
 
-UNKNOWN: Final = -1
-"""An offset or a time that the leader does not know (yet)."""
 _PARTITION: Final = 0
 _NOT_LEADER: Final = "This node does not lead the metadata quorum; ask its leader."
-
-
-@attrs.frozen(kw_only=True)
-class ReplicaStatus:
-    """One replica as its leader sees it. Times are wall clock ms; the leader's own are now."""
-
-    replica: ReplicaKey
-    log_end_offset: int = UNKNOWN
-    last_fetch_ms: int = UNKNOWN
-    last_caught_up_ms: int = UNKNOWN
-
-
-@attrs.frozen(kw_only=True)
-class QuorumStatus:
-    """The quorum as one of its replicas sees it."""
-
-    leads: bool = True
-    """Whether this replica is the leader. Other replicas know only the ids and endpoints of the voters."""
-    leader_id: NodeId
-    """-1 if this replica is not in contact with a leader."""
-    epoch: Epoch
-    high_watermark: Offset | None
-    """None until the leader knows it."""
-    voters: tuple[ReplicaStatus, ...]
-    observers: tuple[ReplicaStatus, ...]
-    endpoints: Mapping[NodeId, tuple[Endpoint, ...]]
-    """The endpoints of the voters."""
-    remarks: tuple[str, ...] = ()
-    """The problems of the quorum, as messages for operators."""
 
 
 def describe_quorum_response(status: QuorumStatus, request: DescribeQuorumRequest) -> DescribeQuorumResponse:

@@ -185,6 +185,9 @@ class ReplicaQueries:
     active_controller = Replica.active_controller
     disk_low = Replica.disk_low
     leads = Replica.leads
+    live_observers = Replica.live_observers
+    quorum_status = Replica.quorum_status
+    wall_ms = RaftNode.wall_ms
     voters = Replica.voters
 
 

@@ -29,12 +29,12 @@ from quorate.metadata.raft.core.events import (
 )
 from quorate.metadata.raft.core.messages import Response
 from quorate.metadata.raft.core.state import QuorumConfig
-from quorate.metadata.raft.effects_executor import carry_out
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.raft.log.files import Files, RealFiles
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from quorate.metadata.records.batch import RecordBatch
+from tests.metadata.raft.executing import carry_out
 from tests.metadata.raft.log.building import batch, everything, voters, write_snapshot
 from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
 

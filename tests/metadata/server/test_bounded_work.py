@@ -2,20 +2,20 @@
 
 import uuid
 
-from quorate.controller.health import controller_checks
 from quorate.metadata.ids import NodeId, Offset, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.roles import Progress
+from quorate.metadata.raft.status.metrics import MAX_OBSERVER_SERIES, replica_metrics
+from quorate.metadata.raft.status.quorum import quorum_status
+from quorate.metadata.raft.status.readiness import readiness_checks
 from quorate.metadata.server.metrics.image_metrics import image_samples
 from quorate.metadata.server.metrics.quorum_metrics import (
-    MAX_OBSERVER_SERIES,
     OBSERVERS,
     REPLICA_LAG,
     REPLICA_SILENCE,
     quorum_samples,
 )
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
-from quorate.metadata.server.queries.quorum_status import quorum_status
 from quorate.metadata.server.queries.read_scheduler import MAX_COST_PER_TURN
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.cluster_state import ClusterState
@@ -41,7 +41,7 @@ def test_a_scrape_lists_the_voters_and_only_the_observers_furthest_behind() -> N
     count = MAX_OBSERVER_SERIES + 50
     rig = leader_with_observers(count)
 
-    samples = list(quorum_samples(rig.core, rig.now_ms))
+    samples = list(quorum_samples(replica_metrics(rig.core, rig.now_ms)))
 
     for family in (REPLICA_LAG, REPLICA_SILENCE):
         listed = {int(sample.labels[0]) for sample in samples if sample.family is family}
@@ -63,7 +63,7 @@ def test_a_scrape_does_not_visit_topics_or_partitions() -> None:
 def test_the_readiness_probe_does_not_visit_observers() -> None:
     def work(observers: int) -> int:
         rig = leader_with_observers(observers)
-        return lines_executed(lambda: controller_checks(rig.core, 10, rig.now_ms))
+        return lines_executed(lambda: readiness_checks(rig.core, 10, rig.now_ms))
 
     assert work(500) == work(0)
 

@@ -5,6 +5,7 @@ from collections import defaultdict
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.raft.core.events import ResignRequested, SnapshotCreated
 from quorate.metadata.raft.core.transitions import RoleName
+from quorate.metadata.raft.status.metrics import replica_metrics
 from quorate.metadata.server.metrics import quorum_metrics
 from quorate.metadata.server.metrics.families import Family
 from quorate.metadata.server.metrics.quorum_metrics import (
@@ -40,7 +41,7 @@ def values(rig: CoreRig) -> dict[Family, object]:
     """By family; of those with labels, by labels."""
     found: dict[Family, object] = {}
     labelled: defaultdict[Family, dict[tuple[str, ...], object]] = defaultdict(dict)
-    for sample in quorum_samples(rig.core, rig.now_ms):
+    for sample in quorum_samples(replica_metrics(rig.core, rig.now_ms)):
         assert sample.family in declared_in(quorum_metrics)
         assert len(sample.labels) == len(sample.family.labels)
         if sample.labels:

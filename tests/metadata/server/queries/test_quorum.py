@@ -14,7 +14,8 @@ from quorate.metadata.protocol.raft import (
     Listener,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
-from quorate.metadata.server.queries.quorum import QuorumStatus, ReplicaStatus, describe_quorum_response
+from quorate.metadata.raft.status.quorum import QuorumStatus, ReplicaStatus
+from quorate.metadata.server.queries.quorum import describe_quorum_response
 
 DISK = uuid.UUID(int=77)
 STATUS = QuorumStatus(

@@ -5,19 +5,18 @@ A ready controller counts towards the majority, so a rolling restart may go on t
 
 from typing import Final
 
-from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Follower, Leader
+from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.disk.disk_speed import overdue
-from quorate.metadata.server.metrics.health import Checks
 
 MAX_LAG_RECORDS: Final = 10_000
 """One request may write so many records, so a smaller limit would fail under ordinary load."""
 
 
-def controller_checks(
-    core: RaftCore, applied: int, now_ms: int, flush_overdue_ms: int | None = None
-) -> Checks:
-    """`applied`: the offset after the last applied record."""
+def readiness_checks(
+    core: CoreState, applied: int, now_ms: int, flush_overdue_ms: int | None = None
+) -> dict[str, str | None]:
+    """`applied`: the offset after the last applied record. A check that fails has its reason, the others None."""
     return {
         "quorum": _quorum(core, now_ms),
         "voter": None if core.is_voter else "this controller is an observer",
@@ -26,13 +25,13 @@ def controller_checks(
     }
 
 
-def _disk(core: RaftCore, flush_overdue_ms: int | None) -> str | None:
+def _disk(core: CoreState, flush_overdue_ms: int | None) -> str | None:
     if flush_overdue_ms is not None:
         return overdue(flush_overdue_ms)
     return "free space is below quorate.free.space.floor.bytes" if core.disk_low else None
 
 
-def _quorum(core: RaftCore, now_ms: int) -> str | None:
+def _quorum(core: CoreState, now_ms: int) -> str | None:
     """A leader that loses its majority resigns (check quorum), so the role is enough to decide."""
     role, epoch = core.role, core.election.epoch
     if isinstance(role, Leader):
@@ -44,7 +43,7 @@ def _quorum(core: RaftCore, now_ms: int) -> str | None:
     return None
 
 
-def _metadata(core: RaftCore, applied: int) -> str | None:
+def _metadata(core: CoreState, applied: int) -> str | None:
     role, committed = core.role, core.high_watermark
     if isinstance(role, Follower):
         if role.snapshot is not None:

@@ -5,14 +5,50 @@ fixed difference between the clocks, a wall clock that is set back would give ti
 cannot print.
 """
 
-from quorate.metadata.ids import NodeId, ReplicaKey
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.core import duplicates
-from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.roles import Follower, Leader, Progress
-from quorate.metadata.server.queries.quorum import UNKNOWN, QuorumStatus, ReplicaStatus
+from quorate.metadata.raft.core.state import CoreState
+
+UNKNOWN: Final = -1
+"""An offset or a time that the leader does not know (yet)."""
 
 
-def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
+@attrs.frozen(kw_only=True)
+class ReplicaStatus:
+    """One replica as its leader sees it. Times are wall clock ms; the leader's own are now."""
+
+    replica: ReplicaKey
+    log_end_offset: int = UNKNOWN
+    last_fetch_ms: int = UNKNOWN
+    last_caught_up_ms: int = UNKNOWN
+
+
+@attrs.frozen(kw_only=True)
+class QuorumStatus:
+    """The quorum as one of its replicas sees it."""
+
+    leads: bool = True
+    """Whether this replica is the leader. Other replicas know only the ids and endpoints of the voters."""
+    leader_id: NodeId
+    """-1 if this replica is not in contact with a leader."""
+    epoch: Epoch
+    high_watermark: Offset | None
+    """None until the leader knows it."""
+    voters: tuple[ReplicaStatus, ...]
+    observers: tuple[ReplicaStatus, ...]
+    endpoints: Mapping[NodeId, tuple[Endpoint, ...]]
+    """The endpoints of the voters."""
+    remarks: tuple[str, ...] = ()
+    """The problems of the quorum, as messages for operators."""
+
+
+def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
     """`now_ms`: by the core's clock, read before `wall_ms`."""
     role = core.role
     endpoints = {NodeId(voter.voter_id): tuple(voter.endpoints) for voter in core.voters.voters.values()}
@@ -63,13 +99,13 @@ def quorum_status(core: RaftCore, now_ms: int, wall_ms: int) -> QuorumStatus:
     )
 
 
-def _idle(core: RaftCore) -> tuple[str, ...]:
+def _idle(core: CoreState) -> tuple[str, ...]:
     """Why this node takes no part in the quorum, if it does not."""
     duplicate = duplicates.describe(core)
     return () if duplicate is None else (f"Controller {core.id} takes no part: {duplicate}.",)
 
 
-def _full_disk(core: RaftCore) -> tuple[str, ...]:
+def _full_disk(core: CoreState) -> tuple[str, ...]:
     if not core.disk_low:
         return ()
     effect = "rejects writes" if core.leads else "fetches no records"
@@ -80,7 +116,7 @@ def _full_disk(core: RaftCore) -> tuple[str, ...]:
     return (text,)
 
 
-def live_observers(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
+def live_observers(core: CoreState, now_ms: int) -> frozenset[ReplicaKey]:
     """The observers that fetched from this leader within the fetch timeout."""
     role = core.role
     if not isinstance(role, Leader):
@@ -88,7 +124,7 @@ def live_observers(core: RaftCore, now_ms: int) -> frozenset[ReplicaKey]:
     since_ms = now_ms - core.config.fetch_timeout_ms
     return frozenset([
         key
-        for key, progress in role.progress.items()
+        for key, progress in list(role.progress.items())  # a copy: a large read calls this from a worker thread
         if (progress.last_fetch_ms or 0) > since_ms and not core.voters.contains(key)
     ])  # fmt: skip
 

@@ -15,7 +15,7 @@ from quorate.metadata.raft.core.messages import (
     UpdateVoterRequest,
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, Progress
-from quorate.metadata.server.queries.quorum_status import quorum_status
+from quorate.metadata.raft.status.quorum import quorum_status
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 WALL_MS = 1_700_000_000_000

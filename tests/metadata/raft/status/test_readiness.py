@@ -2,15 +2,15 @@
 
 from typing import Any
 
-from quorate.controller.health import MAX_LAG_RECORDS, controller_checks
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.events import ResponseReceived
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
+from quorate.metadata.raft.status.readiness import MAX_LAG_RECORDS, readiness_checks
 from tests.paper.rig import LOG, CoreRig, ElectionState, endpoint
 
 
 def failing(rig: CoreRig, applied: int = LOG.offset) -> set[str]:
-    return {name for name, why in controller_checks(rig.core, applied, rig.now_ms).items() if why}
+    return {name for name, why in readiness_checks(rig.core, applied, rig.now_ms).items() if why}
 
 
 def follower(epoch: int = LOG.epoch, **options: Any) -> CoreRig:

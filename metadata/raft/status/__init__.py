@@ -1,0 +1,1 @@
+"""What a replica reports of its core: for DescribeQuorum, the readiness probe and the metrics (pure)."""
