@@ -248,7 +248,7 @@ class TestSnapshots:
         rig.journal.close()
         first.unlink()
 
-        with pytest.raises(JournalRefused, match="hole between zxid 0x0 and 0x3"):
+        with pytest.raises(JournalRefused, match="gap between zxid 0x0 and 0x3"):
             open_journal(rig.directory)
 
 
