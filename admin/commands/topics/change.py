@@ -27,21 +27,23 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicState,
 )
 
+PartitionsOption = Annotated[
+    int | None, typer.Option(metavar="N", min=1, help="Number of partitions. Default: the cluster's default.")
+]
+ReplicationFactorOption = Annotated[
+    int | None,
+    typer.Option(
+        metavar="N", min=1, max=32767, help="Replicas of each partition. Default: the cluster's default."
+    ),
+]
+
 
 @cluster_command
 async def create_topics(
     session: Session,
     topic: TopicsOption = None,
-    partitions: Annotated[
-        int | None,
-        typer.Option(metavar="N", min=1, help="Number of partitions. Default: the cluster's default."),
-    ] = None,
-    replication_factor: Annotated[
-        int | None,
-        typer.Option(
-            metavar="N", min=1, max=32767, help="Replicas of each partition. Default: the cluster's default."
-        ),
-    ] = None,
+    partitions: PartitionsOption = None,
+    replication_factor: ReplicationFactorOption = None,
     replica_assignment: Annotated[
         str | None,
         typer.Option(

@@ -1,6 +1,7 @@
 """The JSON of each command has the members that docs/json.md shows, at every depth."""
 
 import json
+import os
 import re
 
 import pytest
@@ -82,3 +83,13 @@ def test_json_output_has_the_documented_members(command, run, cluster):
             break
 
     assert shown == example
+
+
+def test_the_ready_line_has_its_documented_shape(cluster):
+    assert cluster.keys() == {"cluster_id", "bootstrap", "bootstrap_controllers", "controllers", "brokers"}
+    assert [node["id"] for node in cluster["controllers"]] == [1, 2, 3]
+    assert [node["id"] for node in cluster["brokers"]] == [101, 102]
+    for node in (*cluster["controllers"], *cluster["brokers"]):
+        assert node.keys() == {"id", "address", "pid", "config"}
+        assert os.path.exists(node["config"])
+    assert cluster["bootstrap"] == ",".join(node["address"] for node in cluster["brokers"])

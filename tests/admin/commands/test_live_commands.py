@@ -6,7 +6,6 @@ repeated until it shows the change.
 """
 
 import json
-import os
 
 import pytest
 
@@ -17,16 +16,6 @@ _TRIES = 200
 
 def _names(document):
     return [one["name"] for one in document["topics"]]
-
-
-def test_the_ready_line_has_its_documented_shape(cluster):
-    assert cluster.keys() == {"cluster_id", "bootstrap", "bootstrap_controllers", "controllers", "brokers"}
-    assert [node["id"] for node in cluster["controllers"]] == [1, 2, 3]
-    assert [node["id"] for node in cluster["brokers"]] == [101, 102]
-    for node in (*cluster["controllers"], *cluster["brokers"]):
-        assert node.keys() == {"id", "address", "pid", "config"}
-        assert os.path.exists(node["config"])
-    assert cluster["bootstrap"] == ",".join(node["address"] for node in cluster["brokers"])
 
 
 def test_a_topic_is_created_altered_described_and_deleted(ask, settled, topic):
