@@ -376,9 +376,9 @@ class ActiveController:
         if not stale or holder is None or beat.broker_epoch > holder.epoch:
             return ()
         why = (
-            f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until it fell silent, "
-            f"and is alive: the id belongs to the process at {first_address(holder.listeners)} now. Stop one of them; "
-            "one of Kafka's brokers has to be started again to register again."
+            f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
+            f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
+            "Stop one of them; an Apache Kafka broker must be restarted to register again."
         )
         return (why,) if leadership.refused.add(holder.id, pending.client_host, why, now_ms) else ()
 
@@ -564,8 +564,11 @@ class ActiveController:
         return tuple([pending.reject(why) for pending in leadership.queue])
 
     def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
-        check(self._leadership is None, "claimed twice without losing the leadership in between")
-        check(event.next_offset >= self._committed.end, "claimed a log that ends below what was committed")
+        check(self._leadership is None, "became active twice without losing the leadership in between")
+        check(
+            event.next_offset >= self._committed.end,
+            "became active with a log that ends below the committed offset",
+        )
         image = self._committed.image
         self._leader = LeaderAndEpoch(event.epoch, self._config.node_id)
         level = image.features.metadata_version

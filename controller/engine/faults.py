@@ -35,7 +35,7 @@ class Situation(enum.Enum):
     )
     TOO_BUSY = (
         ErrorCode.request_timed_out,
-        "The controller has more requests waiting than it may hold; nothing was done. Send it again later.",
+        "The controller has too many requests waiting; nothing was done. Send it again later.",
     )
     FAULT = (
         ErrorCode.unknown_server_error,
@@ -46,12 +46,12 @@ class Situation(enum.Enum):
     )
     REPLACED = (
         ErrorCode.not_controller,
-        "The controller lost its leadership and the change did not survive; nothing was done. Send it again.",
+        "The controller lost its leadership and the change was not committed; nothing was done. Send it again.",
     )
     OUTCOME_UNKNOWN = (
         ErrorCode.request_timed_out,
         (
-            "The controller lost its leadership and it is not known whether the change survived. Check it "
+            "The controller lost its leadership and it is not known whether the change was committed. Check it "
             "before sending it again."
         ),
     )

@@ -70,7 +70,7 @@ def parse_named_bind_address(text: str) -> Address:
     address = parse_bind_address(text)
     if not address.host:
         raise ValueError(
-            f"{text} names no host; write 127.0.0.1:{address.port} for programs on this machine, or "
+            f"{text} has no host; write 127.0.0.1:{address.port} for programs on this machine, or "
             f"0.0.0.0:{address.port} for every interface"
         )
     return address
@@ -99,7 +99,7 @@ def parse_server(text: str) -> Address:
     server = Address(*_host_and_port(text.strip()))
     if is_wildcard(server.host):
         raise ValueError(
-            f"{server} names no host that can be connected to; write the server's own name or address"
+            f"{server} is a wildcard address, which no client can connect to; write the server's own name or address"
         )
     if server.port == 0:
         raise ValueError(f"{server} has port 0, which cannot be connected to")
@@ -155,7 +155,7 @@ def parse_protocol_map(text: str) -> Mapping[str, SecurityProtocol]:
             raise ValueError(f"{entry} is not of the form NAME:PROTOCOL")
         if word not in SecurityProtocol.__members__:
             raise ValueError(
-                f"{word} is not a security protocol; there are {', '.join(SecurityProtocol.__members__)}"
+                f"{word} is not a security protocol; use one of {', '.join(SecurityProtocol.__members__)}"
             )
         if name in protocols:
             raise ValueError(f"{name} is mapped twice")
@@ -207,13 +207,13 @@ def _host_and_port(text: str) -> tuple[str, int]:
 def _check_form(text: str) -> None:
     """Explains common mistakes in host:port."""
     if re.search(r"[\s;]", text):
-        raise ValueError(f"{text} is not of the form host:port; between several addresses stand commas")
+        raise ValueError(f"{text} is not of the form host:port; separate several addresses with commas")
     if "://" in text:
         alone = text.rpartition("://")[2].partition("/")[0]
         hint = " (Kubernetes sets variables such as NAME_PORT to URLs)" if "tcp://" in text else ""
-        raise ValueError(f"{text} has a URL in it, where host:port is expected; write only {alone}{hint}")
+        raise ValueError(f"{text} is a URL, but host:port is expected; write only {alone}{hint}")
     if re.search(r"\$\{?\w", text):
-        raise ValueError(f"{text} has a variable in it, and variables are not replaced here; write its value")
+        raise ValueError(f"{text} contains a variable, but variables are not expanded here; write its value")
     _, colon, port = text.rpartition(":")
     if not colon or not port or "]" in port:
         raise ValueError(f"{text} is not of the form host:port; it has no port")

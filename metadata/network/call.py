@@ -227,7 +227,7 @@ class Call:
 
     def _unencodable(self, error: UnencodableValue) -> Any:
         """A bug becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the node, and then the next node."""
-        _log.error("an answer could not be written", request=self.summary(), why=str(error), exc_info=error)
+        _log.error("a response could not be encoded", request=self.summary(), why=str(error), exc_info=error)
         return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
 
     def error_response(self, code: ErrorCode, message: str | None) -> Any:
@@ -314,7 +314,7 @@ class Call:
         if self.responded:
             if self._failed:
                 return False
-            raise InvariantViolated(f"{self} is answered twice")
+            raise InvariantViolated(f"{self} got a second response")
         self.responded = True
         self.on_gone = None  # it may refer to this call, and the cycle would keep the request alive
         return True
@@ -451,7 +451,7 @@ def open_envelope(
     try:
         inner = _inner_call(outer, served, rests_on, decode)
     except RequestRejected as error:
-        _log.warning("an envelope was refused", why=str(error), sender=outer.client_host)
+        _log.warning("an envelope was rejected", why=str(error), sender=outer.client_host)
         outer.reject(error.code)
         return None
     outer.on_gone = inner.gone
@@ -510,7 +510,9 @@ def _asked_at(request: EnvelopeRequest) -> ForwardingBroker | None:
     except (ValueError, RecursionError):
         configs = None
     if not isinstance(configs, dict) or not all(isinstance(value, str) for value in configs.values()):
-        raise RequestRejected(ErrorCode.invalid_request, "the broker's configs are no JSON object of texts")
+        raise RequestRejected(
+            ErrorCode.invalid_request, "the broker's configs are not a JSON object of strings"
+        )
     return ForwardingBroker(
         broker_id=NodeId(request.broker_id), listener_name=request.listener_name, configs=configs
     )

@@ -91,9 +91,7 @@ class NeedsBroker(RequestRejected):
     """The node is one of Apache Kafka's controllers, and only Kafka's brokers answer this request."""
 
     def __init__(self, address: Address, api_name: str) -> None:
-        text = (
-            f"{address} is a controller of Apache Kafka, which leaves this {api_name} request to the brokers"
-        )
+        text = f"{address} is a controller of Apache Kafka, and only brokers serve this {api_name} request"
         super().__init__(ErrorCode.unsupported_version, text)
 
 
@@ -245,7 +243,7 @@ class ClusterClient:
                 self._controller, self._witness = view.controller, address
                 return view.controller
             if view is not None:
-                attempts.note(address, "knows of no active controller at the moment")
+                attempts.note(address, "currently knows no active controller")
             attempts.check_deadline()
         return None
 
@@ -260,7 +258,9 @@ class ClusterClient:
         if found is None:
             return None
         if found.error_code is not ErrorCode.none:
-            attempts.note(address, f"answered {found.error_code.name.upper()} when asked about the cluster")
+            attempts.note(
+                address, f"returned {found.error_code.name.upper()} instead of a description of the cluster"
+            )
             return None
         view = _view_of(found)
         self._nodes = view.nodes
@@ -367,13 +367,13 @@ class _Attempts:
         self.check_deadline()
 
     def no_response(self) -> NoResponse:
-        what = f"{self._api.name}: no answer within {self._timeout_ms} ms"
+        what = f"{self._api.name}: no response within {self._timeout_ms} ms"
         return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons)
 
     def outcome_unknown(self, failure: Failure) -> OutcomeUnknown:
         what = (
-            f"{self._api.name}: the request was sent and not answered ({failure.kind.value}); it may have been carried "
-            "out. Look before doing it again"
+            f"{self._api.name}: the request was sent but got no response ({failure.kind.value}); it may have been "
+            "executed. Check the result before you retry"
         )
         return OutcomeUnknown(what, self._reasons)
 

@@ -195,10 +195,11 @@ async def connect(
             stream = await _open_stream(host or address.host, address.port)
             return await greet(stream, address, client_id=client_id, security=security)
     except trio.TooSlowError:
-        said = "accepted the connection and then said nothing" if stream else "did not answer"
+        said = "accepted the connection but did not respond" if stream else "did not accept a connection"
         raise ConnectFailed(
             FailureKind.TIMED_OUT,
-            f"{address} {said} within {timeout_ms} ms: is the node overloaded or stopped, or a packet filter between?",
+            f"{address} {said} within {timeout_ms} ms. "
+            "Check whether the node is overloaded, paused or behind a firewall",
         ) from None
     except OSError as error:
         raise _explained(address, error) from error
@@ -238,7 +239,7 @@ async def greet(
         raise ConnectFailed(
             FailureKind.NOT_KAFKA,
             f"{address} does not speak the Kafka protocol: {error}. Check the port, and whether that listener "
-            "wants TLS",
+            "requires TLS",
         ) from None
     except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
         await trio.aclose_forcefully(stream)
@@ -249,8 +250,8 @@ async def greet(
             ) from None
         raise ConnectFailed(
             FailureKind.RESET,
-            f"{address} closed the connection before it said what it is: does that listener want TLS or a login "
-            "(security.protocol), and has that node room for another connection? Its log may tell",
+            f"{address} closed the connection before it responded. The listener may require TLS or SASL "
+            "(security.protocol), or the node may have too many connections. Check its log",
         ) from None
     except BaseException:
         await trio.aclose_forcefully(stream)
@@ -300,7 +301,7 @@ class Connection:
         self._renew_after_ms = secured.renew_after_ms
         takes_logins = any(one.api_key == SaslHandshakeRequest.api_key for one in peer.api_keys)
         self._hint = (
-            ": does that listener want a login (security.protocol, sasl.mechanism)?"
+            ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
             if takes_logins and not secured.logged_in
             else ""
         )
@@ -376,8 +377,8 @@ class Connection:
         try:
             version, data = self._encoded(request, number, codec)
         except UnencodableValue as error:
-            advice = "It has another role, or an older release: ask another node"
-            text = f"{self.address} cannot be asked this: {error}. {advice}"
+            advice = "The node has another role or an older release; use another node"
+            text = f"{self.address} does not support this request: {error}. {advice}"
             on_response(Failure(kind=FailureKind.UNSUPPORTED_VERSION, written=False, text=text))
             return
         self._last_id = number
@@ -435,14 +436,16 @@ class Connection:
     def _too_many(self) -> Failure | None:
         if len(self._under_way) < MAX_IN_FLIGHT:
             return None
-        text = f"{self.address} has {MAX_IN_FLIGHT} requests of this connection to answer already; try again later"
+        text = f"{self.address} already has {MAX_IN_FLIGHT} requests in flight on this connection; try again later"
         return Failure(kind=FailureKind.TOO_MANY, written=False, text=text)
 
     def _encoded(self, request: Any, number: int, codec: "ApiCodec | None") -> tuple[int, bytes]:
         api_key = request.api_key if codec is None else codec.api_key
         version = self._versions.get(api_key)
         if version is None:
-            raise UnencodableValue(f"it does not offer {APIS[api_key].name} in a version that is spoken here")
+            raise UnencodableValue(
+                f"it does not offer {APIS[api_key].name} in a version that this client supports"
+            )
         if codec is not None:
             return version, codec.write(request, version, number)
         return version, encode_request(request, version, number, self._client_id)
@@ -482,7 +485,7 @@ class Connection:
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             self._lose_to_peer(error)
         except RemoteProtocolError as error:
-            self._lose(FailureKind.NOT_KAFKA, f"{self.address} broke the Kafka protocol: {error}")
+            self._lose(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
 
     def _take_arrived(self, data: bytes) -> bool:
         self._buffer.feed(data)
@@ -496,7 +499,7 @@ class Connection:
         if entry is None:
             if 0 < number <= self._last_id:
                 return  # its request has timed out
-            raise RemoteProtocolError(f"an answer to request {number}, which was never sent")
+            raise RemoteProtocolError(f"it responded to request {number}, which was never sent")
         codec = entry.codec
         if codec is None:
             response = decode_response(entry.api_key, entry.version, frame)
@@ -521,7 +524,7 @@ class Connection:
                     Failure(
                         kind=FailureKind.TIMED_OUT,
                         written=entry.written,
-                        text=f"{self.address} did not answer {APIS[entry.api_key].name} in time",
+                        text=f"{self.address} did not respond to {APIS[entry.api_key].name} in time",
                     )
                 )
                 continue
@@ -533,7 +536,7 @@ class Connection:
 
     def _lose_to_peer(self, error: Exception) -> None:
         cause = error.__cause__
-        why = cause.strerror if isinstance(cause, OSError) and cause.strerror else "it broke"
+        why = cause.strerror if isinstance(cause, OSError) and cause.strerror else "the stream was closed"
         self._lose(FailureKind.RESET, f"the connection to {self.address} was lost: {why}")
 
     def _lose(self, kind: FailureKind, text: str) -> Failure:
@@ -588,13 +591,15 @@ async def _learn_versions(
         await stream.send_all(encode_request(request, version, 0, client_id))
         frame = await _next_frame(stream, buffer)
         if correlation_id_of(frame) != 0:
-            raise RemoteProtocolError(f"the first answer is to request {correlation_id_of(frame)}, not 0")
+            raise RemoteProtocolError(
+                f"the first response has the correlation id {correlation_id_of(frame)}, not 0"
+            )
         refused = frame[4:6] == ErrorCode.unsupported_version.to_bytes(2, "big")
         answer: ApiVersionsResponse = decode_response(API_VERSIONS, 0 if refused else version, frame)
         if answer.error_code is ErrorCode.none:
             return answer
         if not refused or version == 0:
-            raise RemoteProtocolError(f"ApiVersions is answered with {answer.error_code.name.upper()}")
+            raise RemoteProtocolError(f"ApiVersions failed with {answer.error_code.name.upper()}")
         theirs = [api.max_version for api in answer.api_keys if api.api_key == API_VERSIONS]
         version = min(version - 1, max(0, *theirs, 0))
 
@@ -621,9 +626,9 @@ _KINDS: Final = {
     errno.ETIMEDOUT: FailureKind.TIMED_OUT,
 }
 _ADVICE: Final = {
-    FailureKind.REFUSED: "nothing listens there. Is the node running, and is this the port of its listener?",
-    FailureKind.RESET: "the connection was reset at once. Is the node just starting or stopping?",
-    FailureKind.TIMED_OUT: "no answer came. Is the machine up, and no packet filter between?",
+    FailureKind.REFUSED: "the connection was refused. Check that the node is running and listens on this port.",
+    FailureKind.RESET: "the connection was reset at once. The node may be starting or stopping.",
+    FailureKind.TIMED_OUT: "the attempt timed out. Check that the host is up and that no firewall blocks the port.",
     FailureKind.UNREACHABLE: "Check the name and the network.",
 }
 

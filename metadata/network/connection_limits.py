@@ -25,7 +25,7 @@ _FIRST_REQUEST_MS: Final = 3_000
 _FULL_PAUSE_MS: Final = 2
 """Between two accepted connections while no spare one is left: each has time for its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
-TOO_MANY_OF_ADDRESS: Final = "too many connections of one client; its new ones are closed"
+TOO_MANY_OF_ADDRESS: Final = "too many connections from one address; its new ones are closed"
 MADE_ROOM: Final = "too many connections; idle ones are closed"
 
 
@@ -270,8 +270,8 @@ class ConnectionLimiter:
         if self.unread_bytes > self.limits.unread_bytes_of_all:
             worst = max(self._connections, key=lambda one: one.unread_bytes)
             worst.cut(
-                f"it leaves {worst.unread_bytes} bytes of answers unread, the most of all clients, and together they "
-                f"leave {self.unread_bytes}, more than {self.limits.unread_bytes_of_all}"
+                f"the client has {worst.unread_bytes} bytes of unread responses, the most of all clients; "
+                f"together they have {self.unread_bytes}, and the limit is {self.limits.unread_bytes_of_all}"
             )
 
     def release_unread(self, connection: LimitedConnection, count: int) -> None:

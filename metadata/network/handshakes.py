@@ -23,11 +23,11 @@ def explain_handshake(error: BaseException) -> str:
     while cause is not None and not isinstance(cause, ssl.SSLError):
         cause = cause.__cause__
     if cause is None:
-        return "the other side ended the connection while it was being secured"
+        return "the other side closed the connection during the TLS handshake"
     if _is_end(cause):
         return _REASONS[_END]
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate is not believed: {cause.verify_message.rstrip('.')}"
+        return f"its certificate is not trusted: {cause.verify_message.rstrip('.')}"
     return _REASONS.get(cause.reason or "", (cause.reason or "TLS failed").replace("_", " ").lower())
 
 
@@ -37,15 +37,15 @@ _REASONS: Final = {
     "HTTP_REQUEST": "the other side speaks HTTP without TLS",
     "RECORD_LAYER_FAILURE": "the other side does not speak TLS",
     "PACKET_LENGTH_TOO_LONG": "the other side does not speak TLS",
-    _END: "the other side ended the connection while it was being secured",
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client showed no certificate, and one is required (ssl.client.auth)",
-    "TLSV1_ALERT_UNKNOWN_CA": "the other side does not believe our certificate: it knows no authority that vouches "
-    "for it",
-    "SSLV3_ALERT_BAD_CERTIFICATE": "the other side does not believe our certificate",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the other side says that our certificate has expired",
-    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the other side does not believe our certificate",
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other side wants a certificate from us (ssl.keystore.location)",
-    "SSLV3_ALERT_HANDSHAKE_FAILURE": "the other side refused: it may want a certificate from us",
-    "NO_SHARED_CIPHER": "both sides have no cipher in common",
-    "UNSUPPORTED_PROTOCOL": "both sides have no version of TLS in common (ssl.enabled.protocols)",
+    _END: "the other side closed the connection during the TLS handshake",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client presented no certificate, but one is required (ssl.client.auth)",
+    "TLSV1_ALERT_UNKNOWN_CA": "the other side does not trust our certificate: its authority is not "
+    "in the truststore",
+    "SSLV3_ALERT_BAD_CERTIFICATE": "the other side does not trust our certificate",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the other side reports that our certificate has expired",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the other side does not trust our certificate",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other side requires a client certificate (ssl.keystore.location)",
+    "SSLV3_ALERT_HANDSHAKE_FAILURE": "the other side refused the handshake; it may require a client certificate",
+    "NO_SHARED_CIPHER": "the two sides have no cipher in common",
+    "UNSUPPORTED_PROTOCOL": "the two sides have no TLS version in common (ssl.enabled.protocols)",
 }

@@ -87,6 +87,6 @@ class Intake:
             most = self._received.pop(worst)
             self._received_bytes -= most
             worst.cut(
-                f"{most} bytes of its requests are incomplete or wait, the most of all clients, and together they have "
-                f"more than {self._max_received_bytes}"
+                f"the client has {most} bytes of incomplete or waiting requests, the most of all clients; "
+                f"together they have more than {self._max_received_bytes}"
             )

@@ -149,7 +149,9 @@ class Listener:
         with trio.move_on_after(within_ms / 1000):
             await self._emptied.wait()
             return
-        _log.warning("stopped with requests unanswered", listener=self.name, connections=self.connections)
+        _log.warning(
+            "the listener stopped with requests in progress", listener=self.name, connections=self.connections
+        )
         self._serving.cancel()
 
     async def _accept(self, source: trio.abc.Listener[Any], nursery: trio.Nursery) -> None:
@@ -357,7 +359,7 @@ class _Connection:
 
     def abandon(self, call: Call) -> None:
         """Closes the connection: later responses cannot overtake the missing one."""
-        self.cut(f"{call} cannot be answered")
+        self.cut(f"no response to {call} can be encoded")
 
     async def _speak(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -493,7 +495,7 @@ class _Connection:
             self._pending.append(call)
             call.respond(self._advertised(call))
         elif call.api_key not in self._serves:
-            raise RemoteProtocolError(f"{call} asks for an API that is not offered here")
+            raise RemoteProtocolError(f"{call} uses an API that this listener does not offer")
         elif call.api_key in self._identified_for or self._has_place(call):
             self._pending.append(call)
             try:
@@ -523,7 +525,9 @@ class _Connection:
                 self.finish()
             return True
         if self.active_ms > renewals.ends_ms:
-            raise RemoteProtocolError("its login has ended, and it did not log in again in time")
+            raise RemoteProtocolError(
+                "the client's session has expired, and it did not reauthenticate in time"
+            )
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
             call.respond(renewals.extend(self._advertised(call)))

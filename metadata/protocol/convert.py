@@ -50,7 +50,7 @@ class OldForm:
 def _names_of(topics: tuple[Any, ...]) -> tuple[str, ...]:
     names = tuple(topic.name for topic in topics if topic.name is not None)
     if len(names) != len(topics):
-        raise UnencodableValue("before version 6 DeleteTopics knows topics by name only")
+        raise UnencodableValue("DeleteTopics identifies topics only by name before version 6")
     return names
 
 

@@ -31,10 +31,10 @@ def decode_principal(data: bytes) -> tuple[str, bool]:
         RemoteProtocolError: another version, or bytes that are no principal.
     """
     if len(data) < _VERSION.size:
-        raise RemoteProtocolError(f"a principal has more than {len(data)} bytes")
+        raise RemoteProtocolError(f"a principal of {len(data)} bytes is too short")
     (version,) = _VERSION.unpack_from(data)
     if version != 0:
-        raise RemoteProtocolError(f"principal of version {version}; only 0 is known")
+        raise RemoteProtocolError(f"the principal has version {version}; only 0 is supported")
     found: DefaultPrincipalData = read_data(
         _plan(), data, _VERSION.size, ElementCount(MAX_ELEMENTS_OF_SMALL_API)
     )

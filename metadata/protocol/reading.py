@@ -93,7 +93,9 @@ def read_whole(
     try:
         value, end = read(buffer, position, elements)
     except (Malformed, IndexError, UnicodeDecodeError, struct.error) as error:
-        raise RemoteProtocolError(f"these bytes are no {value_class.__name__} v{version}: {error}") from None
+        raise RemoteProtocolError(
+            f"these bytes are not a valid {value_class.__name__} v{version}: {error}"
+        ) from None
     if end > len(buffer) or (end < len(buffer) and not lenient):
         raise RemoteProtocolError(
             f"{value_class.__name__} v{version} ends at byte {end} of a frame of {len(buffer)}"
@@ -140,7 +142,7 @@ def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None
             return position + 1
         _, position = _read_tags(buffer, position, elements or ElementCount(sys.maxsize), {})
     except (Malformed, IndexError) as error:
-        raise RemoteProtocolError(f"tagged fields that do not end: {error}") from None
+        raise RemoteProtocolError(f"the tagged fields are truncated: {error}") from None
     return position
 
 
@@ -159,7 +161,7 @@ def _read_tags(
         if tag in readers:
             found[tag], position = readers[tag](buffer, position, elements)
             if position != end:
-                raise Malformed(f"tagged field {tag} says {size} bytes and has another size")
+                raise Malformed(f"tagged field {tag} declares {size} bytes but has another size")
         position = end
     return found, position
 
@@ -173,7 +175,7 @@ def _null(name: str) -> Malformed:
 
 
 def _too_long(name: str, size: int) -> Malformed:
-    return Malformed(f"{name} has a length of {size}, which is impossible here")
+    return Malformed(f"{name} has a length of {size}, which exceeds the frame or the limit")
 
 
 class _Source(Source):

@@ -204,7 +204,7 @@ class UnsupportedRequest(RemoteProtocolError):
     def __init__(self, header: RequestHeader) -> None:
         api = APIS.get(header.api_key)
         what = api_called(header.api_key) if api is None else f"{api.name} version {header.api_version}"
-        super().__init__(f"{what} is not spoken here; ApiVersions tells what is")
+        super().__init__(f"{what} is not supported; ApiVersions lists the supported APIs and versions")
         self.header = header
 
 
@@ -229,14 +229,16 @@ def _read_head(frame: bytes) -> tuple[int, int, int, str | None, int]:
         key, version, correlation_id, size = _HEAD.unpack_from(frame)
     except struct.error:
         what = "an empty frame" if not frame else f"a frame of {len(frame)} bytes"
-        raise RemoteProtocolError(f"{what} is no request: its head alone has {_HEAD.size} bytes") from None
+        raise RemoteProtocolError(
+            f"{what} is too short for a request: the header alone has {_HEAD.size} bytes"
+        ) from None
     end = _HEAD.size + max(size, 0)
     try:
         client_id = None if size < 0 else frame[_HEAD.size : end].decode()
     except UnicodeDecodeError as error:
-        raise RemoteProtocolError(f"the client id is no UTF-8: byte {error.start} of {size}") from None
+        raise RemoteProtocolError(f"the client id is not valid UTF-8: byte {error.start} of {size}") from None
     if end > len(frame):
-        raise RemoteProtocolError(f"a client id of {size} bytes in a frame of {len(frame)}")
+        raise RemoteProtocolError(f"a client id of {size} bytes does not fit in a frame of {len(frame)}")
     return key, version, correlation_id, client_id, end
 
 
@@ -358,7 +360,7 @@ def correlation_id_of(frame: bytes) -> int:
         RemoteProtocolError: too short for a response.
     """
     if len(frame) < _SIZE.size:
-        raise RemoteProtocolError(f"a frame of {len(frame)} bytes is no response")
+        raise RemoteProtocolError(f"a frame of {len(frame)} bytes is too short for a response")
     (found,) = _SIZE.unpack_from(frame)
     return int(found)
 

@@ -78,7 +78,7 @@ def _put_tags(out: bytearray, tags: list[tuple[int, bytearray]]) -> None:
 
 
 def _null(name: str) -> UnencodableValue:
-    return UnencodableValue(f"{name} is null, which this version does not know")
+    return UnencodableValue(f"{name} is null, which this version does not allow")
 
 
 def _too_long(name: str, size: int, limit: int) -> UnencodableValue:

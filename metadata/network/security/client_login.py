@@ -94,7 +94,7 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     except trio.BrokenResourceError as error:
         refused = Disconnected if ended_without_a_word(error) else AuthenticationFailed
         raise refused(
-            f"{address} cannot be spoken to over TLS: {explain_handshake(error)}. Check the port, "
+            f"cannot connect to {address} over TLS: {explain_handshake(error)}. Check the port, "
             "security.protocol, and ssl.truststore.location"
         ) from None
     tls.reached(address)
@@ -103,10 +103,10 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
 
 def _broken(error: BaseException, address: Address) -> str:
     if error.__cause__ is not None:
-        return f"{address} ended the connection during the login: {explain_handshake(error)}"
+        return f"{address} closed the connection during authentication: {explain_handshake(error)}"
     return (
-        f"{address} ended the connection during the login. Is this the port of a listener that wants one? "
-        "Check security.protocol"
+        f"{address} closed the connection during authentication. The listener may not use SASL. "
+        "Check the port and security.protocol"
     )
 
 
@@ -116,7 +116,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
     welcome = await ask(SaslHandshakeRequest(mechanism=sasl.mechanism))
     if welcome.error_code is not ErrorCode.none:
         raise AuthenticationFailed(
-            f"{address} does not take a login by {sasl.mechanism}; it takes {', '.join(welcome.mechanisms) or 'none'}. "
+            f"{address} does not support {sasl.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}. "
             "Change sasl.mechanism"
         )
     token: bytes | None = mechanism.first()
@@ -126,7 +126,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
         if answer.error_code is not ErrorCode.none:
             why = answer.error_message or answer.error_code.name.upper()
             raise AuthenticationFailed(
-                f"{address} does not let {sasl.login.username} in: {why}. Check the name and the password in "
+                f"{address} rejected the user {sasl.login.username}: {why}. Check the name and the password in "
                 "sasl.jaas.config"
             )
         lifetime_ms = answer.session_lifetime_ms
@@ -134,7 +134,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
             token = mechanism.next(answer.auth_bytes)
         except SaslAuthenticationError as error:
             raise AuthenticationFailed(
-                f"{address} is not believed: {error}. It does not know this password, or it is not who it seems"
+                f"{address} could not be verified: {error}. It does not know this password, or it is an impostor"
             ) from None
     return lifetime_ms
 
@@ -150,7 +150,7 @@ def _mechanism(sasl: SaslClientSettings, address: Address) -> ClientMechanism:
             by_token=login.by_token,
         )
     except ValueError as error:
-        raise AuthenticationFailed(f"{address} was not asked to let us in: {error}") from None
+        raise AuthenticationFailed(f"{address} cannot be sent these credentials: {error}") from None
 
 
 async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, number: int) -> Any:
@@ -162,5 +162,7 @@ async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, numbe
             raise trio.BrokenResourceError("end of stream")
         buffer.feed(data)
     if correlation_id_of(frame) != number:
-        raise RemoteProtocolError(f"an answer to request {correlation_id_of(frame)}, not to {number}")
+        raise RemoteProtocolError(
+            f"the response has the correlation id {correlation_id_of(frame)}, not {number}"
+        )
     return decode_response(request.api_key, version, frame)

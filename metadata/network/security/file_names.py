@@ -9,12 +9,12 @@ import re
 from typing import Final
 
 _NO_PATHS: Final = (
-    (r"~", "~ is not replaced here; write the whole path"),
-    (r".*(\$\{?\w|\{\{|%\w+%)", "variables are not replaced here; write the path itself"),
-    (r"\w{2,}:/", "it is a URL; write only the path, from its first / on"),
-    (r"[A-Za-z]:|.*\\", "it is a path of Windows; here a path looks like /var/lib/quorate"),
-    (r".*,\s*[/.]", "it is a list, and only one path can be taken"),
-    (r".*[\0-\x1f]", "it has a control character in it; in a .properties file a backslash is written \\\\"),
+    (r"~", "~ is not expanded here; write the full path"),
+    (r".*(\$\{?\w|\{\{|%\w+%)", "variables are not expanded here; write the path itself"),
+    (r"\w{2,}:/", "it is a URL; write only the path, starting at its first /"),
+    (r"[A-Za-z]:|.*\\", "it is a Windows path; write a path such as /var/lib/quorate"),
+    (r".*,\s*[/.]", "it is a list, but only one path is allowed"),
+    (r".*[\0-\x1f]", "it contains a control character; in a .properties file a backslash is written \\\\"),
 )
 
 
@@ -24,8 +24,8 @@ def parse_path(text: str) -> pathlib.Path:
         ValueError: with the reason.
     """
     if not text:
-        raise ValueError("It is empty; name a path")
+        raise ValueError("The value is empty; give a path")
     for pattern, why in _NO_PATHS:
         if re.match(pattern, text, re.DOTALL):
-            raise ValueError(f"It is no path of this machine: {why}")
+            raise ValueError(f"The value is not a valid path: {why}")
     return pathlib.Path(text)

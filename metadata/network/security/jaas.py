@@ -58,22 +58,22 @@ def parse_login(text: str) -> LoginEntry:
     tokens = _tokens(text)
     if len(tokens) < 3 or tokens[-1] != (";", True):
         raise ValueError(
-            'It is no login entry: MODULE required option="value" ...; with a semicolon at its end'
+            'A login entry has the form MODULE required option="value" ...; and ends with a semicolon'
         )
     (module, _), (flag, _), *rest = tokens[:-1]
     if (";", True) in rest:
-        raise ValueError("It has more than one login entry; exactly one is allowed")
+        raise ValueError("The value has more than one login entry; exactly one is allowed")
     if flag.lower() not in _FLAGS:
         raise ValueError("The word after the module must be required, requisite, sufficient or optional")
     if module not in MODULES:
-        raise ValueError(f"There is no login module {module}; there are {' and '.join(MODULES)}")
+        raise ValueError(f"The login module {module} is not supported; use {' or '.join(MODULES)}")
     options: dict[str, str] = {}
     if len(rest) % 3:
-        raise ValueError('An option is written name="value"')
+        raise ValueError('An option must have the form name="value"')
     for index in range(0, len(rest), 3):
         (name, is_sign), equals, (value, value_is_sign) = rest[index : index + 3]
         if is_sign or equals != ("=", True) or value_is_sign:
-            raise ValueError('An option is written name="value"')
+            raise ValueError('An option must have the form name="value"')
         if name in options:
             raise ValueError(f"The option {name} is given twice")
         options[name] = value

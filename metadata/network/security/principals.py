@@ -120,8 +120,8 @@ def parse_rules(text: str) -> PrincipalRules:
         match = _RULE.match(text, position)
         if match is None:
             raise ValueError(
-                f"From {text[position : position + 40]!r} on it is no rule; a rule is DEFAULT or "
-                "RULE:pattern/replacement/ with L or U behind it for lower or upper case"
+                f"The text at {text[position : position + 40]!r} is not a rule; a rule is DEFAULT or "
+                "RULE:pattern/replacement/ followed by an optional L or U for lower or upper case"
             )
         rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match[2], match[3], match[4]))
         position = match.end()
@@ -134,7 +134,7 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
         template = re.sub(r"\\(.)|\$(\d)", _in_python, replacement, flags=re.DOTALL)
         _check_groups(compiled, re.findall(r"\$(\d)", replacement))
     except re.error as error:
-        raise ValueError(f"{pattern!r} is no regular expression: {error}") from None
+        raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
     return _Rule(compiled, template, _CASES[case])
 
 

@@ -93,7 +93,7 @@ class PlainServer:
         try:
             authorize, user, password = token.decode().split("\0")
         except ValueError:
-            raise SaslAuthenticationError("Authentication failed: this is no PLAIN message") from None
+            raise SaslAuthenticationError("Authentication failed: the PLAIN message is malformed") from None
         if not user or not password or authorize not in ("", user):
             raise SaslAuthenticationError("Authentication failed: Invalid username or password")
         expected = self._known.password_of(user)
@@ -217,7 +217,7 @@ class PlainClient:
 
     def __init__(self, user: str, password: str) -> None:
         if "\0" in user + password:
-            raise ValueError("PLAIN cannot send a name or password that holds a zero byte")
+            raise ValueError("PLAIN cannot send a name or password that contains a zero byte")
         self._token = f"\0{user}\0{password}".encode()
 
     def first(self) -> bytes:
@@ -254,7 +254,7 @@ class ScramClientSide:
             self._take_server_first(token.decode())
             return str(self._scram.get_client_final()).encode()
         except (ScramException, ValueError) as error:
-            raise SaslAuthenticationError(f"the server's part of the login is wrong: {error}") from None
+            raise SaslAuthenticationError(f"the server's SCRAM message is invalid: {error}") from None
 
     def _take_server_first(self, text: str) -> None:
         found = _SALT.search(text)

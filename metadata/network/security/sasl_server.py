@@ -67,15 +67,17 @@ class SaslLogin:
     def handshake(self, request: SaslHandshakeRequest, version: int) -> SaslHandshakeResponse:
         names = tuple(self._mechanisms)
         if self._state is not _State.BEGINNING:
-            self._fail("a second SaslHandshake within one login")
+            self._fail("the client sent a second SaslHandshake during one authentication")
             return SaslHandshakeResponse(error_code=ErrorCode.illegal_sasl_state, mechanisms=names)
         if self._before is not None and request.mechanism != self._before.mechanism:
-            self._fail(f"it may not change from {self._before.mechanism} to {request.mechanism[:100]!r}")
+            self._fail(
+                f"the client may not change the mechanism from {self._before.mechanism} to {request.mechanism[:100]!r}"
+            )
             return SaslHandshakeResponse(error_code=ErrorCode.unsupported_sasl_mechanism, mechanisms=names)
         begin = self._mechanisms.get(request.mechanism)
         if begin is None:
             self._fail(
-                f"the mechanism {request.mechanism[:100]!r} is not enabled; there are {', '.join(names)}"
+                f"the mechanism {request.mechanism[:100]!r} is not enabled; the enabled ones are {', '.join(names)}"
             )
             return SaslHandshakeResponse(error_code=ErrorCode.unsupported_sasl_mechanism, mechanisms=names)
         self._name, self._mechanism = request.mechanism, begin()
@@ -84,7 +86,7 @@ class SaslLogin:
 
     def authenticate(self, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
         if self._state is not _State.TOKENS:
-            self._fail("SaslAuthenticate without a SaslHandshake before it")
+            self._fail("the client sent SaslAuthenticate without a SaslHandshake before it")
             return SaslAuthenticateResponse(
                 error_code=ErrorCode.illegal_sasl_state,
                 error_message="SaslAuthenticate request received without SaslHandshake before it",
@@ -113,7 +115,7 @@ class SaslLogin:
             if self._mechanism.identity is not None:
                 self._prove(self._mechanism.identity)
         except SaslAuthenticationError as error:
-            self._fail(f"by {self._name}: {error}")
+            self._fail(f"mechanism {self._name}: {error}")
             raise
         return answer
 

@@ -90,8 +90,8 @@ class ListenerSecurity:
         principal = self._settings.rules.principal(name)
         if principal is None:
             raise RemoteProtocolError(
-                f"the certificate of {name} is made no principal by ssl.principal.mapping.rules; add DEFAULT at its "
-                "end to take such names as they are"
+                f"the certificate of {name} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "
+                "end to accept such names unchanged"
             )
         return secured, principal
 
@@ -112,7 +112,7 @@ class ListenerSecurity:
             if data:
                 await stream.send_all(data)
             if login.failure is not None:
-                raise RemoteProtocolError(f"it is not let in: {login.failure}")
+                raise RemoteProtocolError(f"the client was refused: {login.failure}")
         buffer.feed(frames.rest())
         return AuthenticatedStream(
             stream,
@@ -150,7 +150,7 @@ class ListenerSecurity:
         elif request.api_key in SASL_KEYS:
             response = _step(login, request)
         else:
-            raise RemoteProtocolError(f"it sent {APIS[request.api_key].name} before it said who it is")
+            raise RemoteProtocolError(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(request.api_key, request.api_version, request.correlation_id, response)
 
 
@@ -174,11 +174,13 @@ class _Renewals:
         if self._login is None:
             if self._proven.lifetime_ms == 0:
                 call.reject(ErrorCode.illegal_sasl_state)
-                return "it logs in a second time, and its first login has no end"
+                return "the client reauthenticated, but its session has no expiry"
             self._login = self._begin(self._proven)
         request = call.request
         if isinstance(request, sasl.SaslHandshakeRequest) and call.api_version == 0:
-            raise RemoteProtocolError("it logs in again by bare tokens, which is not possible")
+            raise RemoteProtocolError(
+                "the client tried to reauthenticate with SaslHandshake v0, which is not supported"
+            )
         response = _step(self._login, call)
         call.respond(response)
         failure = self._login.failure
@@ -207,6 +209,6 @@ async def _next_frame(stream: trio.abc.Stream, frames: FrameBuffer) -> bytes:
     while (frame := frames.next_frame()) is None:
         data = await stream.receive_some(_READ_BYTES)
         if not data:
-            raise trio.BrokenResourceError("it left before it was let in")
+            raise trio.BrokenResourceError("the client disconnected during authentication")
         frames.feed(data)
     return frame

@@ -158,11 +158,11 @@ BETWEEN_BROKERS: Final = frozenset(
 """Keys that are supported in ZooKeeper mode only, where brokers connect to each other."""
 
 REFUSED: Final[Mapping[str, str]] = {
-    "ssl.cipher.suites": "The cipher suites are OpenSSL's own choice here. Remove this key; the system-wide policy of "
-    "OpenSSL narrows them.",
+    "ssl.cipher.suites": "OpenSSL chooses the cipher suites. Remove this key, and restrict them in the system-wide "
+    "policy of OpenSSL.",
     "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use PEM files.",
-    "principal.builder.class": "Java classes cannot be loaded. Remove this key; ssl.principal.mapping.rules makes "
-    "principals of certificates.",
+    "principal.builder.class": "Java classes cannot be loaded. Remove this key; ssl.principal.mapping.rules maps "
+    "certificates to principals.",
     "sasl.server.callback.handler.class": "Java classes cannot be loaded. Remove this key; PLAIN takes its users from "
     "sasl.jaas.config, SCRAM from the cluster's metadata.",
     "sasl.client.callback.handler.class": "Java classes cannot be loaded. Remove this key.",
@@ -246,8 +246,8 @@ def controller_client_settings(
 ) -> ClientSettings:
     """The settings for connections to the controllers, from the node's settings for their listener."""
     refuse_scram = (
-        "A controller cannot look up SCRAM credentials before it is in the quorum, nor be in the quorum before "
-        "it has logged in. Use PLAIN over TLS, or certificates, between controllers."
+        "A controller cannot look up SCRAM credentials before it is in the quorum, and cannot join the quorum before "
+        "it has authenticated. Use PLAIN over TLS, or certificates, between controllers."
     )
     key = "sasl.mechanism.controller.protocol"
     return _node_client_settings(given, listener, protocol, key, refuse_scram if is_controller else None)
@@ -256,7 +256,7 @@ def controller_client_settings(
 def broker_client_settings(given: Given, listener: str, protocol: SecurityProtocol) -> ClientSettings:
     """A broker's settings for connections to other brokers in ZooKeeper mode, by `inter.broker.listener.name`."""
     refuse_scram = (
-        "A broker looks up SCRAM credentials at the controller, which it cannot reach before it has logged in. Use "
+        "A broker looks up SCRAM credentials at the controller, which it cannot reach before it authenticates. Use "
         "PLAIN over TLS, or certificates, between brokers."
     )
     key = "sasl.mechanism.inter.broker.protocol"
@@ -273,7 +273,7 @@ def _node_client_settings(
         if mechanism not in MECHANISMS:
             given.problem(
                 key,
-                f"The listener {listener} wants a login: name {', '.join(MECHANISMS)}; others are not spoken here.",
+                f"The listener {listener} requires SASL: set one of {', '.join(MECHANISMS)}; others are not supported.",
             )
         elif refuse_scram is not None and mechanism in SCRAM:
             given.problem(key, refuse_scram)
@@ -289,7 +289,7 @@ def client_settings(texts: Mapping[str, str], problem: OnProblem) -> ClientSetti
     given = Given(texts, problem)
     word = texts.get("security.protocol", "PLAINTEXT").strip()
     if word not in SecurityProtocol.__members__:
-        problem("security.protocol", f"There are {', '.join(SecurityProtocol.__members__)}.")
+        problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
         return ClientSettings()
     protocol = SecurityProtocol[word]
     sasl = None
@@ -311,7 +311,7 @@ def _tls(given: Given, *, serves: bool) -> TlsSettings:
     if serves and identity is None:
         given.problem(
             "ssl.keystore.location",
-            "It is missing: a listener that speaks TLS needs a certificate with its key, in a PEM file. Set "
+            "It is missing: a TLS listener needs a certificate with its key, in a PEM file. Set "
             "ssl.keystore.type = PEM and ssl.keystore.location.",
         )
     client_auth = given.value("ssl.client.auth")
@@ -319,12 +319,15 @@ def _tls(given: Given, *, serves: bool) -> TlsSettings:
     if serves and client_auth != "none" and trusted is None:
         given.problem(
             "ssl.truststore.location",
-            "It is missing: where clients show certificates, it must be said which authorities are believed. Set "
+            "It is missing: client certificates are verified against the authorities in a truststore. Set "
             "ssl.truststore.type = PEM and ssl.truststore.location.",
         )
     algorithm = given.value("ssl.endpoint.identification.algorithm")
     if algorithm not in ("https", "HTTPS", "", None):
-        given.problem("ssl.endpoint.identification.algorithm", "It must be https, or empty to check no host.")
+        given.problem(
+            "ssl.endpoint.identification.algorithm",
+            "It must be https, or empty to disable the check of host names.",
+        )
     return TlsSettings(
         identity=identity,
         trusted=trusted,
@@ -352,12 +355,14 @@ def _identity(given: Given) -> Pem | None:
     _check_type(given, "ssl.keystore")
     if location is not None:
         if chain is not None or key is not None:
-            given.problem("ssl.keystore.location", "Name a file or write the certificate here, not both.")
+            given.problem(
+                "ssl.keystore.location", "Set either a keystore file or an inline certificate, not both."
+            )
         return Pem(path=location, password=password)
     if chain is None or key is None:
         given.problem(
             "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain",
-            "It is missing: a certificate and its key belong together.",
+            "It is missing: a certificate and its key must both be set.",
         )
         return None
     return Pem(text=f"{chain}\n{key}", password=password)
@@ -412,8 +417,8 @@ def _sasl_server(given: Given, node: Given) -> SaslServerSettings:
     if strange or not mechanisms:
         given.problem(
             "sasl.enabled.mechanisms",
-            f"It must be some of {', '.join(MECHANISMS)}"
-            + (f"; {', '.join(strange)} is not spoken here." if strange else "."),
+            f"It must be one or more of {', '.join(MECHANISMS)}"
+            + (f"; {', '.join(strange)} is not supported." if strange else "."),
         )
     sessions = {name: _max_session(given, name) for name in mechanisms}
     size = node.value("sasl.server.max.receive.size")
@@ -436,7 +441,7 @@ def _plain_users(given: Given) -> Mapping[str, str]:
     if entry is not None and not entry.users:
         within.problem(
             "sasl.jaas.config",
-            'PLAIN is enabled and it names no user that may log in; add user_NAME="PASSWORD" to it.',
+            'PLAIN is enabled, but no user is defined; add user_NAME="PASSWORD" to this value.',
         )
     return {} if entry is None else entry.users
 
@@ -447,7 +452,7 @@ def _sasl_client(given: Given, mechanism: str) -> SaslClientSettings | None:
     if entry is None:
         return None
     if not entry.username or entry.password is None:
-        within.problem("sasl.jaas.config", 'It must say username="..." and password="..." to log in with.')
+        within.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
         return None
     return SaslClientSettings(mechanism=mechanism, login=entry)
 

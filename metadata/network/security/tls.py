@@ -83,7 +83,7 @@ def _unreadable(where: str, why: str | None) -> TlsConfigError:
     return TlsConfigError(
         f"Cannot read {where}\n"
         f"  why: {why}\n"
-        "  what to do: see that the file is there and that this user may read it, or change "
+        "  what to do: make sure that the file exists and that this user may read it, or change "
         "ssl.keystore.location / ssl.truststore.location"
     )
 
@@ -104,7 +104,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     if stores.keystore is not None:
         _load_keystore(context, stores.keystore)
     if stores.truststore is not None:
-        with _as_file(stores.truststore, "certificates of authorities") as path:
+        with _as_file(stores.truststore, "CA certificates") as path:
             context.load_verify_locations(cafile=path)
     if not serves and (stores.truststore is None or settings.trusts_system):
         context.load_default_certs()
@@ -133,10 +133,10 @@ def _as_file(store: Store, what: str) -> Iterator[str]:
     except ssl.SSLError as error:
         reason = error.reason or str(error)
         raise TlsConfigError(
-            f"There are no {what} to be read from {store.where}\n"
+            f"Cannot read {what} from {store.where}\n"
             f"  why: {reason.replace('_', ' ').lower()}\n"
-            "  what to do: write PEM into it: -----BEGIN CERTIFICATE-----, the node's own first, then those that "
-            "vouch for it; and for a key -----BEGIN PRIVATE KEY----- in the same file"
+            "  what to do: use PEM: -----BEGIN CERTIFICATE----- blocks, first the node's own and then its "
+            "issuers; a keystore also needs -----BEGIN PRIVATE KEY----- in the same file"
         ) from None
     except OSError as error:
         raise _unreadable(store.where, error.strerror) from None

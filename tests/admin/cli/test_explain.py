@@ -15,7 +15,7 @@ from quorate.metadata.raft.log.errors import NotFormatted
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 _SILENT = NoResponse(
-    "Metadata: no answer within 5 ms", {Address("a", 1): "refused", Address("b", 2): "refused"}
+    "Metadata: no response within 5 ms", {Address("a", 1): "refused", Address("b", 2): "refused"}
 )
 
 

@@ -121,7 +121,7 @@ def test_paused_broker_cannot_regain_its_id_after_it_was_replaced() -> None:
     assert not first.registers()
     assert second.beats()
 
-    assert "was broker 1 until it fell silent" in warnings(node)[1]
+    assert "was broker 1 until its session expired" in warnings(node)[1]
     assert "10.0.0.7" in warnings(node)[1]
 
 

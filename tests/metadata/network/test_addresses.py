@@ -51,7 +51,7 @@ def test_parse_listeners_reads_name_host_and_port(text: str, endpoint: Endpoint)
         (["X://[one]:9092"], "not an IPv6 address"),
         (["X://[::1]"], "not of the form host:port"),
         (["X://a_ä:9092"], "neither a host name nor an address"),
-        (["X://a:1 Y://b:2"], "between several addresses stand commas"),
+        (["X://a:1 Y://b:2"], "separate several addresses with commas"),
         (["X://:tcp://10.0.0.9:9093"], r"write only 10\.0\.0\.9:9093 \(Kubernetes"),
         (["X://-a:9092"], "neither a host name nor an address"),
         (["X://a..b:9092"], "neither a host name nor an address"),
@@ -75,7 +75,7 @@ def test_listener_ports_may_repeat_for_ipv4_and_ipv6_and_for_port_0() -> None:
 def test_wildcard_host_is_rejected_for_advertised_listeners_and_servers(host: str) -> None:
     with pytest.raises(ValueError, match="no client can connect"):
         parse_advertised_listeners([f"X://{host}:9092"])
-    with pytest.raises(ValueError, match="names no host that can be connected to"):
+    with pytest.raises(ValueError, match="is a wildcard address"):
         parse_servers([f"{host}:9092"])
 
 
@@ -109,11 +109,11 @@ def test_parse_servers_splits_a_comma_separated_text(text: str) -> None:
     ("text", "why"),
     [
         ("one", "one is not of the form host:port; it has no port"),
-        ("one:1 two:2", "between several addresses stand commas"),
-        ("one:1;two:2", "between several addresses stand commas"),
+        ("one:1 two:2", "separate several addresses with commas"),
+        ("one:1;two:2", "separate several addresses with commas"),
         ("PLAINTEXT://one:1", "write only one:1"),
         ("http://one:1/path", "write only one:1"),
-        ("${HOST}:1", "variables are not replaced"),
+        ("${HOST}:1", "variables are not expanded"),
         ("one:1/kafka", "a port is a number"),
     ],
 )

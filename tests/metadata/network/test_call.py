@@ -166,7 +166,7 @@ def test_invalid_envelope_is_rejected_and_logged(changes: dict[str, Any], code: 
         assert open_envelope(outer, SERVED, lambda: 77) is None
 
     assert box.responses == [EnvelopeResponse(error_code=code)]
-    assert [(line["event"], line["sender"]) for line in logs] == [("an envelope was refused", "10.0.0.1")]
+    assert [(line["event"], line["sender"]) for line in logs] == [("an envelope was rejected", "10.0.0.1")]
 
 
 def test_disconnect_of_the_broker_notifies_the_inner_call_once() -> None:

@@ -273,7 +273,8 @@ async def test_each_unreachable_address_is_reported_at_the_deadline(
         Address("node2", 9092): "nothing listens at node2:9092",
     }
     assert (
-        str(caught.value).splitlines()[0] == "UnregisterBroker: no answer within 3000 ms; nothing was changed"
+        str(caught.value).splitlines()[0]
+        == "UnregisterBroker: no response within 3000 ms; nothing was changed"
     )
     assert not isinstance(caught.value, OutcomeUnknown)
 
@@ -288,7 +289,7 @@ async def test_write_is_not_retried_after_its_connection_broke(
             await client.call_controller(WRITE, 30_000)
 
     assert [node.asked.count("write") for node in cluster.nodes.values()] == [1, 0, 0]
-    assert "may have been carried out" in str(caught.value)
+    assert "may have been executed" in str(caught.value)
     assert trio.current_time() < 1
 
 

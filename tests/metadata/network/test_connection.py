@@ -148,8 +148,8 @@ async def test_negotiation_retries_in_the_version_of_an_older_node(theirs: int) 
         (b"\x15\x03\x03\x00\x02\x02\x46", FailureKind.NOT_KAFKA, "expects TLS"),
         (b"SSH-2.0-OpenSSH_9.6\r\n", FailureKind.NOT_KAFKA, "SSH"),
         (b"\0\0\0\x08\0\0\0\0rubb", FailureKind.NOT_KAFKA, "ApiVersionsResponse"),
-        (b"\0\0\0\x08\0\0\0\7rubb", FailureKind.NOT_KAFKA, "answer is to request 7"),
-        (b"", FailureKind.RESET, "closed the connection before it said what it is"),
+        (b"\0\0\0\x08\0\0\0\7rubb", FailureKind.NOT_KAFKA, "has the correlation id 7"),
+        (b"", FailureKind.RESET, "closed the connection before it responded"),
     ],
 )
 async def test_negotiation_classifies_peers_that_are_not_kafka_nodes(
@@ -179,7 +179,7 @@ async def test_connect_reports_a_closed_port_as_refused() -> None:
             await connect(address, timeout_ms=60_000)
 
     assert caught.value.failure.kind is FailureKind.REFUSED
-    assert f"cannot connect to {address}: nothing listens there" in str(caught.value)
+    assert f"cannot connect to {address}: the connection was refused" in str(caught.value)
 
 
 class NoNames(trio.abc.HostnameResolver):
@@ -251,8 +251,8 @@ async def test_connect_timeout_tells_whether_the_connection_was_accepted(
         assert caught.value.failure.kind is FailureKind.TIMED_OUT
         told.append(str(caught.value))
 
-    assert "then said nothing within 1500 ms" in told[0]
-    assert "did not answer within 1500 ms" in told[1]
+    assert "did not respond within 1500 ms" in told[0]
+    assert "did not accept a connection within 1500 ms" in told[1]
     assert trio.current_time() == pytest.approx(3, abs=0.1)
 
 
@@ -405,7 +405,7 @@ async def test_protocol_violation_of_the_peer_closes_the_connection(said: bytes)
 
         (failure,) = replies
         assert (failure.kind, failure.written) == (FailureKind.NOT_KAFKA, True)
-        assert "broke the Kafka protocol" in failure.text
+        assert "violated the Kafka protocol" in failure.text
 
 
 async def test_unsolicited_response_after_negotiation_is_a_protocol_violation() -> None:
@@ -434,7 +434,7 @@ async def test_request_that_the_peer_does_not_support_is_not_sent() -> None:
             (FailureKind.UNSUPPORTED_VERSION, False)
         ] * 2
         assert "does not offer RemoveRaftVoter" in replies[0].text
-        assert replies[0].text.endswith("It has another role, or an older release: ask another node")
+        assert replies[0].text.endswith("The node has another role or an older release; use another node")
         assert "validate_only" in replies[1].text
         assert (await peer.request()).api_key == API_VERSIONS
 

@@ -90,7 +90,7 @@ def test_connection_with_most_unread_bytes_is_closed_at_the_total_limit() -> Non
     assert (slow.why, other.why) == (None, None)
     limiter.add_unread(other, 1)
     assert slow.why is not None
-    assert "60 bytes of answers unread" in slow.why
+    assert "60 bytes of unread responses" in slow.why
     assert other.why is None
 
     limiter.remove(slow)

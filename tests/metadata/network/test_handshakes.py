@@ -25,11 +25,11 @@ def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
 )
 def test_end_of_stream_is_recognized_as_a_close_without_an_alert(error: BaseException) -> None:
     assert ended_without_a_word(error)
-    assert explain_handshake(error) == "the other side ended the connection while it was being secured"
+    assert explain_handshake(error) == "the other side closed the connection during the TLS handshake"
 
 
 def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
     error = _failed(ssl.SSLError, "NO_SHARED_CIPHER")
 
     assert not ended_without_a_word(error)
-    assert explain_handshake(error) == "both sides have no cipher in common"
+    assert explain_handshake(error) == "the two sides have no cipher in common"

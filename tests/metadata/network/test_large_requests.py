@@ -187,7 +187,7 @@ async def test_incomplete_requests_share_one_limit_of_bytes(monkeypatch: pytest.
 
         assert await clients[1].is_closed()
         assert served.listener.connections == 4
-        assert "9500 bytes of its requests are incomplete" in logs[0]["why"]
+        assert "9500 bytes of incomplete or waiting requests" in logs[0]["why"]
 
 
 async def test_one_turn_decodes_a_limited_number_of_bytes() -> None:

@@ -283,7 +283,7 @@ async def test_second_response_to_a_call_is_an_error() -> None:
         call = served.desk.calls[0]
         answer(call)
 
-        with pytest.raises(InvariantViolated, match="answered twice"):
+        with pytest.raises(InvariantViolated, match="second response"):
             call.reject(ErrorCode.not_controller, "too late")
 
 
@@ -303,7 +303,7 @@ async def test_unencodable_response_becomes_unknown_server_error() -> None:
         assert await client.answer(CreateTopicsRequest.api_key, 7) == (1, CreateTopicsResponse())
         _, refused = await client.answer(UNREGISTER, 0)
         assert refused.error_code is ErrorCode.unknown_server_error
-        assert [line["event"] for line in logs] == ["an answer could not be written"] * 2
+        assert [line["event"] for line in logs] == ["a response could not be encoded"] * 2
 
 
 async def test_rejection_uses_the_response_class_of_its_api() -> None:
@@ -412,7 +412,7 @@ async def test_stop_waits_no_longer_than_its_timeout(autojump_clock: trio.testin
             assert await client.is_closed()
 
         assert trio.current_time() - began == pytest.approx(2)
-        assert [line["event"] for line in logs] == ["stopped with requests unanswered"]
+        assert [line["event"] for line in logs] == ["the listener stopped with requests in progress"]
 
 
 async def test_stopping_an_idle_listener_is_immediate(autojump_clock: trio.testing.MockClock) -> None:
@@ -447,7 +447,7 @@ class Doorkeeper:
                 raise trio.BrokenResourceError
             buffer.feed(data)
         if name == b"mallory":
-            raise RemoteProtocolError("mallory is not let in")
+            raise RemoteProtocolError("mallory is unknown")
         return AuthenticatedStream(stream, f"User:{name.decode()}")
 
 
@@ -467,7 +467,7 @@ async def test_failed_authentication_closes_the_connection_and_is_logged() -> No
             await client.stream.send_all(framed(b"mallory"))
             assert await client.is_closed()
 
-        assert logs[0]["why"] == "mallory is not let in"
+        assert logs[0]["why"] == "mallory is unknown"
 
 
 async def test_unfinished_authentication_times_out(autojump_clock: trio.testing.MockClock) -> None:

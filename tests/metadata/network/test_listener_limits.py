@@ -24,7 +24,7 @@ async def test_connections_above_the_limit_of_one_address_are_refused() -> None:
 
         assert served.listener.refused == 3
         assert [(line["event"], line["client"], line["limit"]) for line in logs] == [
-            ("too many connections of one client; its new ones are closed", "local", 2)
+            ("too many connections from one address; its new ones are closed", "local", 2)
         ]
         await kept[0].stream.aclose()
         await settled(lambda: served.listener.connections == 1)
@@ -80,7 +80,7 @@ async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released()
         assert served.listener.cut == 1
         assert served.limiter.unread_bytes == 0
         (line,) = logs
-        assert "bytes of answers unread" in line["why"]
+        assert "bytes of unread responses" in line["why"]
         answer(served.desk.calls[50])
         assert (await good.answer(UNREGISTER, 0))[0] == 99
         await slow.stream.aclose()

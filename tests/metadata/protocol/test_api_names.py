@@ -49,5 +49,5 @@ def test_removed_apis_are_named_and_unknown_ones_numbered() -> None:
 @pytest.mark.parametrize(("key", "called"), [(0, "Produce (API 0)"), (95, "API 95")])
 def test_error_for_an_unsupported_request_names_its_api(key: int, called: str) -> None:
     frame = key.to_bytes(2, "big") + bytes(6) + b"\xff\xff"
-    with pytest.raises(UnsupportedRequest, match=re.escape(f"{called} is not spoken here")):
+    with pytest.raises(UnsupportedRequest, match=re.escape(f"{called} is not supported")):
         decode_request(frame)

@@ -77,7 +77,7 @@ def test_delete_topics_by_name_round_trips_in_old_and_new_versions() -> None:
 def test_delete_topics_by_id_needs_a_new_version() -> None:
     request = topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(topic_id=ZERO_UUID),), timeout_ms=5)
 
-    with pytest.raises(UnencodableValue, match="by name only"):
+    with pytest.raises(UnencodableValue, match="only by name"):
         encode_request(request, 5, 1, None)
 
 

@@ -297,10 +297,10 @@ def test_has_error_finds_a_code_at_any_depth() -> None:
 @pytest.mark.parametrize(
     ("frame", "text"),
     [
-        (b"", "an empty frame is no request: its head alone has 10 bytes"),
-        (bytes(9), "a frame of 9 bytes is no request: its head alone has 10 bytes"),
-        (bytes(8) + b"\0\2a\xff", "the client id is no UTF-8: byte 1 of 2"),
-        (bytes(8) + b"\0\3a", "a client id of 3 bytes in a frame of 11"),
+        (b"", "an empty frame is too short for a request: the header alone has 10 bytes"),
+        (bytes(9), "a frame of 9 bytes is too short for a request: the header alone has 10 bytes"),
+        (bytes(8) + b"\0\2a\xff", "the client id is not valid UTF-8: byte 1 of 2"),
+        (bytes(8) + b"\0\3a", "a client id of 3 bytes does not fit in a frame of 11"),
     ],
 )
 def test_frame_shorter_than_a_header_is_reported_as_such(frame: bytes, text: str) -> None:

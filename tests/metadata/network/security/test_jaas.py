@@ -30,12 +30,12 @@ def test_repr_of_a_login_entry_hides_passwords() -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("", "no login entry"),
+        ("", "A login entry has the form"),
         (f'{PLAIN} required username="a"', "semicolon"),
         (f'{PLAIN} required username="a;', "not closed"),
         (f"{PLAIN} needed;", "required, requisite"),
-        ("com.example.Other required;", "no login module com.example.Other"),
-        (f'{PLAIN} required username "a";', "written name="),
+        ("com.example.Other required;", "com.example.Other is not supported"),
+        (f'{PLAIN} required username "a";', "the form name="),
         (f'{PLAIN} required a="1" a="2";', "given twice"),
         (f'{PLAIN} required a="1"; {SCRAM} required;', "more than one"),
     ],

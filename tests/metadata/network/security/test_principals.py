@@ -52,10 +52,10 @@ def test_first_rule_that_matches_the_whole_name_gives_the_principal(
 @pytest.mark.parametrize(
     ("rules", "why"),
     [
-        ("RULE:^CN=(.*?)$/$1", "no rule"),
-        ("RULE:^CN=(.*?)$/$1/X", "no rule"),
+        ("RULE:^CN=(.*?)$/$1", "not a rule"),
+        ("RULE:^CN=(.*?)$/$1/X", "not a rule"),
         ("DEFAULT,nonsense", "nonsense"),
-        ("RULE:^CN=(.*?$/$1/", "no regular expression"),
+        ("RULE:^CN=(.*?$/$1/", "not a valid regular expression"),
         ("RULE:^CN=(.*?)$/$2/", "1 groups"),
     ],
 )

@@ -137,7 +137,7 @@ def test_scram_client_rejects_a_server_without_the_password() -> None:
     server = server_mechanism("SCRAM-SHA-256", People(), lambda: "server")
     client.next(server.respond(client.first()))
 
-    with pytest.raises(SaslAuthenticationError, match="server's part"):
+    with pytest.raises(SaslAuthenticationError, match="server's SCRAM message"):
         client.next(b"v=" + b"A" * 43 + b"=")
 
 

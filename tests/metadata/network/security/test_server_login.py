@@ -134,7 +134,7 @@ async def test_wrong_password_is_rejected_after_a_delay_and_closes_the_connectio
             assert answer.error_code is ErrorCode.sasl_authentication_failed
             assert trio.current_time() - began >= 0.1
             assert await client.is_closed()
-        assert "by PLAIN" in logs[-1]["why"]
+        assert "mechanism PLAIN" in logs[-1]["why"]
         assert "guess" not in str(logs)
         assert served.listener.cut == 1
 
@@ -315,7 +315,7 @@ async def test_session_of_a_token_expires_with_the_token(autojump_clock: trio.te
             await trio.sleep(2)
             served.people.token_expires_ms = 0  # so it cannot be renewed
             await trio.sleep(2)
-            with pytest.raises(CallFailed, match=r"does not let token-1 in|closed"):
+            with pytest.raises(CallFailed, match=r"rejected the user token-1|closed"):
                 await connection.call(unregister(1), 1_000)
         assert served.desk.calls == []
 
@@ -364,7 +364,7 @@ async def test_own_client_reauthenticates_repeatedly(autojump_clock: trio.testin
 @pytest.mark.parametrize(
     ("mechanism", "options", "why"),
     [
-        ("PLAIN", {"username": "alice", "password": "no"}, "does not let alice in"),
+        ("PLAIN", {"username": "alice", "password": "no"}, "rejected the user alice"),
         ("PLAIN", {"username": "a\0", "password": "no"}, "zero byte"),
     ],
 )
@@ -386,7 +386,7 @@ async def test_unauthenticated_client_gets_a_hint_about_sasl(
 ) -> None:
     """ApiVersions is answered to everybody, so that a client only learns it from its first request."""
     async with serving(sasl()) as served, connected(served) as connection:
-        with pytest.raises(CallFailed, match="does that listener want a login"):
+        with pytest.raises(CallFailed, match="may require SASL"):
             await connection.call(unregister(1), 1_000)
 
 

@@ -117,15 +117,19 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
     [
         (TLS_MAP, "ssl.keystore.location", "needs a certificate"),
         (TLS_MAP | {"ssl.keystore.location": "a.jks"}, "ssl.keystore.type", "read by Java only"),
-        (TLS_MAP | TLS | {"ssl.client.auth": "required"}, "ssl.truststore.location", "which authorities"),
+        (
+            TLS_MAP | TLS | {"ssl.client.auth": "required"},
+            "ssl.truststore.location",
+            "authorities in a truststore",
+        ),
         (TLS_MAP | TLS | {"ssl.client.auth": "maybe"}, "ssl.client.auth", "one of"),
         (TLS_MAP | TLS | {"ssl.enabled.protocols": "SSLv3"}, "ssl.enabled.protocols", "TLSv1.2, TLSv1.3"),
         (TLS_MAP | TLS | {"ssl.cipher.suites": "TLS_X"}, "ssl.cipher.suites", "OpenSSL"),
-        (TLS_MAP | TLS | {"ssl.principal.mapping.rules": "X"}, "ssl.principal.mapping.rules", "no rule"),
+        (TLS_MAP | TLS | {"ssl.principal.mapping.rules": "X"}, "ssl.principal.mapping.rules", "not a rule"),
         (
             TLS_MAP | {"ssl.keystore.type": "PEM", "ssl.keystore.certificate.chain": "x"},
             "ssl.keystore.key",
-            "belong together",
+            "must both be set",
         ),
         (
             TLS_MAP | TLS | {"listener.name.controller.ssl.endpoint.identification.algorithm": "ftp"},
@@ -135,12 +139,12 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
         (
             SASL | {"sasl.enabled.mechanisms": "GSSAPI,PLAIN"},
             "sasl.enabled.mechanisms",
-            "GSSAPI is not spoken",
+            "GSSAPI is not supported",
         ),
         (
             SASL | {"sasl.mechanism.controller.protocol": "GSSAPI"},
             "sasl.mechanism.controller.protocol",
-            "name PLAIN",
+            "one of PLAIN",
         ),
         (
             SASL | {"sasl.mechanism.controller.protocol": "SCRAM-SHA-256"},
@@ -153,13 +157,17 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
             "sasl.jaas.config",
             "user_",
         ),
-        (SASL | {"sasl.jaas.config": f'{MODULE} required user_n="hush";'}, "sasl.jaas.config", "log in with"),
+        (
+            SASL | {"sasl.jaas.config": f'{MODULE} required user_n="hush";'},
+            "sasl.jaas.config",
+            "must contain username",
+        ),
         (
             SASL | {"sasl.jaas.config": f"{SCRAM_MODULE} required;"},
             "sasl.jaas.config",
             "needs the login module",
         ),
-        (SASL | {"sasl.jaas.config": "hush"}, "sasl.jaas.config", "no login entry"),
+        (SASL | {"sasl.jaas.config": "hush"}, "sasl.jaas.config", "A login entry has the form"),
         (
             SASL | {"listener.name.controller.plain.sasl.server.callback.handler.class": "x.Y"},
             "listener.name.controller.plain.sasl.server.callback.handler.class",

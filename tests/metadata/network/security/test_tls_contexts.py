@@ -75,7 +75,7 @@ REFUSED_KEYSTORES = {
     "key values mismatch": NEW.pem + OLD.key(),
     "a certificate with its key": NEW.keystore()[:-100],
     "is encrypted": NEW.pem + NEW.key("secret"),
-    "There are no": "",
+    "Cannot read": "",
 }
 
 
@@ -161,8 +161,8 @@ def test_certificate_of_another_authority_is_rejected_if_peers_share_the_trustst
 @pytest.mark.parametrize(
     ("truststore", "why"),
     [
-        ("", "certificates of authorities"),
-        (CA.pem[:-100], "certificates of authorities"),
+        ("", "CA certificates"),
+        (CA.pem[:-100], "CA certificates"),
         (authority("ca", days=(-9, -1)).pem, "no valid authority"),
         (OTHER_CA.pem, "does not trust"),
         (authority("ca").pem, "does not trust"),
@@ -306,7 +306,7 @@ async def test_handshake_with_the_server_decides_whether_client_auth_is_needed(t
 async def test_truststore_that_does_not_trust_the_servers_is_rejected(tmp_path):
     node = Node(tmp_path, AS_CLIENT, client_auth="none")
     async with peer(node, client_auth="none") as renew:
-        assert "its certificate is not believed" in await renew(None, OTHER_CA.pem)
+        assert "its certificate is not trusted" in await renew(None, OTHER_CA.pem)
     assert node.trusts == {"ca"}
 
     async with peer(node, keystore=issue("node", OTHER_CA).keystore(), client_auth="none") as renew:
@@ -317,7 +317,7 @@ async def test_truststore_that_does_not_trust_the_servers_is_rejected(tmp_path):
 async def test_certificate_is_adopted_once_the_peers_trust_its_authority(tmp_path):
     node, renewed = Node(tmp_path, truststore=CA.pem + OTHER_CA.pem), issue("node", OTHER_CA)
     async with peer(node) as renew:
-        assert "does not believe our certificate" in await renew(renewed.keystore())
+        assert "does not trust our certificate" in await renew(renewed.keystore())
     assert node.presents == OLD.pem
 
     async with peer(node, truststore=CA.pem + OTHER_CA.pem) as renew:
