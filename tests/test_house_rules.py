@@ -17,7 +17,7 @@ PACKAGES: Final = ("metadata", "controller", "broker", "zookeeper_mode", "lab", 
 LINES_OF_A_FUNCTION: Final = 60
 LINES_OF_A_FILE: Final = 660
 FILES_OF_A_FOLDER: Final = 30
-LONGER: Final = {"admin/commands/topics/change.py create_topics": 61}
+LONGER: Final[dict[str, int]] = {}
 """Functions that were longer when the rule came, or are mostly the options of a command. This list only shrinks."""
 
 PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
