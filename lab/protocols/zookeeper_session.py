@@ -6,7 +6,7 @@ silence and connects again, as over TCP.
 
 import abc
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 import attrs
@@ -15,7 +15,7 @@ from quorate.lab.protocols.process import DeadlineReached, Effects, Event, Recei
 from quorate.metadata.ids import NodeId
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, PING_XID, WATCH_XID, Kind, read_connect
-from quorate.metadata.zookeeper.service import Client, ZooKeeperService
+from quorate.metadata.zookeeper.service import Client, Outgoing, ZooKeeperService
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.transactions import Transaction
 
@@ -64,6 +64,16 @@ def request(kind: Kind) -> Writer:
     return Writer().i32(PING_XID if kind is Kind.PING else 1).i32(kind)
 
 
+def _whole_messages(outgoing: Iterable[Outgoing]) -> Iterator[tuple[Client, bytes]]:
+    """Joins the pieces of long responses, and removes the length prefixes."""
+    pieces = iter(outgoing)
+    for first in pieces:
+        data = bytearray(first.data[_LENGTH_BYTES:])
+        while len(data) < int.from_bytes(first.data[:_LENGTH_BYTES]):
+            data += next(pieces).data
+        yield first.client, bytes(data)
+
+
 class Server:
     """One server stands for the ensemble. Its disk holds the transactions."""
 
@@ -86,9 +96,9 @@ class Server:
         for session in service.expire(now_ms=now_ms, time_ms=now_ms):
             effects.notes.append(f"ends the silent session {session}, and deletes its ephemeral znodes")
         effects.store += service.transactions
-        for outgoing in service.outgoing:
-            target = NodeId(int(outgoing.client.address))
-            if data := outgoing.data[_LENGTH_BYTES:]:
+        for client, data in _whole_messages(service.outgoing):
+            target = NodeId(int(client.address))
+            if data:
                 label = {PING_XID: PING, WATCH_XID: WATCH_FIRED}.get(Reader(data).i32(), "Response")
                 effects.send.append((target, self._peers[target][1].packet(data, label)))
         service.transactions.clear()
