@@ -79,6 +79,7 @@ def log():
     return made
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "write", [wide_values, long_keys, wide_acls, long_quota_entities, many_features, many_brokers]
 )

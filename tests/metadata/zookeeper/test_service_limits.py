@@ -143,6 +143,7 @@ def disconnect(rig):
     return rig.service.disconnected_in_steps(rig.client)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "work",
     [
