@@ -301,7 +301,7 @@ class Forwarding:
             self._reject(ticket, ErrorCode.unknown_server_error, text)
         else:
             self._retries = 0
-            if response.rests_on <= self._image_offset:
+            if response.required_offset <= self._image_offset:
                 self._deliver(ticket, response.response_data)
             else:
                 self._hold(request, response, now_ms)
@@ -314,7 +314,7 @@ class Forwarding:
         )
         self._holds += 1
         self._waiting_bytes += request.size_bytes
-        heapq.heappush(self._held, (response.rests_on, ticket))
+        heapq.heappush(self._held, (response.required_offset, ticket))
         heapq.heappush(self._deadlines, (request.held_until_ms, ticket))
 
     def _deliver(self, ticket: Ticket, data: bytes) -> None:
@@ -433,7 +433,7 @@ class Forwarding:
             if request.held is not None:
                 text = (
                     f"{request.sent_to} has responded, but this broker's metadata is behind: it is at offset "
-                    f"{self._image_offset}, the response depends on offset {request.held.rests_on}: "
+                    f"{self._image_offset}, the response depends on offset {request.held.required_offset}: "
                     f"{_UNKNOWN_OUTCOME}"
                 )
                 self._reject(ticket, ErrorCode.request_timed_out, text)

@@ -17,7 +17,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import (
     BETWEEN_BROKERS,
     ClientSettings,
-    Given,
+    SecurityValues,
     broker_client_settings,
 )
 from quorate.metadata.server.config.node import directory
@@ -85,7 +85,7 @@ class ZooKeeperBrokerConfig(BrokerConfig):
         way = zookeeper.inter_broker_protocol(reader.values)
         if way is not None:
             texts = {key: text.value for key, text in reader.raw.texts.items()}
-            given = Given(texts, lambda key, why: reader.problem(key, why, hide="jaas" in key))
+            given = SecurityValues(texts, lambda key, why: reader.problem(key, why, hide="jaas" in key))
             ways["between_brokers"] = broker_client_settings(given, *way)
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}

@@ -22,10 +22,10 @@ import attrs
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import Fault
 from quorate.controller.engine.faults import Situation
+from quorate.controller.engine.operations import Handled, Operations, Outcome
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task
-from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.cost import LONG

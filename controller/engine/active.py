@@ -1,14 +1,14 @@
 """ActiveController: the pure state machine of every controller node, active or standby.
 
 `step(event, now_ms) -> ControllerEffects`, `next_deadline()`. A standby follows the log (`committed`) and rejects
-requests. The active controller answers them:
+requests. The active controller handles them:
 
     Submitted ─▶ queue ──Turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ open batch ─▶ append
-                                                     response ─▶ purgatory ──Committed──▶ answer
+                                                     response ─▶ purgatory ──Committed──▶ client
 
 Handler, replay and append happen in one step. A turn processes the queued requests, up to a limit, and makes one batch
 of their records. A response that depends on uncommitted records waits until they are committed. Heartbeats that change
-nothing are answered at once.
+nothing get their response at once.
 
 A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`).
 
@@ -40,10 +40,10 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest, Prepared
+from quorate.controller.engine.operations import Handled, Operations, Outcome
 from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
-from quorate.controller.engine.turn import Handled, Operations, Outcome
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
@@ -66,7 +66,7 @@ from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_u
 
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
-_REFUSED_PER_UNIT: Final = 10
+_REJECTED_PER_UNIT: Final = 10
 """The elements of an error response that cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
@@ -163,9 +163,9 @@ class _Leadership(Operations[UncommittedState]):
             return result, self.uncommitted.add_groups(groups, context.wall_ms)
 
         pending = self.queue.popleft()
-        answer = self._conclude(pending, context, add, outcome)
+        outbound = self._conclude(pending, context, add, outcome)
         self.uncommitted.seal(context.wall_ms)  # the time in the provenance of its images
-        return pending, answer
+        return pending, outbound
 
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
         request, now_ms = pending.request, outcome.now_ms
@@ -181,16 +181,16 @@ class _Leadership(Operations[UncommittedState]):
         ):
             self.refused.accepted(request.broker_id)
 
-    def _on_rejected(self, request: Any, refusal: RequestRejected, outcome: Outcome) -> None:
+    def _on_rejected(self, request: Any, error: RequestRejected, outcome: Outcome) -> None:
         if not isinstance(request, BrokerRegistrationRequest):
             return
         broker_id = request.broker_id
         known = self.uncommitted.image.cluster.broker(broker_id)
-        if known is not None and refusal.code is ErrorCode.duplicate_broker_registration:
-            self.sessions.rival_came(broker_id, same_address=has_address_of(request, known))
+        if known is not None and error.code is ErrorCode.duplicate_broker_registration:
+            self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, known))
         address = first_address(request.listeners)
-        if self.refused.add(broker_id, address, refusal.message, outcome.now_ms):
-            outcome.warnings.append(refusal.message)
+        if self.refused.add(broker_id, address, error.message, outcome.now_ms):
+            outcome.warnings.append(error.message)
 
 
 def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
@@ -329,10 +329,10 @@ class ActiveController:
                 responses=(pending.reject_for(Situation.NOT_ACTIVE, self._leader_hint()),)
             )
         if isinstance(pending.request, BrokerHeartbeatRequest):
-            answer = self._on_heartbeat(leadership, pending, pending.request, now_ms)
-            if answer is not None:
-                warnings = self._ousted(leadership, pending, answer, now_ms)
-                return ControllerEffects(responses=(answer,), warnings=warnings)
+            outbound = self._on_heartbeat(leadership, pending, pending.request, now_ms)
+            if outbound is not None:
+                warnings = self._duplicate_warnings(leadership, pending, outbound, now_ms)
+                return ControllerEffects(responses=(outbound,), warnings=warnings)
         config = self._config
         if (
             leadership.queue.is_full(config.max_queued_requests)
@@ -346,7 +346,7 @@ class ActiveController:
     def _on_heartbeat(
         self, leadership: _Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
     ) -> OutboundResponse | None:
-        """Extends the session. Answers at once if no record is needed and the broker's registration is committed."""
+        """Extends the session. Responds at once if no record is needed and the broker's registration is committed."""
         broker_id = request.broker_id
         leadership.sessions.touch(
             broker_id, request.broker_epoch, request.current_metadata_offset, now_ms, pending.connected
@@ -357,8 +357,8 @@ class ActiveController:
         context = leadership.context(now_ms, wall_ms=0, pending=pending)
         try:
             found = heartbeats.assess(context, request)
-        except RequestRejected as refusal:
-            return pending.reject(refusal)
+        except RequestRejected as error:
+            return pending.reject(error)
         if found.writes:
             return None
         if request.offline_log_dirs:
@@ -367,13 +367,16 @@ class ActiveController:
         self.counters.heartbeats_without_records += 1
         return pending.respond(found.response)
 
-    def _ousted(
-        self, leadership: _Leadership, pending: PendingRequest, answer: OutboundResponse, now_ms: int
+    def _duplicate_warnings(
+        self, leadership: _Leadership, pending: PendingRequest, outbound: OutboundResponse, now_ms: int
     ) -> tuple[str, ...]:
         """Warns when a broker whose session expired, and whose id was registered by another process, is alive."""
-        beat, holder = pending.request, leadership.uncommitted.image.cluster.broker(pending.request.broker_id)
-        stale = answer.response.error_code is ErrorCode.stale_broker_epoch
-        if not stale or holder is None or beat.broker_epoch > holder.epoch:
+        heartbeat, holder = (
+            pending.request,
+            leadership.uncommitted.image.cluster.broker(pending.request.broker_id),
+        )
+        stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
+        if not stale or holder is None or heartbeat.broker_epoch > holder.epoch:
             return ()
         why = (
             f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
@@ -408,7 +411,7 @@ class ActiveController:
         try:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
-            return self._give_up(leadership, outcome, Fault("the controller's turn", error))
+            return self._resign(leadership, outcome, Fault("the controller's turn", error))
         if leadership.running is None:
             leadership.idle_until_ms = self.next_deadline() or 0
         return ControllerEffects(
@@ -455,7 +458,7 @@ class ActiveController:
             pending = queue.first
             if pending.deadline_ms <= outcome.now_ms:
                 outcome.responses.append(leadership.expire(queue.popleft()))
-                outcome.cost += 1 + pending.elements // _REFUSED_PER_UNIT
+                outcome.cost += 1 + pending.elements // _REJECTED_PER_UNIT
                 continue
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
@@ -469,16 +472,16 @@ class ActiveController:
             self._send_or_park(leadership, pending, leadership.run_request(queue.popleft(), outcome), outcome)
 
     def _send_or_park(
-        self, leadership: _Leadership, pending: PendingRequest, answer: OutboundResponse, outcome: Outcome
+        self, leadership: _Leadership, pending: PendingRequest, outbound: OutboundResponse, outcome: Outcome
     ) -> None:
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
-                Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, answer)
+                Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, outbound)
             )
         elif isinstance(pending.request, BrokerHeartbeatRequest):
-            outcome.responses.append(answer)
+            outcome.responses.append(outbound)
         else:
-            outcome.responses.append(pending.respond_unless_replaced(answer.response, self._leader_hint()))
+            outcome.responses.append(pending.respond_unless_replaced(outbound.response, self._leader_hint()))
 
     def _note_missed_deadline(self, now_ms: int) -> None:
         """Runs before an event changes the deadline: the first step after a pause need not be a turn."""
@@ -496,20 +499,20 @@ class ActiveController:
         late_ms = outcome.now_ms - missed.due_ms
         if late_ms >= LATE_MS:
             pause_ms = outcome.now_ms - missed.last_step_ms
-            leadership.sessions.forgive(pause_ms)
+            leadership.sessions.extend(pause_ms)
             self.counters.sessions_extended_ms += pause_ms
             outcome.notes.append(
                 f"the controller's turn was {late_ms} ms late, {pause_ms} ms after the previous one; the brokers' "
                 "sessions are extended by that time"
             )
 
-    def _give_up(self, leadership: _Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
+    def _resign(self, leadership: _Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
         """Resigns: the uncommitted image may have records that the log does not have."""
         leadership.record_fault(fault, outcome)
-        answers = self._lose_leadership()
+        responses = self._lose_leadership()
         return ControllerEffects(
             resign=f"{fault.what} failed: {fault.error!r}",
-            responses=(*outcome.responses, *answers),
+            responses=(*outcome.responses, *responses),
             notes=tuple(outcome.notes),
             faults=tuple(outcome.faults),
         )
@@ -521,17 +524,17 @@ class ActiveController:
         return self._committed.prepare(batch) if self._leadership is None else iter(())
 
     def _on_committed(self, event: Committed) -> ControllerEffects:
-        answers: list[OutboundResponse] = []
+        responses: list[OutboundResponse] = []
         leadership = self._leadership
         if leadership is not None and any(batch.epoch > leadership.epoch for batch in event.batches):
             # The new leader's records may arrive before LeaderChanged.
-            answers += self._lose_leadership()
-        publications = tuple(self._committed.take(event.batches, self._own_link))
-        answers += self._purgatory.resolve(batch.end for batch in event.batches)
-        answers += self._purgatory.release(self._committed.end)
-        return ControllerEffects(publications=publications, responses=tuple(answers))
+            responses += self._lose_leadership()
+        publications = tuple(self._committed.take(event.batches, self._own_batch))
+        responses += self._purgatory.resolve(batch.end for batch in event.batches)
+        responses += self._purgatory.release(self._committed.end)
+        return ControllerEffects(publications=publications, responses=tuple(responses))
 
-    def _own_link(self, batch: RecordBatch) -> PendingBatch | None:
+    def _own_batch(self, batch: RecordBatch) -> PendingBatch | None:
         return None if self._leadership is None else self._leadership.uncommitted.committed(batch)
 
     def _on_snapshot_loaded(self, event: SnapshotLoaded) -> ControllerEffects:
@@ -548,9 +551,9 @@ class ActiveController:
             leader.epoch == leadership.epoch and leader.leader_id == self._config.node_id
         ):
             return NOTHING
-        answers = self._lose_leadership()
+        responses = self._lose_leadership()
         return ControllerEffects(
-            responses=answers,
+            responses=responses,
             notes=(f"no longer the active controller of epoch {leadership.epoch}: {leader}",),
         )
 

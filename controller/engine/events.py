@@ -95,7 +95,7 @@ class ControllerEffects:
     resign: str | None = None
     """The reason to resign as leader of this epoch."""
     publications: tuple[CommittedStep, ...] = ()
-    """New committed images. They come before the answers, so that the next read of a client has its write."""
+    """New committed images. They come before the responses, so that the next read of a client has its write."""
     responses: tuple[OutboundResponse, ...] = ()
     notes: tuple[str, ...] = ()
     """Decisions and their reasons, for logs."""

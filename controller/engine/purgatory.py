@@ -52,10 +52,10 @@ class Purgatory:
     def release(self, committed_end: Offset) -> list[OutboundResponse]:
         """The responses whose records are committed in this node's own leadership."""
         waiting = self._waiting
-        answers = []
+        responses = []
         while waiting and waiting[0].end_offset <= committed_end:
-            answers.append(waiting.popleft().outbound)
-        return answers
+            responses.append(waiting.popleft().outbound)
+        return responses
 
     def leadership_lost(self) -> None:
         """The next leader's log decides about the waiting responses."""
@@ -66,27 +66,27 @@ class Purgatory:
         """Decides responses by the ends of committed batches, in order."""
         if not self._unresolved:
             return []
-        return [answer for end in ends for answer in self._decide(end, snapshot=False)]
+        return [outbound for end in ends for outbound in self._decide(end, snapshot=False)]
 
     def snapshot_loaded(self, end: OffsetAndEpoch) -> list[OutboundResponse]:
         """The log below `end` was replaced by a snapshot, of which only the last epoch is known."""
         return self._decide(end, snapshot=True)
 
     def _decide(self, end: OffsetAndEpoch, *, snapshot: bool) -> list[OutboundResponse]:
-        answers: list[OutboundResponse] = []
+        responses: list[OutboundResponse] = []
         undecided = []
         for parked in self._unresolved:
             if snapshot and end.epoch > parked.epoch and parked.end_offset < end.offset:
                 # The records may be committed or replaced: a snapshot shows no earlier epochs.
-                answers.append(parked.pending.reject_for(Situation.OUTCOME_UNKNOWN))
+                responses.append(parked.pending.reject_for(Situation.OUTCOME_UNKNOWN))
             elif end.epoch > parked.epoch:
-                answers.append(parked.pending.reject_for(Situation.REPLACED))
+                responses.append(parked.pending.reject_for(Situation.REPLACED))
             elif parked.end_offset <= end.offset:
-                answers.append(parked.outbound)
+                responses.append(parked.outbound)
             else:
                 undecided.append(parked)
         self._unresolved = undecided
-        return answers
+        return responses
 
     def expire(self, now_ms: int) -> list[OutboundResponse]:
         """Times out responses that are still undecided at their deadline."""

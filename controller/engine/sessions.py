@@ -6,7 +6,7 @@ records about brokers are replayed. Handlers never change it, so a failed operat
 does).
 
 When a broker's process ends, the kernel closes its connection, so a closed connection means that the process has ended.
-The exception: another process was refused the broker's id and the first one continued. Then two are alive, and after a
+The exception: a second process tried to register the id, and the first one continued. Then two are alive, and after a
 connection breaks only the address shows which of them sends a registration.
 """
 
@@ -19,8 +19,8 @@ import attrs
 from quorate.metadata.image.cluster import BrokerRegistration
 
 NOTHING_READ = -1
-_PROOF: Final = 2
-"""Heartbeats after a rival's registration that prove a living process. One may have been in flight when its sender
+_HEARTBEATS_OF_LIVE_PROCESS: Final = 2
+"""Heartbeats after a duplicate registration that prove a living process. One may have been in flight when its sender
 died; the next is sent only after a response to that one."""
 
 
@@ -40,11 +40,11 @@ class _Session:
     metadata_offset: int = NOTHING_READ
     """The highest published offset that the broker has reported."""
     handed_over: _HandedOver | None = None
-    forgiven_ms: int = 0
+    extended_ms: int = 0
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
-    beats_beside_rivals: dict[bool, int] = attrs.Factory(dict)
+    heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
 
 
@@ -88,7 +88,7 @@ class BrokerSessions:
             self._unfenced.pop(broker_id, None)
         elif broker_id not in self._unfenced:
             session.last_contact_ms = now_ms
-            session.forgiven_ms = 0
+            session.extended_ms = 0
             self._unfenced[broker_id] = session
         if not broker.fenced and not broker.in_controlled_shutdown:
             self._active.add(broker_id)
@@ -107,10 +107,10 @@ class BrokerSessions:
         if session is None or session.broker_epoch != broker_epoch:
             return False
         session.last_contact_ms = now_ms
-        session.forgiven_ms = 0
+        session.extended_ms = 0
         session.connected = connected
-        for rival in session.beats_beside_rivals:
-            session.beats_beside_rivals[rival] += 1
+        for duplicate in session.heartbeats_since_duplicate:
+            session.heartbeats_since_duplicate[duplicate] += 1
         # The offset never falls, even if the broker loads an older snapshot.
         session.metadata_offset = max(session.metadata_offset, metadata_offset)
         if broker_id in self._unfenced:
@@ -128,16 +128,16 @@ class BrokerSessions:
         if session is not None and session.handed_over is None and broker_id not in self._active:
             session.handed_over = _HandedOver(offset, now_ms)
 
-    def forgive(self, silence_ms: int) -> None:
+    def extend(self, pause_ms: int) -> None:
         """Extends all sessions by a pause of this process.
 
         The first pause since a broker's last contact counts in full, further ones up to one session timeout in total: a
         controller that is always late must still fence dead brokers.
         """
         for session in self._sessions.values():
-            left_ms = max(0, self._timeout_ms - session.forgiven_ms)
-            granted_ms = min(silence_ms, left_ms) if session.forgiven_ms else silence_ms
-            session.forgiven_ms += granted_ms
+            left_ms = max(0, self._timeout_ms - session.extended_ms)
+            granted_ms = min(pause_ms, left_ms) if session.extended_ms else pause_ms
+            session.extended_ms += granted_ms
             session.last_contact_ms += granted_ms
 
     def is_alive(self, broker_id: int, broker_epoch: int, now_ms: int) -> bool:
@@ -153,29 +153,32 @@ class BrokerSessions:
 
     def is_disconnected(self, broker_id: int, *, same_address: bool) -> bool:
         """Whether the broker's connection is closed and a registration for its id comes from its restarted process, not
-        from a rival, which is recognised by its address."""
+        from a duplicate, which is recognized by its address."""
         session = self._sessions.get(broker_id)
         if session is None or session.connected is None or session.connected():
             return False
-        rivals = {True} if same_address else {True, False}
-        return not any(self.has_rival(broker_id, same_address=rival) for rival in rivals)
+        duplicates = {True} if same_address else {True, False}
+        return not any(self.has_duplicate(broker_id, same_address=duplicate) for duplicate in duplicates)
 
-    def rival_came(self, broker_id: int, *, same_address: bool) -> None:
-        """Another process was refused this broker's id."""
+    def note_duplicate(self, broker_id: int, *, same_address: bool) -> None:
+        """The registration of another process with this broker's id was rejected."""
         session = self._sessions.get(broker_id)
         if session is not None:
-            session.beats_beside_rivals.setdefault(same_address, 0)
+            session.heartbeats_since_duplicate.setdefault(same_address, 0)
 
-    def has_rival(self, broker_id: int, *, same_address: bool) -> bool:
+    def has_duplicate(self, broker_id: int, *, same_address: bool) -> bool:
         """Whether another process tried to register this broker's id while the first one is certainly alive."""
         session = self._sessions.get(broker_id)
-        return session is not None and session.beats_beside_rivals.get(same_address, 0) >= _PROOF
+        return (
+            session is not None
+            and session.heartbeats_since_duplicate.get(same_address, 0) >= _HEARTBEATS_OF_LIVE_PROCESS
+        )
 
     def are_partitions_done(self, broker_id: int) -> bool:
         """Whether all of a broker's partitions are changed for its state."""
         return broker_id not in self._pending
 
-    def may_leave(self, broker_id: int, now_ms: int) -> bool:
+    def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown.
 
         A broker that cannot catch up delays the shutdown by a session timeout at most; in Kafka for ever.

@@ -46,7 +46,7 @@ class Task:
 
 
 @attrs.define
-class _Walk:
+class _Scan:
     """A periodic scan of all partitions, in slices."""
 
     name: str
@@ -70,7 +70,7 @@ class _Walk:
         self.due_ms = now_ms + SLICE_PAUSE_MS
         return Task(self.name, partial(_elect, self.elect, found)) if found else None
 
-    def hurry(self, now_ms: int) -> None:
+    def restart(self, now_ms: int) -> None:
         """Restarts the scan from the first partition, now."""
         self._slices = None
         self.due_ms = now_ms
@@ -105,18 +105,18 @@ class Tasks:
         self._no_op_interval_ms = config.max_idle_interval_ms
         self._last_append_ms = now_ms
         # At once: a controller that fails between unfencing a broker and the elections leaves leaderless partitions.
-        self._leaderless = _Walk(
+        self._leaderless = _Scan(
             "elect leaders for leaderless partitions",
             config.unclean_leader_election_interval_ms,
             now_ms,
             elections.find_leaderless,
             elections.elect_leaderless,
         )
-        self._walks = [self._leaderless]
+        self._scans = [self._leaderless]
         if config.auto_leader_rebalance_enable:
             interval_ms = config.leader_imbalance_check_interval_ms
-            self._walks.append(
-                _Walk(
+            self._scans.append(
+                _Scan(
                     "elect preferred leaders",
                     interval_ms,
                     now_ms + interval_ms,
@@ -149,8 +149,8 @@ class Tasks:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
                 yield Task("remove expired delegation tokens", self._remove_expired_tokens)
-        for walk in self._walks:
-            task = walk.next_task(image, now_ms)
+        for scan in self._scans:
+            task = scan.next_task(image, now_ms)
             if task is not None:
                 yield task
 
@@ -229,7 +229,7 @@ class Tasks:
             if _UNCLEAN not in keys:
                 continue
             if type_ != ResourceType.TOPIC:
-                self._leaderless.hurry(now_ms)
+                self._leaderless.restart(now_ms)
             elif image.topics.has_key(LEADERLESS) and (topic := image.topics.by_name(name)) is not None:
                 self._unclean[name] = _Job(
                     f"elect leaders for {name}", elections.partitions_of(topic), elections.elect_leaderless
@@ -239,7 +239,7 @@ class Tasks:
         """When the next task is due."""
         has_work = self._failures or self._planned or self._unclean
         next_ms = now_ms if has_work else self._leaderless.due_ms
-        dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._walks])
+        dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._scans])
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:
                 next_ms = due_ms

@@ -147,7 +147,7 @@ class UncommittedState:
         if first.base_offset != batch.base_offset or first.epoch != batch.epoch:
             check(
                 batch.end_offset <= first.base_offset,
-                f"a batch at {batch.base_offset} in epoch {batch.epoch} was committed in place of ours",
+                f"a batch at {batch.base_offset} in epoch {batch.epoch} was committed in place of this leader's",
             )
             return None
         return self._chain.popleft()

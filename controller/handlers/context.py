@@ -42,7 +42,7 @@ class SessionView(Protocol):
         """Whether the broker's connection is closed and a registration for its id comes from its restarted process."""
         ...
 
-    def has_rival(self, broker_id: int, *, same_address: bool) -> bool:
+    def has_duplicate(self, broker_id: int, *, same_address: bool) -> bool:
         """Whether another process tried to register this broker's id while the first one is certainly alive."""
         ...
 
@@ -50,7 +50,7 @@ class SessionView(Protocol):
         """Whether all of a broker's partitions are changed for its state."""
         ...
 
-    def may_leave(self, broker_id: int, now_ms: int) -> bool:
+    def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown."""
         ...
 

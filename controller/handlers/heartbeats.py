@@ -38,7 +38,7 @@ class Heartbeat:
     caught_up: bool
     """The broker has loaded its own registration, and its partitions are changed for its previous state."""
     leads_something: Callable[[], bool]
-    may_leave: Callable[[], bool]
+    may_shut_down: Callable[[], bool]
     """It leads no partitions, and the active brokers have the records that moved them."""
 
 
@@ -72,7 +72,9 @@ def next_state(now: ControlState, heartbeat: Heartbeat) -> ControlState:
                 ControlState.CONTROLLED_SHUTDOWN if heartbeat.leads_something() else ControlState.SHUTDOWN_NOW
             )
         case ControlState.CONTROLLED_SHUTDOWN:
-            return ControlState.SHUTDOWN_NOW if heartbeat.may_leave() else ControlState.CONTROLLED_SHUTDOWN
+            return (
+                ControlState.SHUTDOWN_NOW if heartbeat.may_shut_down() else ControlState.CONTROLLED_SHUTDOWN
+            )
         case _:
             assert_never(now)
 
@@ -113,7 +115,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             want_shut_down=request.want_shut_down,
             caught_up=caught_up and partitions_done,
             leads_something=lambda: isr.leads_something(context, broker.id),
-            may_leave=lambda: context.sessions.may_leave(broker.id, context.now_ms),
+            may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),
     )
     stops = following is ControlState.SHUTDOWN_NOW

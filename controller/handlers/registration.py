@@ -164,7 +164,7 @@ def _check_incarnation(
     same_address = has_address_of(request, known)
     if same_directories and context.sessions.is_disconnected(known.id, same_address=same_address):
         return  # Kafka waits for the end of the session (KAFKA-19047)
-    if not context.sessions.has_rival(known.id, same_address=same_address):
+    if not context.sessions.has_duplicate(known.id, same_address=same_address):
         more = (
             f"If that process was killed, the registration succeeds when its session of "
             f"{context.config.broker_session_timeout_ms} ms expires."

@@ -27,7 +27,7 @@ from quorate.metadata.ids import FIRST_OFFSET, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
-from quorate.metadata.protocol.table import holds_error
+from quorate.metadata.protocol.table import has_error
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import BatchLimit
@@ -153,12 +153,12 @@ class SimController(ControllerMachine):
         """Wraps the response. NOT_CONTROLLER goes on the envelope, so that the broker retries."""
 
         def put(response: Any) -> None:
-            if holds_error(response, ErrorCode.not_controller):
+            if has_error(response, ErrorCode.not_controller):
                 reply(envelope.EnvelopeResponse(error_code=ErrorCode.not_controller))
             else:
                 reply(
                     envelope.EnvelopeResponse(
-                        response_data=self._parcels.wrap(response), rests_on=self.image.offset
+                        response_data=self._parcels.wrap(response), required_offset=self.image.offset
                     )
                 )
 

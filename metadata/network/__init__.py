@@ -1,1 +1,1 @@
-"""Connections: who may connect, frames in, answers out."""
+"""Listeners, connections and clients for the Kafka protocol."""

@@ -1,4 +1,4 @@
-"""What every server of a node needs to accept connections: a budget of descriptors, and patience with errors (shell).
+"""Accepts connections for every server of a node: the budget of descriptors, retries, rate-limited warnings (shell).
 
 The limit of open files is divided in this order: what is open already; a reserve for the node's files, its outgoing
 connections and its metrics endpoint; spare connections, through which peers enter a full node; and clients.
@@ -14,8 +14,8 @@ import attrs
 import structlog
 import trio
 
-_MOST_RESERVED: Final = 128
-_MOST_SPARE: Final = 64
+_MAX_RESERVED: Final = 128
+_MAX_SPARE: Final = 64
 _ACCEPT_PAUSE_S: Final = 0.1
 _WINDOW_S: Final = 10.0
 _CLOSED_PER_WINDOW: Final = 30
@@ -39,8 +39,8 @@ class ConnectionBudget:
 
     @classmethod
     def of(cls, open_files: int, in_use: int) -> "ConnectionBudget":
-        reserved = min(open_files // 3, _MOST_RESERVED)
-        spare = max(2, min(open_files // 16, _MOST_SPARE))
+        reserved = min(open_files // 3, _MAX_RESERVED)
+        spare = max(2, min(open_files // 16, _MAX_SPARE))
         # Twice the spare ones: a connection that lost its place is closed some turns of the event loop later.
         connections = max(1, open_files - in_use - reserved - 2 * spare)
         return cls(open_files=open_files, connections=connections, spare=spare)
@@ -66,7 +66,7 @@ class RateLimitedWarnings:
         self._windows: dict[str, _Window] = {}
 
     def warn(self, event: str, **fields: Any) -> None:
-        """For a state of the node: one line tells all."""
+        """For a state of the node: one line is enough."""
         self._log_if_allowed(event, 1, fields)
 
     def connection_closed(self, client: str, why: str) -> None:

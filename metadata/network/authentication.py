@@ -24,12 +24,12 @@ class Renewals(Protocol):
         """When the session expires, on the clock of `trio.current_time`; infinity: never."""
         ...
 
-    def extend(self, answer: ApiVersionsResponse) -> ApiVersionsResponse:
+    def extend(self, response: ApiVersionsResponse) -> ApiVersionsResponse:
         """Adds the APIs of authentication to what the service advertises."""
         ...
 
     def step(self, call: Call) -> str | None:
-        """Answers a request of an authentication; returns why the connection must then be closed, or None."""
+        """Responds to a SASL request; returns why the connection must then be closed, or None."""
         ...
 
 

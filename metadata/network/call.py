@@ -1,7 +1,7 @@
 """A request in progress, and the interface of services.
 
 The receiver of a request (a connection of `listener`, or an opened envelope) creates a `Call` and passes it to a
-`Service`, which answers it immediately or later, at most once. Nothing here waits: requests have no tasks.
+`Service`, which responds immediately or later, at most once. Nothing here waits: requests have no tasks.
 Large responses are encoded in a worker thread, and so are large requests in envelopes decoded.
 """
 
@@ -70,7 +70,7 @@ class Call:
     """One request in progress.
 
     The fields are read-only. The service may set `on_gone`: it is called, at most once, if the client's connection is
-    closed before the response; answering afterwards is harmless.
+    closed before the response; responding afterwards is harmless.
     """
 
     __slots__ = (
@@ -326,7 +326,7 @@ class Call:
 
 @attrs.frozen(kw_only=True)
 class ForwardingBroker:
-    """A broker without an image that forwards its clients' reads (ZooKeeper mode). They are answered on its behalf."""
+    """A broker without an image that forwards its clients' reads (ZooKeeper mode). They are served on its behalf."""
 
     broker_id: NodeId
     listener_name: str
@@ -334,7 +334,7 @@ class ForwardingBroker:
     """Its configuration file, for requests of its own configs; sensitive values are empty."""
 
 
-def described_by(call: Call) -> tuple[tuple[str, str], ...]:
+def forwarded_configs(call: Call) -> tuple[tuple[str, str], ...]:
     """The configs of the forwarding broker: the response may depend on them."""
     return () if call.forwarded_by is None else tuple(sorted(call.forwarded_by.configs.items()))
 
@@ -342,7 +342,7 @@ def described_by(call: Call) -> tuple[tuple[str, str], ...]:
 class Service(Protocol):
     """Handles the requests of a listener.
 
-    ApiVersions never reaches `handle`: the listener answers it from `api_versions`.
+    ApiVersions never reaches `handle`: the listener serves it from `api_versions`.
     """
 
     @property
@@ -361,7 +361,7 @@ class Service(Protocol):
         ...
 
     def handle(self, call: Call) -> None:
-        """Answers the call, now or later. Must not block. What it raises goes to `Call.fail`."""
+        """Responds to the call, now or later. Must not block. What it raises goes to `Call.fail`."""
         ...
 
 
@@ -378,7 +378,7 @@ def advertised(
 
 
 def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
-    """Answers a read from local state. A bug costs the client its response, but does not crash the node."""
+    """Serves a read from local state. A bug costs the client its response, but does not crash the node."""
     try:
         response = read(call)
     except RequestRejected as error:
@@ -420,12 +420,12 @@ def _raise(error: Exception, _frame: bytes) -> RequestFrame:
 
 
 def handle_envelope(
-    outer: Call, served: Set[int], rests_on: Callable[[], int], handle: Callable[[Call], None]
+    outer: Call, served: Set[int], required_offset: Callable[[], int], handle: Callable[[Call], None]
 ) -> None:
     """Passes the call of `open_envelope` to `handle`: now, or after a worker thread has decoded it."""
 
     def open_with(decode: Decode) -> None:
-        inner = open_envelope(outer, served, rests_on, decode) if outer.connected() else None
+        inner = open_envelope(outer, served, required_offset, decode) if outer.connected() else None
         if inner is not None and inner.is_within_limits():
             handle(inner)
 
@@ -439,17 +439,17 @@ def handle_envelope(
 
 
 def open_envelope(
-    outer: Call, served: Set[int], rests_on: Callable[[], int], decode: Decode = decode_request
+    outer: Call, served: Set[int], required_offset: Callable[[], int], decode: Decode = decode_request
 ) -> Call | None:
     """The client's call inside a broker's envelope; None if the envelope is invalid and was rejected.
 
     `served`: the supported APIs. A broker forwards all forwardable requests, and may be newer than this node.
-    `rests_on`: the last offset that a response may depend on now.
+    `required_offset`: the last offset that a response may depend on now.
     The caller has checked that the sender may send envelopes. The inner response is sent inside the outer one, except
     NOT_CONTROLLER: the broker handles that, and retries at the next controller.
     """
     try:
-        inner = _inner_call(outer, served, rests_on, decode)
+        inner = _inner_call(outer, served, required_offset, decode)
     except RequestRejected as error:
         _log.warning("an envelope was rejected", why=str(error), sender=outer.client_host)
         outer.reject(error.code)
@@ -458,7 +458,7 @@ def open_envelope(
     return inner
 
 
-def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int], decode: Decode) -> Call:
+def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int], decode: Decode) -> Call:
     request: EnvelopeRequest = outer.request
     try:
         principal, by_token = decode_principal(request.request_principal or b"")
@@ -470,7 +470,7 @@ def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int], deco
         raise RequestRejected(ErrorCode.invalid_request, str(error)) from None
     try:
         inner = Call(
-            _EnvelopeSink(outer, rests_on),
+            _EnvelopeSink(outer, required_offset),
             request.request_data,
             principal=principal,
             by_token=by_token,
@@ -479,7 +479,7 @@ def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int], deco
             connection_id=outer.connection_id,
             received_ms=outer.received_ms,
             forwarded=True,
-            forwarded_by=_asked_at(request),
+            forwarded_by=_forwarding_broker(request),
             decode=decode,
             uses_workers=outer.uses_workers,
         )
@@ -495,7 +495,7 @@ def _inner_call(outer: Call, served: Set[int], rests_on: Callable[[], int], deco
     return inner
 
 
-def _asked_at(request: EnvelopeRequest) -> ForwardingBroker | None:
+def _forwarding_broker(request: EnvelopeRequest) -> ForwardingBroker | None:
     if request.broker_id < 0:
         return None
     if len(request.broker_configs) > _MAX_BROKER_CONFIGS_BYTES:
@@ -521,11 +521,11 @@ def _asked_at(request: EnvelopeRequest) -> ForwardingBroker | None:
 class _EnvelopeSink:
     """Puts the inner response into the outer one."""
 
-    __slots__ = ("_outer", "_rests_on")
+    __slots__ = ("_outer", "_required_offset")
 
-    def __init__(self, outer: Call, rests_on: Callable[[], int]) -> None:
+    def __init__(self, outer: Call, required_offset: Callable[[], int]) -> None:
         self._outer = outer
-        self._rests_on = rests_on
+        self._required_offset = required_offset
 
     def abandon(self, call: Call) -> None:
         self._outer.reject(ErrorCode.unknown_server_error)
@@ -535,13 +535,13 @@ class _EnvelopeSink:
         if moved:
             self._outer.respond(EnvelopeResponse(error_code=ErrorCode.not_controller))
         elif self._outer.uses_workers and len(data) > LARGE_RESPONSE_BYTES:
-            self._outer.respond_from_worker(partial(_enveloped, data, self._rests_on()))
+            self._outer.respond_from_worker(partial(_enveloped, data, self._required_offset()))
         else:
-            self._outer.respond(_enveloped(data, self._rests_on()))
+            self._outer.respond(_enveloped(data, self._required_offset()))
 
 
-def _enveloped(frame: bytes, rests_on: int) -> EnvelopeResponse:
-    return EnvelopeResponse(response_data=frame[4:], rests_on=rests_on)
+def _enveloped(frame: bytes, required_offset: int) -> EnvelopeResponse:
+    return EnvelopeResponse(response_data=frame[4:], required_offset=required_offset)
 
 
 # Nearly all addresses are IPv4, and each forwarded request has one: the C library parses them ten times as fast.

@@ -5,7 +5,7 @@ NOT_CONTROLLER or a failed connection the client searches again, with exponentia
 search works with brokers and controllers of Quorate and of Kafka: by Metadata if supported, otherwise by
 DescribeCluster for controllers (KIP-919).
 
-A request that was written to a socket and not answered may have been executed. Reads are retried then. Writes are not,
+A request that was sent and got no response may have been executed. Reads are retried then. Writes are not,
 and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic exists.
 """
 
@@ -39,7 +39,7 @@ READ_MS: Final = 5_000
 """The timeout of one node for a read, before another node is asked."""
 FIRST_PAUSE_MS: Final = 50
 LONGEST_PAUSE_MS: Final = 1_000
-CUTS_FORGIVEN: Final = 2
+MAX_DISCONNECTS: Final = 2
 """How often in one call a node may disconnect during authentication, before the call fails."""
 CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
@@ -47,7 +47,7 @@ _BROKER_APIS: Final = frozenset({
     "Metadata", "DescribeTopicPartitions", "DescribeClientQuotas", "ListConfigResources",
     "DescribeUserScramCredentials", "DescribeDelegationToken",
 })  # fmt: skip
-"""Kafka's controllers do not answer these. They advertise the last two, but have no handlers for them."""
+"""Kafka's controllers do not serve these. They advertise the last two, but have no handlers for them."""
 
 
 @attrs.frozen(kw_only=True)
@@ -84,11 +84,11 @@ class NoResponse(Exception):
 
 
 class OutcomeUnknown(NoResponse):
-    """A write was sent and not answered: it may have been executed. Check before a retry."""
+    """A write was sent and got no response: it may have been executed. Check before a retry."""
 
 
 class NeedsBroker(RequestRejected):
-    """The node is one of Apache Kafka's controllers, and only Kafka's brokers answer this request."""
+    """The node is one of Apache Kafka's controllers, and only Kafka's brokers serve this request."""
 
     def __init__(self, address: Address, api_name: str) -> None:
         text = f"{address} is a controller of Apache Kafka, and only brokers serve this {api_name} request"
@@ -141,10 +141,10 @@ class ClusterClient:
         self._nodes: tuple[Node, ...] = ()
         self._controller: Node | None = None
         self._preferred: Address | None = None  # the last address that responded
-        self._witness: Address | None = None  # the address that reported the controller
+        self._reporter: Address | None = None  # the address that reported the controller
         # Asked last, because the reported controller does not respond: a partitioned node reports a dead leader for
         # ever.
-        self._doubted: set[Address] = set()
+        self._asked_last: set[Address] = set()
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.
@@ -164,16 +164,16 @@ class ClusterClient:
             if node is not None:
                 try:
                     response = await self._try(node.address, request, attempts)
-                except RequestRejected as refusal:
+                except RequestRejected as rejection:
                     # A broker that forwards cannot forward requests that only controllers support.
-                    unable[node.address] = refusal
+                    unable[node.address] = rejection
                     self._controller = None
                     continue
                 if response is not None and not reports_not_controller(request.api_key, response):
                     return response
                 self._controller = None
-                if response is None and self._witness is not None:
-                    self._doubted.add(self._witness)
+                if response is None and self._reporter is not None:
+                    self._asked_last.add(self._reporter)
                 if response is not None:
                     attempts.note(node.address, "is not the active controller any more")
             await attempts.pause()
@@ -188,20 +188,20 @@ class ClusterClient:
             CallFailed: authentication failed, on either side.
         """
         attempts = _Attempts(request, timeout_ms, self._rng)
-        refusal: NeedsBroker | None = None
+        rejection: NeedsBroker | None = None
         while True:
             for address in self._addresses():
                 try:
                     response = await self._try(address, request, attempts)
                 except NeedsBroker as error:
-                    refusal = refusal or error  # a later address may be a broker's
+                    rejection = rejection or error  # a later address may be a broker's
                     continue
                 if response is not None:
                     self._preferred = address
                     return response
                 attempts.check_deadline()
-            if refusal is not None:
-                raise refusal
+            if rejection is not None:
+                raise rejection
             await attempts.pause()
 
     async def call_at(self, address: Address, request: Any, timeout_ms: int) -> Any:
@@ -240,7 +240,7 @@ class ClusterClient:
         for address in self._addresses():
             view = await self._describe_at(address, attempts)
             if view is not None and view.controller is not None and view.controller.address not in unable:
-                self._controller, self._witness = view.controller, address
+                self._controller, self._reporter = view.controller, address
                 return view.controller
             if view is not None:
                 attempts.note(address, "currently knows no active controller")
@@ -289,7 +289,7 @@ class ClusterClient:
 
     def _leave(self, address: Address) -> None:
         """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
-        self._doubted.add(address)
+        self._asked_last.add(address)
         if self._controller is not None and self._controller.address == address:
             self._controller = None
 
@@ -319,12 +319,12 @@ class ClusterClient:
         return None
 
     def _addresses(self) -> list[Address]:
-        """All known addresses, without duplicates: the last one that responded first, doubted ones last."""
+        """All known addresses, without duplicates: the last one that responded first, unreliable ones last."""
         first = () if self._preferred is None else (self._preferred,)
         known = list(dict.fromkeys((*first, *self._bootstrap, *(node.address for node in self._nodes))))
-        if self._doubted.issuperset(known):
-            self._doubted.clear()
-        return sorted(known, key=self._doubted.__contains__)
+        if self._asked_last.issuperset(known):
+            self._asked_last.clear()
+        return sorted(known, key=self._asked_last.__contains__)
 
 
 class _Attempts:
@@ -337,14 +337,16 @@ class _Attempts:
         self._rng = rng
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
-        self._cut_off: Counter[Address] = Counter()
+        self._disconnects: Counter[Address] = Counter()
 
     def is_final(self, address: Address, failure: Failure) -> bool:
         """Whether a retry is pointless. A killed node may disconnect once, and its successor once more; a node that
         always disconnects expects another security protocol."""
         if failure.kind is FailureKind.DISCONNECTED:
-            self._cut_off[address] += 1
-        return failure.kind is FailureKind.AUTHENTICATION_FAILED or self._cut_off[address] > CUTS_FORGIVEN
+            self._disconnects[address] += 1
+        return (
+            failure.kind is FailureKind.AUTHENTICATION_FAILED or self._disconnects[address] > MAX_DISCONNECTS
+        )
 
     def note(self, address: Address, reason: str) -> None:
         self._reasons[address] = reason
@@ -384,17 +386,17 @@ def _needs_broker(request: Any) -> bool:
     return APIS[request.api_key].name in _BROKER_APIS
 
 
-def _view_of(answer: Any) -> ClusterView:
+def _view_of(response: Any) -> ClusterView:
     """From a Metadata or a DescribeCluster response, which have different fields for the node id."""
     return ClusterView(
-        cluster_id=answer.cluster_id,
-        controller_id=answer.controller_id,
+        cluster_id=response.cluster_id,
+        controller_id=response.controller_id,
         nodes=tuple(
             Node(
                 id=node.node_id if hasattr(node, "node_id") else node.broker_id,
                 address=Address(node.host, node.port),
                 rack=node.rack,
             )
-            for node in answer.brokers
+            for node in response.brokers
         ),
     )

@@ -104,7 +104,7 @@ OnResponse = Callable[[Any], None]
 
 
 class ConnectFailed(Exception):
-    """Connecting failed, or the other side is no Kafka node."""
+    """Connecting failed, or the other side is not a Kafka node."""
 
     def __init__(self, kind: FailureKind, text: str) -> None:
         super().__init__(text)
@@ -193,7 +193,7 @@ async def connect(
     try:
         with trio.fail_after(timeout_ms / 1000):
             stream = await _open_stream(host or address.host, address.port)
-            return await greet(stream, address, client_id=client_id, security=security)
+            return await negotiate(stream, address, client_id=client_id, security=security)
     except trio.TooSlowError:
         said = "accepted the connection but did not respond" if stream else "did not accept a connection"
         raise ConnectFailed(
@@ -202,7 +202,7 @@ async def connect(
             "Check whether the node is overloaded, paused or behind a firewall",
         ) from None
     except OSError as error:
-        raise _explained(address, error) from error
+        raise _connect_error(address, error) from error
 
 
 async def _open_stream(host: str, port: int) -> trio.SocketStream:
@@ -212,7 +212,7 @@ async def _open_stream(host: str, port: int) -> trio.SocketStream:
         raise socket.gaierror(socket.EAI_FAIL, str(error)) from error
 
 
-async def greet(
+async def negotiate(
     stream: trio.abc.Stream,
     address: Address,
     *,
@@ -222,7 +222,7 @@ async def greet(
     """The part of `connect` after TCP, for other streams too. Closes the stream if it fails.
 
     Raises:
-        ConnectFailed: the other side disconnected or is no Kafka node.
+        ConnectFailed: the other side disconnected or is not a Kafka node.
     """
     buffer = FrameBuffer(MAX_RESPONSE_BYTES)
     try:
@@ -313,7 +313,7 @@ class Connection:
         self._versions = _common_versions(peer)
         self._ids = itertools.count(1)
         self._last_id = 0
-        self._under_way: dict[int, _Request] = {}
+        self._in_flight: dict[int, _Request] = {}
         self._unwritten: deque[tuple[_Request, bytes]] = deque()
         self._deadlines: list[tuple[float, int]] = []  # a heap; requests of finished requests are skipped
         self._to_write = trio.lowlevel.ParkingLot()
@@ -334,7 +334,7 @@ class Connection:
     @property
     def in_flight(self) -> int:
         """Requests without a response or a failure."""
-        return len(self._under_way)
+        return len(self._in_flight)
 
     def version_of(self, api_key: int) -> int | None:
         """The newest version of an API that both sides support."""
@@ -342,7 +342,7 @@ class Connection:
 
     def close(self) -> None:
         """Closes the connection; requests in flight fail."""
-        self._lose_to_us()
+        self._close_locally()
 
     async def run(self) -> Failure:
         """Reads and writes until the connection ends, and returns the reason. Run it once, as a task."""
@@ -356,7 +356,7 @@ class Connection:
                     await self._read()
                     self._life.cancel()
         finally:
-            loss = self._lose_to_us()  # no-op if it is already lost
+            loss = self._close_locally()  # no-op if it is already lost
             await trio.aclose_forcefully(self._stream)
         return loss
 
@@ -383,7 +383,7 @@ class Connection:
             return
         self._last_id = number
         entry = _Request(request.api_key if codec is None else codec.api_key, version, on_response, codec)
-        self._under_way[number] = entry
+        self._in_flight[number] = entry
         self._put(entry, data)
         if timeout_ms is not None:
             self._set_deadline(number, trio.current_time() + timeout_ms / 1000)
@@ -406,17 +406,17 @@ class Connection:
             CallFailed: there is no response.
         """
         done = trio.Event()
-        replies: list[Any] = []
+        responses: list[Any] = []
 
-        def on_response(reply: Any) -> None:
-            replies.append(reply)
+        def on_response(response: Any) -> None:
+            responses.append(response)
             done.set()
 
         self.send(request, on_response, timeout_ms=timeout_ms)
         await done.wait()
-        if isinstance(replies[0], Failure):
-            raise CallFailed(replies[0])
-        return replies[0]
+        if isinstance(responses[0], Failure):
+            raise CallFailed(responses[0])
+        return responses[0]
 
     async def _renew_login(self) -> None:
         """Reauthenticates before the session ends; other requests may be in flight meanwhile."""
@@ -434,7 +434,7 @@ class Connection:
                 self._lose(error.failure.kind, error.failure.text)
 
     def _too_many(self) -> Failure | None:
-        if len(self._under_way) < MAX_IN_FLIGHT:
+        if len(self._in_flight) < MAX_IN_FLIGHT:
             return None
         text = f"{self.address} already has {MAX_IN_FLIGHT} requests in flight on this connection; try again later"
         return Failure(kind=FailureKind.TOO_MANY, written=False, text=text)
@@ -473,7 +473,7 @@ class Connection:
             try:
                 await self._stream.send_all(batch)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                self._lose_to_peer(error)
+                self._fail_on(error)
                 return
             self._idle = True
 
@@ -483,7 +483,7 @@ class Connection:
             await self._direct.feed(self._take_arrived)
             self._lose(FailureKind.RESET, f"{self.address} closed the connection{self._hint}")
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            self._lose_to_peer(error)
+            self._fail_on(error)
         except RemoteProtocolError as error:
             self._lose(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
 
@@ -495,7 +495,7 @@ class Connection:
 
     def _take(self, frame: bytes) -> None:
         number = correlation_id_of(frame)
-        entry = self._under_way.get(number)
+        entry = self._in_flight.get(number)
         if entry is None:
             if 0 < number <= self._last_id:
                 return  # its request has timed out
@@ -505,20 +505,20 @@ class Connection:
             response = decode_response(entry.api_key, entry.version, frame)
         else:
             response = codec.read(entry.version, frame)
-        del self._under_way[number]
+        del self._in_flight[number]
         self._hint = ""  # it responds: the connection does not end for lack of authentication
         entry.on_response(response)
 
     async def _watch_deadlines(self) -> None:
         while True:
-            while self._deadlines and self._deadlines[0][1] not in self._under_way:
+            while self._deadlines and self._deadlines[0][1] not in self._in_flight:
                 heapq.heappop(self._deadlines)
             if not self._deadlines:
                 await self._earlier.park()
                 continue
             deadline, number = self._deadlines[0]
             if trio.current_time() >= deadline:
-                entry = self._under_way.pop(number)
+                entry = self._in_flight.pop(number)
                 entry.given_up = True
                 entry.on_response(
                     Failure(
@@ -531,10 +531,10 @@ class Connection:
             with trio.move_on_at(deadline):
                 await self._earlier.park()
 
-    def _lose_to_us(self) -> Failure:
+    def _close_locally(self) -> Failure:
         return self._lose(FailureKind.CLOSED, f"the connection to {self.address} was closed by this side")
 
-    def _lose_to_peer(self, error: Exception) -> None:
+    def _fail_on(self, error: Exception) -> None:
         cause = error.__cause__
         why = cause.strerror if isinstance(cause, OSError) and cause.strerror else "the stream was closed"
         self._lose(FailureKind.RESET, f"the connection to {self.address} was lost: {why}")
@@ -545,8 +545,8 @@ class Connection:
             return self._loss
         self._loss = Failure(kind=kind, written=False, text=text)
         self._life.cancel()
-        requests = list(self._under_way.values())
-        self._under_way.clear()
+        requests = list(self._in_flight.values())
+        self._in_flight.clear()
         self._unwritten.clear()
         for entry in requests:
             entry.on_response(attrs.evolve(self._loss, written=entry.written))
@@ -594,13 +594,13 @@ async def _learn_versions(
             raise RemoteProtocolError(
                 f"the first response has the correlation id {correlation_id_of(frame)}, not 0"
             )
-        refused = frame[4:6] == ErrorCode.unsupported_version.to_bytes(2, "big")
-        answer: ApiVersionsResponse = decode_response(API_VERSIONS, 0 if refused else version, frame)
-        if answer.error_code is ErrorCode.none:
-            return answer
-        if not refused or version == 0:
-            raise RemoteProtocolError(f"ApiVersions failed with {answer.error_code.name.upper()}")
-        theirs = [api.max_version for api in answer.api_keys if api.api_key == API_VERSIONS]
+        is_unsupported = frame[4:6] == ErrorCode.unsupported_version.to_bytes(2, "big")
+        response: ApiVersionsResponse = decode_response(API_VERSIONS, 0 if is_unsupported else version, frame)
+        if response.error_code is ErrorCode.none:
+            return response
+        if not is_unsupported or version == 0:
+            raise RemoteProtocolError(f"ApiVersions failed with {response.error_code.name.upper()}")
+        theirs = [api.max_version for api in response.api_keys if api.api_key == API_VERSIONS]
         version = min(version - 1, max(0, *theirs, 0))
 
 
@@ -633,7 +633,7 @@ _ADVICE: Final = {
 }
 
 
-def _explained(address: Address, error: OSError) -> ConnectFailed:
+def _connect_error(address: Address, error: OSError) -> ConnectFailed:
     """A name may have several addresses, each with its own error: reports the one that got furthest."""
     causes = _leaves(error)
     kinds = [_KINDS.get(cause.errno or 0, FailureKind.UNREACHABLE) for cause in causes]

@@ -4,8 +4,8 @@ All listeners of a node share one `ConnectionLimiter`. `Limits` has the limits o
 client that exceeds one is disconnected or must wait; the node's memory stays bounded.
 
 Clients and peers share a listener, and only a request tells them apart. So a full node accepts some spare connections,
-and decides at the first request after ApiVersions and authentication. A peer takes the place of the connection that is
-missed least. A client takes only the place of a connection that has been silent since it was opened; otherwise it is
+and decides at the first request after ApiVersions and authentication. A peer takes the place of the least important
+connection. A client takes only the place of a connection that has been silent since it was opened; otherwise it is
 refused. The limit of one address works alike, among the connections of that address; but no peer displaces a peer.
 """
 
@@ -18,15 +18,15 @@ import attrs
 
 _FEW_PIPELINES: Final = 8
 _REQUESTS_OF_MANY_PIPELINES: Final = 96
-"""Enough for large batches, and answered within a tenth of a second."""
+"""Enough for large batches, and served within a tenth of a second."""
 _MEBIBYTE: Final = 1024 * 1024
 _FIRST_REQUEST_MS: Final = 3_000
 """After this time a connection without a request loses its place on a full node."""
 _FULL_PAUSE_MS: Final = 2
 """Between two accepted connections while no spare one is left: each has time for its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
-TOO_MANY_OF_ADDRESS: Final = "too many connections from one address; its new ones are closed"
-MADE_ROOM: Final = "too many connections; idle ones are closed"
+TOO_MANY_FROM_ADDRESS: Final = "too many connections from one address; its new ones are closed"
+DISPLACED: Final = "too many connections; idle ones are closed"
 
 
 @attrs.frozen(kw_only=True)
@@ -59,7 +59,7 @@ class Limits:
     """The timeout of authentication."""
 
 
-class Standing(enum.Enum):
+class ConnectionKind(enum.Enum):
     """What is known of a connection. A full node closes connections in this order."""
 
     SILENT = enum.auto()
@@ -107,7 +107,7 @@ class ConnectionLimiter:
         self._by_address: Counter[str] = Counter()
         """The admitted connections."""
         self._connections: dict[LimitedConnection, str] = {}
-        self._admitted: dict[LimitedConnection, Standing] = {}
+        self._admitted: dict[LimitedConnection, ConnectionKind] = {}
         self._silent: dict[LimitedConnection, int] = {}
         """The admitted ones without a request, and when they were accepted; the oldest first."""
         self._spare: dict[LimitedConnection, int] = {}
@@ -141,7 +141,7 @@ class ConnectionLimiter:
         if self._is_address_full(address):
             first = address not in self._logged_addresses
             self._logged_addresses.add(address)
-            return Refusal(TOO_MANY_OF_ADDRESS, self.limits.connections_per_address, first)
+            return Refusal(TOO_MANY_FROM_ADDRESS, self.limits.connections_per_address, first)
         return None
 
     def add(self, connection: LimitedConnection, address: str, now_ms: int = 0) -> None:
@@ -151,19 +151,19 @@ class ConnectionLimiter:
         if len(self._spare) > self.limits.spare_connections:
             self._refuse(next(iter(self._spare)))
 
-    def identify(self, connection: LimitedConnection, standing: Standing, now_ms: int) -> bool:
+    def identify(self, connection: LimitedConnection, kind: ConnectionKind, now_ms: int) -> bool:
         """A request has shown what the connection is. False: it has no place, and is closed."""
         if connection in self._spare:
-            idle = self._displaced_by(connection, standing, now_ms)
+            idle = self._displaced_by(connection, kind, now_ms)
             if idle is None:
                 self._refuse(connection)
                 return False
-            self._close(idle, MADE_ROOM, self._reached_limit(connection)[1])
+            self._close(idle, DISPLACED, self._reached_limit(connection)[1])
             self._admit(connection)
         elif connection not in self._admitted:
             return False
         self._silent.pop(connection, None)
-        self._admitted[connection] = standing
+        self._admitted[connection] = kind
         return True
 
     def expire_spare(self, now_ms: int) -> None:
@@ -187,22 +187,22 @@ class ConnectionLimiter:
 
     def _admit(self, connection: LimitedConnection) -> None:
         self._silent[connection] = self._spare.pop(connection)
-        self._admitted[connection] = Standing.SILENT
+        self._admitted[connection] = ConnectionKind.SILENT
         self._by_address[self._connections[connection]] += 1
 
     def _displaced_by(
-        self, connection: LimitedConnection, standing: Standing, now_ms: int
+        self, connection: LimitedConnection, kind: ConnectionKind, now_ms: int
     ) -> LimitedConnection | None:
         """The admitted connection whose place a spare one may take."""
         admitted, address = self._admitted, self._connections[connection]
-        candidates: Iterable[LimitedConnection] = admitted if standing is Standing.PEER else self._silent
+        candidates: Iterable[LimitedConnection] = admitted if kind is ConnectionKind.PEER else self._silent
         if self._is_address_full(address):
             candidates = (
                 one
                 for one in candidates
-                if self._connections[one] == address and admitted[one] is not Standing.PEER
+                if self._connections[one] == address and admitted[one] is not ConnectionKind.PEER
             )
-        if standing is Standing.PEER:
+        if kind is ConnectionKind.PEER:
             return min(
                 candidates,
                 key=lambda one: (admitted[one].value, one.in_progress > 0, one.active_ms),
@@ -214,7 +214,7 @@ class ConnectionLimiter:
     def _reached_limit(self, connection: LimitedConnection) -> tuple[str, int]:
         """Why a spare connection has no place: the warning and the limit."""
         if self._is_address_full(self._connections[connection]):
-            return TOO_MANY_OF_ADDRESS, self.limits.connections_per_address
+            return TOO_MANY_FROM_ADDRESS, self.limits.connections_per_address
         return TOO_MANY, self.limits.connections
 
     def _refuse(self, connection: LimitedConnection) -> None:
@@ -243,7 +243,7 @@ class ConnectionLimiter:
         self.pipelined -= max(0, connection.in_progress - 1)
         self._pipelines -= connection.in_progress > 1
 
-    def has_its_share(self, connection: LimitedConnection) -> bool:
+    def is_at_its_share(self, connection: LimitedConnection) -> bool:
         """Whether it must wait for a response. Many pipelines get less each: a new request queues behind all."""
         limits = self.limits
         if self._pipelines > _FEW_PIPELINES:

@@ -4,7 +4,7 @@ import ssl
 from typing import Final
 
 
-def ended_without_a_word(error: BaseException) -> bool:
+def closed_without_alert(error: BaseException) -> bool:
     """Whether the other side closed the connection without a TLS alert."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLError):

@@ -1,8 +1,8 @@
-"""What the connections of one listener share when they take requests: the turns of the loop, and memory (shell).
+"""Shares the event loop and the memory for requests among the connections of one listener (shell).
 
     a small request     is decoded at once
     a larger one        too, unless this turn has decoded enough; then its connection waits for a turn of its own
-    a large one         waits for room among the large requests in progress, and is decoded in a worker thread
+    a large one         waits for the memory budget of large requests, and is decoded in a worker thread
 
 Bytes that wait for this, or for the rest of their frame, have a limit too.
 """
@@ -17,11 +17,11 @@ from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 SMALL_REQUEST_BYTES: Final = 512
 """Votes, heartbeats and Fetch requests are smaller, so they never wait for the requests of others."""
 TURN_BYTES: Final = 64 * 1024
-ROOM_BYTES: Final = 8 * 1024 * 1024
+BUDGET_BYTES: Final = 8 * 1024 * 1024
 """Of the large requests in progress. Decoded, they may take fifty times as much."""
 MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
 """Of requests that are not decoded yet; at least four frames."""
-_MAX_CHARGE_BYTES: Final = ROOM_BYTES // 4
+_MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
 """A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
 _HUGE_BYTES: Final = 256 * 1024
 """Full garbage collections wait while a larger request is in progress. Its objects make one due as soon as it is
@@ -61,17 +61,17 @@ class Intake:
         async with self._turns:
             self._turn_bytes = 0
 
-    async def take_room(self, frame_bytes: int) -> None:
+    async def reserve(self, frame_bytes: int) -> None:
         """Waits until a large request may be in progress, in the order of arrival."""
         charge = min(frame_bytes, _MAX_CHARGE_BYTES)
         async with self._first:
-            while self._used_bytes + charge > ROOM_BYTES:
+            while self._used_bytes + charge > BUDGET_BYTES:
                 await self._freed.park()
             self._used_bytes += charge
         if frame_bytes > _HUGE_BYTES:
             NO_FULL_COLLECTIONS.hold()
 
-    def give_room_back(self, frame_bytes: int) -> None:
+    def release(self, frame_bytes: int) -> None:
         self._used_bytes -= min(frame_bytes, _MAX_CHARGE_BYTES)
         self._freed.unpark()
         if frame_bytes > _HUGE_BYTES:

@@ -1,6 +1,6 @@
 """One listener and its connections: decodes requests, calls a service, sends responses in request order (shell).
 
-    socket → FrameBuffer → Call → service.handle … answer → deque in request order → writer → socket
+    socket → FrameBuffer → Call → service.handle … respond → deque in request order → writer → socket
 
 Each connection has one reader and one writer task; requests have none. Pipelined requests are handled together, and the
 responses that are ready leave in one write. A response waits for those of earlier requests, as Kafka's clients expect.
@@ -29,7 +29,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now
 from quorate.metadata.network.authentication import Renewals, Security, ServerPlaintext
 from quorate.metadata.network.call import ANONYMOUS, Call, Decode, Service, advertised, decoded_ahead
-from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits, Refusal, Standing
+from quorate.metadata.network.connection_limits import ConnectionKind, ConnectionLimiter, Limits, Refusal
 from quorate.metadata.network.direct_socket import DirectSocket, accept_now
 from quorate.metadata.network.intake import SMALL_REQUEST_BYTES, Intake
 from quorate.metadata.network.poller import READ_BYTES
@@ -137,7 +137,7 @@ class Listener:
     async def stop(self, within_ms: int) -> None:
         """Stops accepting and reading, waits up to this time for pending responses, then closes all connections.
 
-        Received requests are answered if the service does so in time. Unread ones are lost with the connection, and
+        Received requests get their response if the service is in time. Unread ones are lost with the connection, and
         their clients get no response.
         """
         self._stopping = True
@@ -248,9 +248,9 @@ class _Connection:
         """Requests without a response; the limiter counts them."""
         self._intake = intake
         self._received_bytes = 0  # as the intake knows them
-        self._large: set[Call] = set()  # without a response; each has room in the intake
+        self._large: set[Call] = set()  # without a response; each holds budget of the intake
         self._awaited: Call | None = None  # the one of them that stops reading
-        self._pending: deque[Call | _Written] = deque()  # in request order, including answered ones
+        self._pending: deque[Call | _Written] = deque()  # in request order, including those with a response
         self._ready = trio.lowlevel.ParkingLot()  # the writer, while the first of them has no response
         self._reader_waits = trio.lowlevel.ParkingLot()  # the reader, while there are too many
         self._life = trio.CancelScope()
@@ -268,7 +268,7 @@ class _Connection:
         self.refusal: Refusal | None = None
 
     def finish(self) -> None:
-        """Stops reading; ends once all pending requests are answered and written."""
+        """Stops reading; ends once the responses to all pending requests are written."""
         self._finishing = True
         self._reading.cancel()
         self._ready.unpark()
@@ -306,7 +306,7 @@ class _Connection:
                 self._stream, self._principal = accepted.stream, accepted.principal
                 self._renewals, self._by_token = accepted.renewals, accepted.by_token
                 self._direct = DirectSocket(self._stream)
-                await self._speak()
+                await self._exchange()
         except trio.TooSlowError:
             raise RemoteProtocolError("authentication timed out") from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -315,7 +315,7 @@ class _Connection:
             self._over = True
             self._intake.set_received(self, 0)
             while self._large:
-                self._intake.give_room_back(len(self._large.pop().frame))
+                self._intake.release(len(self._large.pop().frame))
             pending, self._pending = self._pending, deque()
             for call in pending:
                 with surviving("forgetting a request"):
@@ -332,7 +332,7 @@ class _Connection:
         self._limiter.request_finished(self)
         if self._large and call in self._large:
             self._large.remove(call)
-            self._intake.give_room_back(len(call.frame))
+            self._intake.release(len(call.frame))
             if call is self._awaited:
                 self._awaited = None
         if call.api_key in THROTTLED:
@@ -361,7 +361,7 @@ class _Connection:
         """Closes the connection: later responses cannot overtake the missing one."""
         self.cut(f"no response to {call} can be encoded")
 
-    async def _speak(self) -> None:
+    async def _exchange(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._write)
             with self._reading:
@@ -417,7 +417,7 @@ class _Connection:
                 taken == self._limits.share or self._now_ms() - self.active_ms > _SHARE_MS
             )
             is_busy = self._pending or self.unread_bytes
-            waits = had_its_share or self._muted_until_ms or (is_busy and self._clogged)
+            waits = had_its_share or self._muted_until_ms or (is_busy and self._is_backlogged)
             if waits or (len(frame) > SMALL_REQUEST_BYTES and not self._intake.fits_this_turn(len(frame))):
                 self._held_back = frame
                 return
@@ -427,7 +427,7 @@ class _Connection:
         self._bursting = False
 
     async def _take_held_back(self) -> None:
-        while self._clogged:
+        while self._is_backlogged:
             self._held_up = True
             await self._reader_waits.park()
         if self._muted_until_ms:
@@ -440,16 +440,16 @@ class _Connection:
         self._count_received()
 
     async def _take_large(self, frame: bytes) -> None:
-        await self._intake.take_room(len(frame))
+        await self._intake.reserve(len(frame))
         try:
             decode = await Worker.DECODER.run(partial(decoded_ahead, frame))
             self._held_back, self.active_ms = None, self._now_ms()
             call = self._take(frame, decode)
         except BaseException:
-            self._intake.give_room_back(len(frame))
+            self._intake.release(len(frame))
             raise
         if call is None or not self._pending or self._pending[-1] is not call or call.data is not None:
-            self._intake.give_room_back(len(frame))  # it has its response already
+            self._intake.release(len(frame))  # it has its response already
         else:
             self._large.add(call)
             self._awaited = None if call.api_key == EnvelopeRequest.api_key else call
@@ -459,7 +459,7 @@ class _Connection:
             self._muted_until_ms = max(self._muted_until_ms, self._now_ms() + quiet_ms)
 
     async def _stay_muted(self) -> None:
-        while (rest_ms := self._muted_until_ms - self._now_ms()) > 0:  # noqa: ASYNC110  answers may prolong it
+        while (rest_ms := self._muted_until_ms - self._now_ms()) > 0:  # noqa: ASYNC110  responses extend it
             await trio.sleep(rest_ms / 1000)
         self._muted_until_ms = 0
 
@@ -496,7 +496,7 @@ class _Connection:
             call.respond(self._advertised(call))
         elif call.api_key not in self._serves:
             raise RemoteProtocolError(f"{call} uses an API that this listener does not offer")
-        elif call.api_key in self._identified_for or self._has_place(call):
+        elif call.api_key in self._identified_for or self._identify(call):
             self._pending.append(call)
             try:
                 if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
@@ -507,12 +507,12 @@ class _Connection:
                 call.fail(error)
         return call
 
-    def _has_place(self, call: Call) -> bool:
-        """Tells the limiter what the request shows; a full node may refuse the connection now."""
-        standing = Standing.PEER if call.api_key in _PEER_API_KEYS else Standing.CLIENT
-        if not self._limiter.identify(self, standing, self.active_ms):
+    def _identify(self, call: Call) -> bool:
+        """Tells the limiter whether a peer or a client sent the request; a full node may refuse the connection now."""
+        kind = ConnectionKind.PEER if call.api_key in _PEER_API_KEYS else ConnectionKind.CLIENT
+        if not self._limiter.identify(self, kind, self.active_ms):
             return False
-        self._identified_for = APIS.keys() if standing is Standing.PEER else _CLIENT_API_KEYS
+        self._identified_for = APIS.keys() if kind is ConnectionKind.PEER else _CLIENT_API_KEYS
         return True
 
     def _take_login(self, call: Call, renewals: Renewals) -> bool:
@@ -542,13 +542,13 @@ class _Connection:
         return int(self._clock() * 1000)
 
     @property
-    def _clogged(self) -> bool:
+    def _is_backlogged(self) -> bool:
         """Whether reading stops, because the client has too many requests or unread responses."""
         limits = self._limits
         return (
             len(self._pending) >= limits.pipelined
             or self.unread_bytes > limits.unread_bytes
-            or self._limiter.has_its_share(self)
+            or self._limiter.is_at_its_share(self)
             or self._awaited is not None
         )
 
@@ -557,14 +557,14 @@ class _Connection:
             while True:
                 ready = self._take_ready()
                 if ready:
-                    if not self._clogged:
+                    if not self._is_backlogged:
                         self._reader_waits.unpark()
                     self._idle = False
                     for start in range(0, len(ready), _WRITE_BYTES):
                         await self._stream.send_all(memoryview(ready)[start : start + _WRITE_BYTES])
                     self._idle = True
                     self._limiter.release_unread(self, len(ready))
-                    if not self._clogged:
+                    if not self._is_backlogged:
                         self._reader_waits.unpark()
                     self.active_ms = self._now_ms()
                 elif self._finishing and not self._pending:

@@ -88,13 +88,13 @@ class Poller:
             waiting.error = trio.BrokenResourceError(f"socket connection broken: {error}")
             waiting.error.__cause__ = error
         else:
-            if data and self._hand_on(data, waiting):
+            if data and self._deliver(data, waiting):
                 return
         if self._waiting.get(descriptor) is waiting:  # otherwise it was cancelled meanwhile
             self._forget(descriptor)
             trio.lowlevel.reschedule(waiting.task)
 
-    def _hand_on(self, data: bytes, waiting: "_Waiting") -> bool:
+    def _deliver(self, data: bytes, waiting: "_Waiting") -> bool:
         try:
             if waiting.task.context.run(waiting.take, data):
                 return True

@@ -37,7 +37,7 @@ OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType({20_000: "SteerMigration"
 """Requests that Kafka does not have (`own_schemas`)."""
 
 
-def api_called(key: int) -> str:
+def api_name(key: int) -> str:
     """The API's name in messages."""
     name = API_NAMES.get(key, OWN_NAMES.get(key))
     return f"API {key}" if name is None else f"{name} (API {key})"

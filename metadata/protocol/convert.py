@@ -30,18 +30,18 @@ from quorate.metadata.protocol.schemas import load_request_schema, load_response
 
 
 class UnencodableValue(ValueError):
-    """A value that the chosen version cannot express. Our mistake, not the peer's."""
+    """The chosen version cannot express a value. It is a bug of this side, not of the peer."""
 
 
 @attrs.frozen
 class OldForm:
-    """How versions up to `last` encode the field `says`: in another field, or with another meaning.
+    """How versions up to `last` encode `field`: in another field, or with another meaning.
 
     `write` raises UnencodableValue where the old form cannot express the value.
     """
 
     last: int
-    says: str
+    field: str
     read: Callable[..., Any]
     """In `OLD_FORMS` the class of what the field holds comes first; a plan knows it, and gives the old value alone."""
     write: Callable[[Any], Any]
@@ -63,19 +63,19 @@ def _no_topics_is_all(topics: tuple[Any, ...] | None) -> tuple[Any, ...]:
 OLD_FORMS: Final[dict[tuple[str, str], OldForm]] = {
     ("FetchRequest", "replica_id"): OldForm(
         last=14,
-        says="replica_state",
+        field="replica_state",
         read=lambda state, replica_id: state(replica_id=replica_id),
         write=lambda state: state.replica_id,
     ),
     ("DeleteTopicsRequest", "topic_names"): OldForm(
         last=5,
-        says="topics",
+        field="topics",
         read=lambda topic, names: tuple(topic(name=name) for name in names),
         write=_names_of,
     ),
     ("EndQuorumEpochRequestPartitionData", "preferred_successors"): OldForm(
         last=0,
-        says="preferred_candidates",
+        field="preferred_candidates",
         read=lambda replica, ids: tuple(
             replica(candidate_id=i, candidate_directory_id=ZERO_UUID) for i in ids
         ),
@@ -83,18 +83,18 @@ OLD_FORMS: Final[dict[tuple[str, str], OldForm]] = {
     ),
     ("AlterPartitionRequestPartitionData", "new_isr"): OldForm(
         last=2,
-        says="new_isr_with_epochs",
+        field="new_isr_with_epochs",
         read=lambda broker, ids: tuple(broker(broker_id=i) for i in ids),
         write=lambda members: tuple(member.broker_id for member in members),
     ),
     ("FeatureUpdateKey", "allow_downgrade"): OldForm(
         last=0,
-        says="upgrade_type",
+        field="upgrade_type",
         read=lambda _, allowed: 2 if allowed else 1,  # SAFE_DOWNGRADE, UPGRADE
         write=lambda upgrade_type: upgrade_type != 1,
     ),
     ("MetadataRequest", "topics"): OldForm(
-        last=0, says="topics", read=lambda _, topics: topics or None, write=_no_topics_is_all
+        last=0, field="topics", read=lambda _, topics: topics or None, write=_no_topics_is_all
     ),
 }
 
@@ -179,7 +179,7 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
         old_form = OLD_FORMS.get((value_class.__name__, wire_name))
         if old_form is not None and version > old_form.last:
             old_form = None
-        name = wire_name if old_form is None else old_form.says
+        name = wire_name if old_form is None else old_form.field
         check(name in known, f"{value_class.__name__} has no field for {wire_name!r} of version {version}")
         said.add(name)
         fields.append(_wire_field(wire, known[name], old_form, annotations[name], version, strict=strict))

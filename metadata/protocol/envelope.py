@@ -20,7 +20,7 @@ class EnvelopeRequest:
     client_host_address: bytes
     broker_id: int = own_tag(10_000, "int32", default=-1)
     """The id of a forwarding broker without an image (ZooKeeper mode), which also forwards reads; otherwise -1. The
-    controller answers in its place: with the brokers of the client's listener, and that broker as controller."""
+    controller responds in its place: with the brokers of the client's listener, and that broker as controller."""
     listener_name: str = own_tag(10_001, "string", default="")
     """The listener on which that broker received the request."""
     broker_configs: bytes = own_tag(10_002, "bytes", default=b"")
@@ -33,7 +33,7 @@ class EnvelopeResponse:
 
     response_data: bytes | None = None
     error_code: ErrorCode = ErrorCode.none
-    rests_on: int = own_tag(10_000, "int64", default=-1)
+    required_offset: int = own_tag(10_000, "int64", default=-1)
     """The last offset that the response may depend on; -1: unknown. A broker whose image is older delays the response,
     so that its client can read its own write there."""
 

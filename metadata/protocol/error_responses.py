@@ -1,7 +1,7 @@
 """The error response of each API.
 
-Kafka has no common error answer: most responses carry one code at the top, the older ones one for each item that
-was asked for. A client looks only where its API keeps it, so a refusal must land there (Kafka: `getErrorResponse`
+Kafka has no common error response: most responses carry one code at the top, the older ones one for each item that
+was asked for. A client looks only where its API keeps it, so the error must be there (Kafka: `getErrorResponse`
 of each request).
 """
 
@@ -20,7 +20,7 @@ Builder = Callable[[Any, ErrorCode, str | None], Any]
 
 
 def error_response(request: Any, code: ErrorCode, message: str | None = None) -> Any:
-    """The answer to a request that is refused as a whole, in the API's own shape.
+    """The response to a request that is rejected as a whole, in the API's own shape.
 
     Where the API has no error of its own, every item that the request names carries it. The message goes where
     the version has a field for it.
@@ -31,10 +31,10 @@ def error_response(request: Any, code: ErrorCode, message: str | None = None) ->
 
 @cache
 def _builder_of(request: type) -> Builder:
-    return _PER_ITEM.get(request) or _at_the_top(APIS[request.api_key].response)  # type: ignore[attr-defined]
+    return _PER_ITEM.get(request) or _top_level(APIS[request.api_key].response)  # type: ignore[attr-defined]
 
 
-def _at_the_top(response: type) -> Builder:
+def _top_level(response: type) -> Builder:
     """The response has one code, and perhaps a message beside it."""
     if any(field.name == "error_message" for field in attrs.fields(response)):
         return lambda request, code, message: response(error_code=code, error_message=message)
@@ -47,7 +47,7 @@ def _metadata(request: cluster.MetadataRequest, code: ErrorCode, message: str | 
         topics=tuple(
             cluster.MetadataResponseTopic(
                 error_code=code,
-                name=topic.name or "",  # v10 and v11 ask by id alone and cannot be answered without a name
+                name=topic.name or "",  # v10 and v11 ask by id alone, but their response needs a name
                 topic_id=topic.topic_id,
             )
             for topic in request.topics or ()
@@ -161,7 +161,7 @@ def _describe_configs(request: configs.DescribeConfigsRequest, code: ErrorCode, 
 
 
 def _alter_configs(response: type) -> Builder:
-    def refuse(request: Any, code: ErrorCode, message: str | None) -> Any:
+    def build(request: Any, code: ErrorCode, message: str | None) -> Any:
         return response(
             responses=tuple(
                 configs.AlterConfigsResourceResponse(
@@ -174,17 +174,17 @@ def _alter_configs(response: type) -> Builder:
             )
         )
 
-    return refuse
+    return build
 
 
 def _create_acls(request: acls.CreateAclsRequest, code: ErrorCode, message: str | None) -> Any:
-    refused = acls.AclCreationResult(error_code=code, error_message=message)
-    return acls.CreateAclsResponse(results=(refused,) * len(request.creations))
+    rejected = acls.AclCreationResult(error_code=code, error_message=message)
+    return acls.CreateAclsResponse(results=(rejected,) * len(request.creations))
 
 
 def _delete_acls(request: acls.DeleteAclsRequest, code: ErrorCode, message: str | None) -> Any:
-    refused = acls.DeleteAclsFilterResult(error_code=code, error_message=message)
-    return acls.DeleteAclsResponse(filter_results=(refused,) * len(request.filters))
+    rejected = acls.DeleteAclsFilterResult(error_code=code, error_message=message)
+    return acls.DeleteAclsResponse(filter_results=(rejected,) * len(request.filters))
 
 
 def _alter_quotas(request: quotas.AlterClientQuotasRequest, code: ErrorCode, message: str | None) -> Any:

@@ -15,7 +15,7 @@ MAX_FRAME_BYTES: Final = 100 * 1024 * 1024
 _KEPT_BYTES: Final = 64 * 1024
 _LENGTH: Final = struct.Struct(">i")
 
-_STRANGERS: Final = {
+_OTHER_PROTOCOLS: Final = {
     b"GET ": "an HTTP request",
     b"POST": "an HTTP request",
     b"PUT ": "an HTTP request",
@@ -65,7 +65,7 @@ class FrameBuffer:
             return None
         (length,) = _LENGTH.unpack_from(self._data, self._start)
         if not 0 <= length <= self._limit:
-            raise RemoteProtocolError(self._what_is_this(length))
+            raise RemoteProtocolError(self._explain_length(length))
         if length > available:
             return None
         begin = self._start + _LENGTH.size
@@ -85,10 +85,10 @@ class FrameBuffer:
         self._start = self.size = 0
         return rest
 
-    def _what_is_this(self, length: int) -> str:
+    def _explain_length(self, length: int) -> str:
         start = bytes(self._data[self._start : self._start + 4])
-        if start in _STRANGERS:
-            return f"this is {_STRANGERS[start]}, not the Kafka protocol"
+        if start in _OTHER_PROTOCOLS:
+            return f"this is {_OTHER_PROTOCOLS[start]}, not the Kafka protocol"
         if start[:2] == b"\x16\x03":
             return "this is the beginning of TLS, and this side of the connection speaks plaintext"
         if start[:2] == b"\x15\x03":

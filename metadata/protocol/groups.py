@@ -1,4 +1,4 @@
-"""The group requests that brokers without groups must answer (KIP-518, KIP-848)."""
+"""The group requests that brokers without groups must serve (KIP-518, KIP-848)."""
 
 from typing import ClassVar
 

@@ -29,7 +29,7 @@ class SteerMigrationRequest:
     step: str = STATUS
     """One of STEPS."""
     attempt: uuid.UUID = ZERO_UUID
-    """Which attempt is meant; zero: the one that is under way."""
+    """The attempt that the step applies to; zero: the current one."""
     forced: bool = False
     """Roll back although brokers still need the quorum."""
     validate_only: bool = False
@@ -43,6 +43,6 @@ class SteerMigrationResponse:
     error_code: ErrorCode = ErrorCode.none
     error_message: str | None = None
     offset: int = -1
-    """The last committed offset that the status rests on."""
+    """The last committed offset that the status depends on."""
     status: str = ""
     """A JSON document (`controller.migration.status`)."""

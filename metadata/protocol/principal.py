@@ -17,7 +17,7 @@ _VERSION: Final = struct.Struct(">h")
 
 
 def encode_principal(principal: str, *, by_token: bool = False) -> bytes:
-    """`User:alice` as it travels in `EnvelopeRequest.request_principal`; `by_token`: by a delegation token."""
+    """`User:alice` as encoded in `EnvelopeRequest.request_principal`; `by_token`: by a delegation token."""
     kind, _, name = principal.partition(":")
     out = bytearray(_VERSION.pack(0))
     write_data(out, _plan(), DefaultPrincipalData(type=kind, name=name, token_authenticated=by_token))
@@ -28,7 +28,7 @@ def decode_principal(data: bytes) -> tuple[str, bool]:
     """The text form of a principal, `User:alice`, and whether it logged in by a delegation token.
 
     Raises:
-        RemoteProtocolError: another version, or bytes that are no principal.
+        RemoteProtocolError: another version, or the bytes are not a principal.
     """
     if len(data) < _VERSION.size:
         raise RemoteProtocolError(f"a principal of {len(data)} bytes is too short")

@@ -4,7 +4,7 @@ A reader is Python source made field by field, as attrs makes its constructors: 
 become one `struct` call, and nothing is looked up by name while reading. It trusts no length: an array must have
 room for its elements before the first is read, and a string or a structure that runs past the end leaves a
 position behind it, which the next read or the final comparison with the frame's size finds. Bytes left over are
-an error too, so a message that was written in another version is refused rather than half understood. The elements of
+an error too, so a message that was written in another version is rejected rather than half understood. The elements of
 each list are counted before they are read (`sizes`).
 """
 
@@ -23,7 +23,7 @@ from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
 Read = Callable[[bytes, int, ElementCount], tuple[Any, int]]
 
 MAX_STRING_BYTES: Final = 0x7FFF
-"""Kafka refuses longer strings in every version, whatever the length field could hold."""
+"""Kafka rejects longer strings in every version, whatever the length field could hold."""
 
 FIXED_FORMATS: Final = {
     "bool": "?",

@@ -2,7 +2,7 @@
 
 Versions are those that clients of today and of the last years need (KIP-896 dropped the older ones). What a node
 advertises is this table cut down to what its service declares. The headers live here too, because only the table
-knows which versions are flexible: request header v1 or v2, response header v0 or v1, and v0 always for the answer
+knows which versions are flexible: request header v1 or v2, response header v0 or v1, and v0 always for the response
 to ApiVersions, which a client must be able to read before it knows anything (KIP-511).
 
 The classes of a row's messages are imported when they are first asked for: there are two hundred, and a command needs
@@ -21,7 +21,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.protocol import cluster, sizes
-from quorate.metadata.protocol.api_names import api_called
+from quorate.metadata.protocol.api_names import api_name
 from quorate.metadata.protocol.convert import message_plan
 from quorate.metadata.protocol.reading import Read, message_reader, read_message, read_whole, skip_tags
 from quorate.metadata.protocol.writing import Write, message_writer, write_message, write_whole
@@ -203,12 +203,12 @@ class UnsupportedRequest(RemoteProtocolError):
 
     def __init__(self, header: RequestHeader) -> None:
         api = APIS.get(header.api_key)
-        what = api_called(header.api_key) if api is None else f"{api.name} version {header.api_version}"
+        what = api_name(header.api_key) if api is None else f"{api.name} version {header.api_version}"
         super().__init__(f"{what} is not supported; ApiVersions lists the supported APIs and versions")
         self.header = header
 
 
-_HEAD: Final = struct.Struct(">hhih")
+_HEADER: Final = struct.Struct(">hhih")
 _SIZE_AND_ID: Final = struct.Struct(">ii")
 
 
@@ -216,25 +216,25 @@ def decode_header(frame: bytes) -> tuple[RequestHeader, int]:
     """The request header, and the position of its tagged fields or body.
 
     Raises:
-        RemoteProtocolError: too short, or the client id is no text.
+        RemoteProtocolError: too short, or the client id is not UTF-8.
     """
-    key, version, correlation_id, client_id, end = _read_head(frame)
+    key, version, correlation_id, client_id, end = _read_header(frame)
     return RequestHeader(
         api_key=key, api_version=version, correlation_id=correlation_id, client_id=client_id
     ), end
 
 
-def _read_head(frame: bytes) -> tuple[int, int, int, str | None, int]:
+def _read_header(frame: bytes) -> tuple[int, int, int, str | None, int]:
     try:
-        key, version, correlation_id, size = _HEAD.unpack_from(frame)
+        key, version, correlation_id, size = _HEADER.unpack_from(frame)
     except struct.error:
         what = "an empty frame" if not frame else f"a frame of {len(frame)} bytes"
         raise RemoteProtocolError(
-            f"{what} is too short for a request: the header alone has {_HEAD.size} bytes"
+            f"{what} is too short for a request: the header alone has {_HEADER.size} bytes"
         ) from None
-    end = _HEAD.size + max(size, 0)
+    end = _HEADER.size + max(size, 0)
     try:
-        client_id = None if size < 0 else frame[_HEAD.size : end].decode()
+        client_id = None if size < 0 else frame[_HEADER.size : end].decode()
     except UnicodeDecodeError as error:
         raise RemoteProtocolError(f"the client id is not valid UTF-8: byte {error.start} of {size}") from None
     if end > len(frame):
@@ -255,10 +255,10 @@ def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -
 
     Raises:
         UnsupportedRequest: an API or a version that is not in the table.
-        RemoteProtocolError: bytes that are no such request, or too many elements.
+        RemoteProtocolError: the bytes are not such a request, or too many elements.
     """
     data = bytes(frame)
-    key, version, correlation_id, client_id, position = _read_head(data)
+    key, version, correlation_id, client_id, position = _read_header(data)
     found = _request_reader(key, version)
     if found is None:
         raise UnsupportedRequest(decode_header(data)[0])
@@ -281,8 +281,8 @@ def _request_reader(key: int, version: int) -> tuple[type, bool, Read] | None:
 
 
 _UNSPLITTABLE: Final = frozenset({"AlterPartition", "AssignReplicasToDirs"})
-"""A broker sends all that it has, and would repeat a refused request for ever."""
-_OF_THE_QUORUM: Final = "raft"
+"""A broker sends all that it has, and would repeat a rejected request for ever."""
+_RAFT_FAMILY: Final = "raft"
 
 
 def check_elements(api_key: int, elements: int) -> None:
@@ -292,7 +292,7 @@ def check_elements(api_key: int, elements: int) -> None:
         RequestRejected: POLICY_VIOLATION for a write, as for too many records; otherwise INVALID_REQUEST.
     """
     api = APIS[api_key]
-    if api.family == _OF_THE_QUORUM or api.access is Access.CLUSTER_ACTION:
+    if api.family == _RAFT_FAMILY or api.access is Access.CLUSTER_ACTION:
         if api.name not in _UNSPLITTABLE and elements > sizes.MAX_ELEMENTS_OF_SMALL_API:
             raise RequestRejected(
                 ErrorCode.invalid_request,
@@ -314,7 +314,7 @@ def encode_request(value: Any, version: int, correlation_id: int, client_id: str
     """
     out = bytearray(_SIZE.size)
     name = None if client_id is None else client_id.encode()
-    out += _HEAD.pack(value.api_key, version, correlation_id, -1 if name is None else len(name))
+    out += _HEADER.pack(value.api_key, version, correlation_id, -1 if name is None else len(name))
     out += name or b""
     value_class: type = type(value)
     if _is_flexible(value_class, version, is_request=True):
@@ -354,7 +354,7 @@ _SIZE: Final = struct.Struct(">i")
 
 
 def correlation_id_of(frame: bytes) -> int:
-    """Which request a response answers.
+    """The correlation id of a response.
 
     Raises:
         RemoteProtocolError: too short for a response.
@@ -384,7 +384,7 @@ def decode_response(api_key: int, version: int, frame: bytes) -> Any:
     """The value of a whole response, without its length. Its correlation id is `correlation_id_of(frame)`.
 
     Raises:
-        RemoteProtocolError: bytes that are no such response.
+        RemoteProtocolError: the bytes are not such a response.
     """
     correlation_id_of(frame)
     response = APIS[api_key].response
@@ -399,12 +399,12 @@ def _is_flexible(value_class: type, version: int, *, is_request: bool) -> bool:
     return message_plan(value_class, version, is_request=is_request).flexible
 
 
-def _readable_by(version: int, answer: cluster.ApiVersionsResponse) -> cluster.ApiVersionsResponse:
+def _readable_by(version: int, response: cluster.ApiVersionsResponse) -> cluster.ApiVersionsResponse:
     """Clients of v3 fail on a supported feature whose minimum is 0 (KIP-584; fixed in v4)."""
-    if version > 3 or all(feature.min_version > 0 for feature in answer.supported_features):
-        return answer
-    shown = tuple(feature for feature in answer.supported_features if feature.min_version > 0)
-    return attrs.evolve(answer, supported_features=shown)
+    if version > 3 or all(feature.min_version > 0 for feature in response.supported_features):
+        return response
+    shown = tuple(feature for feature in response.supported_features if feature.min_version > 0)
+    return attrs.evolve(response, supported_features=shown)
 
 
 def offered(keys: Iterable[int]) -> tuple[cluster.ApiVersion, ...]:
@@ -419,21 +419,21 @@ def unsupported_api_versions() -> cluster.ApiVersionsResponse:
     )
 
 
-def holds_error(value: Any, code: ErrorCode) -> bool:
+def has_error(value: Any, code: ErrorCode) -> bool:
     """Whether a response carries this code, at the top or in any item."""
     value_class: type = type(value)
     return _error_finder(value_class)(value, code)
 
 
-_OF_THE_LEADER: Final = frozenset(
+_LEADER_API_KEYS: Final = frozenset(
     key for key, api in APIS.items() if api.name in ("DescribeQuorum", "AddRaftVoter", "RemoveRaftVoter")
 )
 
 
 def reports_not_controller(api_key: int, response: Any) -> bool:
     """Whether a response says that another node is the active controller. Raft's APIs use another error code."""
-    return holds_error(response, ErrorCode.not_controller) or (
-        api_key in _OF_THE_LEADER and holds_error(response, ErrorCode.not_leader_or_follower)
+    return has_error(response, ErrorCode.not_controller) or (
+        api_key in _LEADER_API_KEYS and has_error(response, ErrorCode.not_leader_or_follower)
     )
 
 

@@ -1,7 +1,7 @@
 """Values to bytes: a writer for each message and version, compiled once from its plan.
 
-Twin of `reading`. kio's own writer makes an object and a call for each field; for an answer that names ten
-thousand partitions that is a tenth of a second in which no heartbeat is answered.
+The counterpart of `reading`. kio's own writer makes an object and a call for each field; for a response with ten
+thousand partitions that takes a tenth of a second.
 """
 
 import struct

@@ -22,7 +22,7 @@ from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.settings import (
     STORE_KEYS,
     ClientSettings,
-    Given,
+    SecurityValues,
     TlsSettings,
     TlsUse,
     listener_prefix,
@@ -184,7 +184,9 @@ class NodeCertificates:
         keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()
         if not any(texts[key].files for key in keys):
             return settings
-        return with_stores(settings, Given(self._provided(lambda key: key in keys), report_problem, prefix))
+        return with_stores(
+            settings, SecurityValues(self._provided(lambda key: key in keys), report_problem, prefix)
+        )
 
     def _reread_zookeeper(self, settings: TlsSettings) -> TlsSettings:
         password = self._provided(lambda key: key == _ZOOKEEPER_PASSWORD).get(_ZOOKEEPER_PASSWORD)

@@ -25,7 +25,7 @@ from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.credentials import CredentialStore
-from quorate.metadata.network.security.server_login import ListenerSecurity
+from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings
 from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.core.core import RaftCore

@@ -28,7 +28,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now, connection_budget
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.connection_limits import MADE_ROOM, TOO_MANY
+from quorate.metadata.network.connection_limits import DISPLACED, TOO_MANY
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.core.log_interface import StorageFailed
@@ -152,7 +152,7 @@ class ZooKeeperServer:
             return None  # disconnected already
         if len(self._connections) >= self._max_connections:
             oldest = next(iter(self._without_session), None)
-            self._warnings.warn(TOO_MANY if oldest is None else MADE_ROOM, limit=self._max_connections)
+            self._warnings.warn(TOO_MANY if oldest is None else DISPLACED, limit=self._max_connections)
             if oldest is None:
                 return None
             del self._without_session[oldest]

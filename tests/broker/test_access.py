@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol import cluster
-from quorate.metadata.protocol.table import APIS, Access, holds_error
+from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
 from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
 from tests.broker.test_server import CONFIG, QUORUM
@@ -92,7 +92,7 @@ def test_an_unauthorized_read_discloses_nothing(case: Case, principal: str) -> N
     if case.code is None:
         assert (sent.response.topics, lines) == ((), [])
     else:
-        assert holds_error(sent.response, case.code)
+        assert has_error(sent.response, case.code)
         assert {line["event"] for line in lines} == {"denied"}
 
 
@@ -100,7 +100,7 @@ def test_an_unauthorized_read_discloses_nothing(case: Case, principal: str) -> N
 def test_a_read_with_the_required_permission_succeeds(case: Case) -> None:
     sent = AuthorizingBroker(*case.rights).ask(case.request(SECRET_ID))
 
-    assert case.code is None or not holds_error(sent.response, case.code)
+    assert case.code is None or not has_error(sent.response, case.code)
     assert case.code is not None or SECRET.encode() in sent.frames[0]
 
 

@@ -10,7 +10,7 @@ import trio.testing
 from quorate.broker.controller_links import CONNECT_MS, ControllerLinks
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, greet
+from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, negotiate
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
@@ -43,7 +43,7 @@ class FakeControllers:
         peer = Client(theirs)
         assert self._nursery is not None
         self._nursery.start_soon(self._greet, peer)
-        connection = await greet(ours, address)
+        connection = await negotiate(ours, address)
         self.connected.append(address.host)
         self.peers.append(peer)
         self._nursery.start_soon(self._read, address.host, peer)

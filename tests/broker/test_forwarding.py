@@ -90,8 +90,8 @@ def test_a_response_is_delivered_unchanged() -> None:
     assert forwarder.next_deadline() is None
 
 
-def _rests_on(offset: int, data: bytes = b"x") -> EnvelopeResponse:
-    return EnvelopeResponse(response_data=data, rests_on=offset)
+def _required_offset(offset: int, data: bytes = b"x") -> EnvelopeResponse:
+    return EnvelopeResponse(response_data=data, required_offset=offset)
 
 
 def test_a_response_is_held_until_the_image_has_its_offset() -> None:
@@ -100,9 +100,11 @@ def test_a_response_is_held_until_the_image_has_its_offset() -> None:
     forwarder.step(ImagePublished(Offset(10)), 0)
     shown, later, latest = [_send(forwarder.step(_submit(n), 0)) for n in (1, 2, 3)]
 
-    assert forwarder.step(ResponseReceived(shown.attempt, _rests_on(10)), 1) == (Deliver(Ticket(1), b"x"),)
-    assert not forwarder.step(ResponseReceived(latest.attempt, _rests_on(12)), 1)
-    assert not forwarder.step(ResponseReceived(later.attempt, _rests_on(11)), 1)
+    assert forwarder.step(ResponseReceived(shown.attempt, _required_offset(10)), 1) == (
+        Deliver(Ticket(1), b"x"),
+    )
+    assert not forwarder.step(ResponseReceived(latest.attempt, _required_offset(12)), 1)
+    assert not forwarder.step(ResponseReceived(later.attempt, _required_offset(11)), 1)
     assert (forwarder.waiting, forwarder.in_flight) == (0, 0)
 
     assert forwarder.step(ImagePublished(Offset(11)), 2) == (Deliver(Ticket(2), b"x"),)
@@ -113,7 +115,7 @@ def test_a_response_is_held_until_the_image_has_its_offset() -> None:
 def test_a_held_response_times_out_if_the_image_does_not_catch_up() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
-    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 1)
     assert forwarder.next_deadline() == 5_000
 
     refusal = _rejection(forwarder.step(TimePassed(), 5_000))
@@ -128,7 +130,7 @@ def test_a_late_response_is_held_for_a_grace_period() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1, deadline_ms=60_000, unsent_deadline_ms=5_000), 0))
 
-    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 20_000)
+    forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 20_000)
 
     assert forwarder.next_deadline() == 20_000 + FORMER_CONTROLLER_GRACE_MS
     assert forwarder.step(ImagePublished(Offset(12)), 20_001) == (Deliver(Ticket(1), b"x"),)
@@ -137,7 +139,7 @@ def test_a_late_response_is_held_for_a_grace_period() -> None:
 def test_a_held_response_survives_a_change_of_controller() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
-    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 1)
 
     assert not forwarder.step(ControllerChanged(TWO), 2)
     assert not forwarder.step(TimePassed(), 2 + FORMER_CONTROLLER_GRACE_MS)
@@ -149,7 +151,7 @@ def test_a_held_response_survives_a_change_of_controller() -> None:
 def test_a_held_response_is_dropped_when_its_client_disconnects() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
-    forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 1)
+    forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 1)
 
     forwarder.step(Abandoned(Ticket(1)), 2)
 
@@ -438,7 +440,7 @@ class _FlakyControllers:
                 self.applied[key] = self.applied.get(key, 0) + 1
                 self.end += 1
                 self.offsets[Ticket(int(key))] = self.end
-                self.step(ResponseReceived(send.attempt, _rests_on(self.end, key)))
+                self.step(ResponseReceived(send.attempt, _required_offset(self.end, key)))
             case _:  # applied, but the response is lost
                 self.applied[key] = self.applied.get(key, 0) + 1
 
@@ -512,7 +514,7 @@ def test_finished_requests_leave_nothing_behind_an_older_one(controller: Control
 
     for ticket in range(1, 5_000):
         for send in forwarder.step(_submit(ticket), 0):
-            forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 0)
+            forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 0)
         forwarder.step(Abandoned(Ticket(ticket)), 0)
 
     assert _kept_bytes(forwarder) < 12_000
@@ -522,7 +524,7 @@ def test_finished_requests_leave_nothing_behind_an_older_one(controller: Control
 def test_responses_that_wait_for_the_image_count_towards_the_limit_of_bytes() -> None:
     forwarder = _forwarder()
     send = _send(forwarder.step(_submit(1), 0))
-    forwarder.step(ResponseReceived(send.attempt, _rests_on(12, bytes(MAX_WAITING_BYTES))), 0)
+    forwarder.step(ResponseReceived(send.attempt, _required_offset(12, bytes(MAX_WAITING_BYTES))), 0)
 
     assert "its metadata is behind; nothing was changed" in _rejection(forwarder.step(_submit(2), 0)).message
 
@@ -534,7 +536,7 @@ def test_responses_that_wait_for_the_image_count_towards_the_limit_of_requests()
     forwarder = _forwarder()
     for ticket in range(MAX_WAITING):
         send = _send(forwarder.step(_submit(ticket), 0))
-        forwarder.step(ResponseReceived(send.attempt, _rests_on(12)), 0)
+        forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 0)
 
     assert _rejection(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
 

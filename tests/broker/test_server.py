@@ -123,7 +123,7 @@ class BrokerAndClient:
 
     async def ask(self, request: Any, version: int) -> Any:
         await self.client.send(request, version, 11)
-        number, answer = await self.client.answer(request.api_key, version)
+        number, answer = await self.client.response(request.api_key, version)
         assert number == 11
         return answer
 
@@ -221,7 +221,7 @@ async def test_a_large_response_keeps_its_place_in_the_order_of_responses() -> N
         large, small = (MetadataRequest(topics=(MetadataRequestTopic(name=n),)) for n in ("large", "small"))
         for number, request in enumerate((small, large, small)):
             await rig.client.send(request, 12, number)
-        answers = [await rig.client.answer(MetadataRequest.api_key, 12) for _ in range(3)]
+        answers = [await rig.client.response(MetadataRequest.api_key, 12) for _ in range(3)]
         assert [number for number, _ in answers] == [0, 1, 2]
         assert [len(response.topics[0].partitions) for _, response in answers] == [1, SLOW_PARTITIONS + 1, 1]
 
@@ -384,7 +384,7 @@ async def test_a_write_is_forwarded_unchanged_and_its_response_is_returned(
         )
         assert decode_principal(sent.request.request_principal) == ("User:ANONYMOUS", False)
         sent.on_response(created(sent))
-        number, response = await rig.client.answer(CREATE_KEY, VERSION)
+        number, response = await rig.client.response(CREATE_KEY, VERSION)
         assert (number, response.topics[0].name, response.topics[0].error_code) == (42, "new", ErrorCode.none)
 
 
@@ -413,7 +413,7 @@ async def test_a_write_is_retried_at_the_next_controller_after_not_controller() 
         second = await rig.forwarded()
         assert (second.endpoint.host, second.request) == ("c3002", first.request)
         second.on_response(created(second))
-        assert (await rig.client.answer(CREATE_KEY, VERSION))[1].topics[0].error_code is ErrorCode.none
+        assert (await rig.client.response(CREATE_KEY, VERSION))[1].topics[0].error_code is ErrorCode.none
 
 
 async def test_without_a_controller_a_write_waits_for_one() -> None:
@@ -439,7 +439,7 @@ async def test_a_write_that_may_have_arrived_is_never_retried() -> None:
     async with serving() as rig:
         await rig.client.send(CREATE, VERSION, 1)
         (await rig.forwarded()).on_response(failure(FailureKind.RESET, written=True))
-        response = (await rig.client.answer(CREATE_KEY, VERSION))[1]
+        response = (await rig.client.response(CREATE_KEY, VERSION))[1]
         assert response.topics[0].error_code is ErrorCode.request_timed_out
         assert "unknown" in response.topics[0].error_message
         assert rig.wire.sent == []
@@ -462,7 +462,7 @@ async def test_the_error_names_a_controller_without_envelope_support() -> None:
     async with serving() as rig:
         await rig.client.send(CREATE, VERSION, 1)
         (await rig.forwarded()).on_response(failure(FailureKind.UNSUPPORTED_VERSION, written=False))
-        response = (await rig.client.answer(CREATE_KEY, VERSION))[1]
+        response = (await rig.client.response(CREATE_KEY, VERSION))[1]
         assert response.topics[0].error_code is ErrorCode.unsupported_version
 
 
@@ -472,8 +472,8 @@ async def test_writes_and_reads_of_one_connection_get_their_responses_in_order()
         await rig.client.send(MetadataRequest(topics=()), 12, 2)
         sent = await rig.forwarded()
         sent.on_response(created(sent))
-        assert (await rig.client.answer(CREATE_KEY, VERSION))[0] == 1
-        assert (await rig.client.answer(MetadataRequest.api_key, 12))[0] == 2
+        assert (await rig.client.response(CREATE_KEY, VERSION))[0] == 1
+        assert (await rig.client.response(MetadataRequest.api_key, 12))[0] == 2
 
 
 async def test_the_request_of_a_disconnected_client_is_dropped() -> None:

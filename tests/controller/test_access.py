@@ -17,7 +17,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.call import envelope_of
 from quorate.metadata.protocol import cluster, topics
 from quorate.metadata.protocol.error_responses import error_response
-from quorate.metadata.protocol.table import APIS, Access, holds_error
+from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
@@ -127,7 +127,7 @@ def test_an_unauthorized_request_discloses_and_changes_nothing(case: Case, princ
         assert response.topics == ()
         assert lines == []
     else:
-        assert holds_error(response, case.code)
+        assert has_error(response, case.code)
         assert {line["event"] for line in lines} == {"denied"}
         assert {line["principal"] for line in lines} == {principal}
 
@@ -138,7 +138,7 @@ def test_a_request_with_the_required_permission_succeeds(case: Case) -> None:
     with capture_logs() as lines:
         response, frame, result = controller.ask(case)
 
-    assert case.code is None or not holds_error(response, case.code)
+    assert case.code is None or not has_error(response, case.code)
     assert [line for line in lines if line["event"] == "denied"] == []
     if case.changes:
         assert result is not None
@@ -264,7 +264,7 @@ def test_a_forwarded_request_does_not_get_the_brokers_permissions(case: Case) ->
 
     assert tuple(result.records) == ()
     assert case.code is not None
-    assert holds_error(result.response, case.code)
+    assert has_error(result.response, case.code)
 
 
 def test_an_envelope_needs_cluster_action_for_any_inner_principal() -> None:

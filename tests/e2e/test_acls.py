@@ -19,7 +19,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics
-from quorate.metadata.protocol.table import holds_error
+from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
 from tests.secured import USER, login_entry, secured
 
@@ -126,7 +126,7 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
             assert await seen(alice) == []
             for request in _FORBIDDEN:
                 response = await alice.call_any(request, _TIMEOUT_MS)
-                assert any(holds_error(response, code) for code in _DENIED), request
+                assert any(has_error(response, code) for code in _DENIED), request
         assert await seen(admin) == ["orders"]
 
         await admin.call_controller(_MAY_ALTER, _TIMEOUT_MS)
@@ -136,7 +136,7 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
 
         await admin.call_controller(_NO_MORE, _TIMEOUT_MS)
         await sees(at_broker, [])
-        assert holds_error(await at_broker.call_any(_GROW, _TIMEOUT_MS), _DENIED[0])
+        assert has_error(await at_broker.call_any(_GROW, _TIMEOUT_MS), _DENIED[0])
     logs = "".join(node.log.read_text() for node in files.nodes)
     denials = [line for line in logs.splitlines() if "denied" in line]
     assert denials

@@ -8,7 +8,7 @@ from quorate.controller.handlers import migration_guard
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import acls, credentials, quotas, tokens, topics
-from quorate.metadata.protocol.table import holds_error
+from quorate.metadata.protocol.table import has_error
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
@@ -60,7 +60,7 @@ each_refusal = pytest.mark.parametrize("words", REFUSED)
 
 
 def assert_refused(response, words):
-    assert holds_error(response, ErrorCode.invalid_request)
+    assert has_error(response, ErrorCode.invalid_request)
     assert words in repr(response)
 
 
@@ -139,7 +139,7 @@ async def test_a_znode_that_an_earlier_release_accepted_is_named_and_can_shrink(
     assert "while writing /config/brokers/<default>, which has" in made.driver.status.last_failure.text
 
     for count in (2, 10):  # the first step leaves it too large
-        assert not holds_error(made.quorum.call(plugin_configs(count, DELETE)), ErrorCode.invalid_request)
+        assert not has_error(made.quorum.call(plugin_configs(count, DELETE)), ErrorCode.invalid_request)
     made.replace_driver()
     await made.until(DriverState.ROLLED_BACK)
     assert made.driver.status.verified["equal"]

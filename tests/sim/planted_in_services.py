@@ -449,7 +449,7 @@ def sessions_not_begun_in_full() -> Iterator[None]:
     only="broker … is fenced at",
 )
 def own_silence_held_against_brokers() -> Iterator[None]:
-    with patch.object(BrokerSessions, "forgive", lambda sessions, silence_ms: None):
+    with patch.object(BrokerSessions, "extend", lambda sessions, silence_ms: None):
         yield
 
 

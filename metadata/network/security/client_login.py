@@ -13,7 +13,7 @@ import trio
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
-from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
+from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 from quorate.metadata.network.security.sasl_mechanisms import (
     ClientMechanism,
     SaslAuthenticationError,
@@ -71,8 +71,8 @@ class ClientLogin:
         try:
             lifetime_ms = await _log_in(sasl, ask, address)
         except trio.BrokenResourceError as error:
-            refused = Disconnected if ended_without_a_word(error) else AuthenticationFailed
-            raise refused(_broken(error, address)) from None
+            failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
+            raise failure(_broken(error, address)) from None
         return SecuredStream(stream, _renew_after_ms(lifetime_ms), logged_in=True)
 
     async def renew(self, call: _Ask, address: Address) -> int:
@@ -92,8 +92,8 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     try:
         await secured.do_handshake()
     except trio.BrokenResourceError as error:
-        refused = Disconnected if ended_without_a_word(error) else AuthenticationFailed
-        raise refused(
+        failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
+        raise failure(
             f"cannot connect to {address} over TLS: {explain_handshake(error)}. Check the port, "
             "security.protocol, and ssl.truststore.location"
         ) from None
@@ -122,16 +122,16 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
     token: bytes | None = mechanism.first()
     lifetime_ms = 0
     while token is not None:
-        answer = await ask(SaslAuthenticateRequest(auth_bytes=token))
-        if answer.error_code is not ErrorCode.none:
-            why = answer.error_message or answer.error_code.name.upper()
+        response = await ask(SaslAuthenticateRequest(auth_bytes=token))
+        if response.error_code is not ErrorCode.none:
+            why = response.error_message or response.error_code.name.upper()
             raise AuthenticationFailed(
                 f"{address} rejected the user {sasl.login.username}: {why}. Check the name and the password in "
                 "sasl.jaas.config"
             )
-        lifetime_ms = answer.session_lifetime_ms
+        lifetime_ms = response.session_lifetime_ms
         try:
-            token = mechanism.next(answer.auth_bytes)
+            token = mechanism.next(response.auth_bytes)
         except SaslAuthenticationError as error:
             raise AuthenticationFailed(
                 f"{address} could not be verified: {error}. It does not know this password, or it is an impostor"

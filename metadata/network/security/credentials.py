@@ -22,7 +22,7 @@ _TOKEN_ITERATIONS: Final = 4096
 
 @attrs.frozen(kw_only=True)
 class CredentialStore:
-    """A `sasl_mechanisms.Known`."""
+    """Implements `sasl_mechanisms.Credentials`."""
 
     plain_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     image: Callable[[], MetadataImage] = attrs.field(repr=False)

@@ -1,4 +1,4 @@
-"""Rejects texts in configurations that are obviously no paths of this host.
+"""Rejects configuration values that are obviously not local paths.
 
 Almost any text is a valid file name, so no later check would fail: `~/kafka` or `$HOME/kafka` would become a directory
 named `~` or `$HOME` in the working directory of the node.
@@ -8,7 +8,7 @@ import pathlib
 import re
 from typing import Final
 
-_NO_PATHS: Final = (
+_MISTAKES: Final = (
     (r"~", "~ is not expanded here; write the full path"),
     (r".*(\$\{?\w|\{\{|%\w+%)", "variables are not expanded here; write the path itself"),
     (r"\w{2,}:/", "it is a URL; write only the path, starting at its first /"),
@@ -25,7 +25,7 @@ def parse_path(text: str) -> pathlib.Path:
     """
     if not text:
         raise ValueError("The value is empty; give a path")
-    for pattern, why in _NO_PATHS:
+    for pattern, why in _MISTAKES:
         if re.match(pattern, text, re.DOTALL):
             raise ValueError(f"The value is not a valid path: {why}")
     return pathlib.Path(text)

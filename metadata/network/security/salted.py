@@ -18,7 +18,7 @@ def saslprep_warning(password: str) -> str | None:
         if saslprep(password) == password:
             return None
     except ScramException:
-        return None  # refused where it is used
+        return None  # rejected where it is used
     return (
         "SASLprep (RFC 4013) changes this SCRAM password, and Quorate uses the changed one. Kafka's tools and Java "
         "clients use a password as typed, so theirs does not match. Choose one that SASLprep keeps, such as ASCII"

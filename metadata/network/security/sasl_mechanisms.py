@@ -46,7 +46,7 @@ class TokenLogin:
     credential: ScramCredential
 
 
-class Known(Protocol):
+class Credentials(Protocol):
     """The credentials of a listener."""
 
     def password_of(self, user: str) -> str | None:
@@ -77,16 +77,16 @@ class ServerMechanism(Protocol):
         ...
 
 
-def server_mechanism(name: str, known: Known, nonce: Callable[[], str]) -> ServerMechanism:
+def server_mechanism(name: str, credentials: Credentials, nonce: Callable[[], str]) -> ServerMechanism:
     """One of `MECHANISMS`."""
-    return PlainServer(known) if name == PLAIN else ScramServer(name, known, nonce())
+    return PlainServer(credentials) if name == PLAIN else ScramServer(name, credentials, nonce())
 
 
 class PlainServer:
     """Name and password in one message."""
 
-    def __init__(self, known: Known) -> None:
-        self._known = known
+    def __init__(self, credentials: Credentials) -> None:
+        self._credentials = credentials
         self.identity: Identity | None = None
 
     def respond(self, token: bytes) -> bytes:
@@ -96,7 +96,7 @@ class PlainServer:
             raise SaslAuthenticationError("Authentication failed: the PLAIN message is malformed") from None
         if not user or not password or authorize not in ("", user):
             raise SaslAuthenticationError("Authentication failed: Invalid username or password")
-        expected = self._known.password_of(user)
+        expected = self._credentials.password_of(user)
         # Unknown names are compared too, so that the response time does not reveal which names exist.
         matches = hmac.compare_digest((expected or "\0").encode(), password.encode())
         if expected is None or not matches:
@@ -108,9 +108,9 @@ class PlainServer:
 class ScramServer:
     """Two messages from the client, two responses."""
 
-    def __init__(self, name: str, known: Known, nonce: str) -> None:
+    def __init__(self, name: str, credentials: Credentials, nonce: str) -> None:
         self._name = name
-        self._known = known
+        self._credentials = credentials
         self._candidate: Identity | None = None
         self._by_token = False
         self._begun = False
@@ -121,13 +121,13 @@ class ScramServer:
     def respond(self, token: bytes) -> bytes:
         try:
             text = token.decode()
-            answer = self._last(text) if self._begun else self._first(text)
+            response = self._last(text) if self._begun else self._first(text)
         except (ScramException, ValueError):
             raise SaslAuthenticationError(
                 "Authentication failed during authentication due to invalid credentials with SASL mechanism "
                 f"{self._name}"
             ) from None
-        return answer.encode()
+        return response.encode()
 
     def _first(self, text: str) -> str:
         self._begun = True
@@ -135,25 +135,25 @@ class ScramServer:
         self._scram.set_client_first(message)
         if self._by_token:  # the signature covers the original message
             self._scram.client_first_bare = text.split(",", 2)[2]
-        answer = _with_salt(str(self._scram.get_server_first()), self._salt)
-        self._scram.server_first = answer  # the signature covers it
-        return answer
+        response = _with_salt(str(self._scram.get_server_first()), self._salt)
+        self._scram.server_first = response  # the signature covers it
+        return response
 
     def _last(self, text: str) -> str:
         self._scram.set_client_final(text)
-        answer = str(self._scram.get_server_final())
+        response = str(self._scram.get_server_final())
         self.identity = self._candidate
-        return answer
+        return response
 
     def _credential(self, user: str) -> tuple[bytes, bytes, bytes, int] | None:
         mechanism = SCRAM[self._name]
         if self._by_token:
-            login = self._known.token(user, mechanism)
+            login = self._credentials.token(user, mechanism)
             if login is None:
                 return None
             self._candidate = Identity(principal=login.owner, by_token=True, expires_ms=login.expires_ms)
             return self._fields(login.credential)
-        credential = self._known.credential_of(user, mechanism)
+        credential = self._credentials.credential_of(user, mechanism)
         self._candidate = Identity(principal=f"User:{user}")
         return None if credential is None else self._fields(credential)
 

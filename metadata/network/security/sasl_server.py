@@ -36,7 +36,7 @@ class _State(Enum):
     ENDED = auto()
 
 
-class SaslLogin:
+class SaslServer:
     """One authentication of one connection; a reauthentication is another one."""
 
     def __init__(
@@ -44,7 +44,7 @@ class SaslLogin:
         mechanisms: Mechanisms,
         *,
         lifetime_ms: Callable[[str, Identity], int],
-        before: "Proven | None" = None,
+        before: "SaslSession | None" = None,
     ) -> None:
         """`lifetime_ms`: the lifetime of a session with this mechanism; 0: no expiry. `before`: the current
         identity; a reauthentication may change neither the principal nor the mechanism."""
@@ -54,7 +54,7 @@ class SaslLogin:
         self._state = _State.BEGINNING
         self._name = ""
         self._mechanism: ServerMechanism | None = None
-        self.proven: Proven | None = None
+        self.session: SaslSession | None = None
         """Set when authentication has succeeded."""
         self.failure: str | None = None
         """Set when it has failed, for the log: nothing more may be read from the connection."""
@@ -92,13 +92,13 @@ class SaslLogin:
                 error_message="SaslAuthenticate request received without SaslHandshake before it",
             )
         try:
-            answer = self._respond(request.auth_bytes)
+            response = self._respond(request.auth_bytes)
         except SaslAuthenticationError as error:
             return SaslAuthenticateResponse(
                 error_code=ErrorCode.sasl_authentication_failed, error_message=str(error)
             )
-        lifetime = 0 if self.proven is None else self.proven.lifetime_ms
-        return SaslAuthenticateResponse(auth_bytes=answer, session_lifetime_ms=lifetime)
+        lifetime = 0 if self.session is None else self.session.lifetime_ms
+        return SaslAuthenticateResponse(auth_bytes=response, session_lifetime_ms=lifetime)
 
     def bare_token(self, token: bytes) -> bytes | None:
         """The response to a bare token; None: authentication failed."""
@@ -111,20 +111,20 @@ class SaslLogin:
         if self._mechanism is None or self._state not in (_State.TOKENS, _State.BARE_TOKENS):
             raise InvariantViolated("a token outside of a login")
         try:
-            answer = self._mechanism.respond(token)
+            response = self._mechanism.respond(token)
             if self._mechanism.identity is not None:
-                self._prove(self._mechanism.identity)
+                self._complete(self._mechanism.identity)
         except SaslAuthenticationError as error:
             self._fail(f"mechanism {self._name}: {error}")
             raise
-        return answer
+        return response
 
-    def _prove(self, identity: Identity) -> None:
+    def _complete(self, identity: Identity) -> None:
         if self._before is not None and identity.principal != self._before.identity.principal:
             raise SaslAuthenticationError("Cannot change principals during re-authentication")
         self._state = _State.ENDED
         lifetime_ms = self._lifetime_ms(self._name, identity)
-        self.proven = Proven(identity=identity, mechanism=self._name, lifetime_ms=lifetime_ms)
+        self.session = SaslSession(identity=identity, mechanism=self._name, lifetime_ms=lifetime_ms)
 
     def _fail(self, why: str) -> None:
         self._state = _State.ENDED
@@ -132,7 +132,7 @@ class SaslLogin:
 
 
 @attrs.frozen(kw_only=True)
-class Proven:
+class SaslSession:
     """A connection's identity, its mechanism, and the session's lifetime in ms (0: no expiry)."""
 
     identity: Identity

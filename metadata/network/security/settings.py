@@ -184,7 +184,7 @@ def listener_prefix(name: str) -> str:
     return f"listener.name.{name.lower()}."
 
 
-class Given:
+class SecurityValues:
     """The values of a configuration, for one listener."""
 
     def __init__(self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str) -> None:
@@ -192,9 +192,9 @@ class Given:
         self._problem = problem
         self._prefixes = (*prefixes, "")
 
-    def within(self, prefix: str) -> "Given":
+    def within(self, prefix: str) -> "SecurityValues":
         """The same, with overriding values under a further prefix."""
-        return Given(self._texts, self._problem, self._prefixes[0] + prefix, *self._prefixes[:-1])
+        return SecurityValues(self._texts, self._problem, self._prefixes[0] + prefix, *self._prefixes[:-1])
 
     def key_of(self, key: str) -> str:
         """The key that the configuration uses for it; the key itself if there is none."""
@@ -227,7 +227,7 @@ class Given:
         self._problem(self.key_of(key), why)
 
 
-def listener_settings(given: Given, name: str, protocol: SecurityProtocol) -> ListenerSettings:
+def listener_settings(given: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
     """The settings of one listener; adds errors to the problems. `given` is the node's, without listener prefix."""
     node, given = given, given.within(listener_prefix(name))
     delay = node.value("connection.failed.authentication.delay.ms")
@@ -242,7 +242,7 @@ def listener_settings(given: Given, name: str, protocol: SecurityProtocol) -> Li
 
 
 def controller_client_settings(
-    given: Given, listener: str, protocol: SecurityProtocol, *, is_controller: bool
+    given: SecurityValues, listener: str, protocol: SecurityProtocol, *, is_controller: bool
 ) -> ClientSettings:
     """The settings for connections to the controllers, from the node's settings for their listener."""
     refuse_scram = (
@@ -253,7 +253,9 @@ def controller_client_settings(
     return _node_client_settings(given, listener, protocol, key, refuse_scram if is_controller else None)
 
 
-def broker_client_settings(given: Given, listener: str, protocol: SecurityProtocol) -> ClientSettings:
+def broker_client_settings(
+    given: SecurityValues, listener: str, protocol: SecurityProtocol
+) -> ClientSettings:
     """A broker's settings for connections to other brokers in ZooKeeper mode, by `inter.broker.listener.name`."""
     refuse_scram = (
         "A broker looks up SCRAM credentials at the controller, which it cannot reach before it authenticates. Use "
@@ -264,7 +266,7 @@ def broker_client_settings(given: Given, listener: str, protocol: SecurityProtoc
 
 
 def _node_client_settings(
-    given: Given, listener: str, protocol: SecurityProtocol, key: str, refuse_scram: str | None
+    given: SecurityValues, listener: str, protocol: SecurityProtocol, key: str, refuse_scram: str | None
 ) -> ClientSettings:
     given = given.within(listener_prefix(listener))
     sasl = None
@@ -286,7 +288,7 @@ def _node_client_settings(
 
 def client_settings(texts: Mapping[str, str], problem: OnProblem) -> ClientSettings:
     """From a client's file: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`."""
-    given = Given(texts, problem)
+    given = SecurityValues(texts, problem)
     word = texts.get("security.protocol", "PLAINTEXT").strip()
     if word not in SecurityProtocol.__members__:
         problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
@@ -306,7 +308,7 @@ def client_settings(texts: Mapping[str, str], problem: OnProblem) -> ClientSetti
 # ---- TLS
 
 
-def _tls(given: Given, *, serves: bool) -> TlsSettings:
+def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
     identity = _identity(given)
     if serves and identity is None:
         given.problem(
@@ -337,7 +339,7 @@ def _tls(given: Given, *, serves: bool) -> TlsSettings:
     )
 
 
-def with_stores(settings: TlsSettings, given: Given) -> TlsSettings:
+def with_stores(settings: TlsSettings, given: SecurityValues) -> TlsSettings:
     """The settings with other values of `STORE_KEYS`. A store that has become empty is a problem."""
     identity, trusted = _identity(given), _trusted(given)
     if identity is None and settings.identity is not None:
@@ -347,7 +349,7 @@ def with_stores(settings: TlsSettings, given: Given) -> TlsSettings:
     return attrs.evolve(settings, identity=identity, trusted=trusted)
 
 
-def _identity(given: Given) -> Pem | None:
+def _identity(given: SecurityValues) -> Pem | None:
     chain, key = given.text("ssl.keystore.certificate.chain"), given.text("ssl.keystore.key")
     location, password = given.path("ssl.keystore.location"), given.text("ssl.key.password")
     if chain is None and key is None and location is None:
@@ -368,7 +370,7 @@ def _identity(given: Given) -> Pem | None:
     return Pem(text=f"{chain}\n{key}", password=password)
 
 
-def _trusted(given: Given) -> Pem | None:
+def _trusted(given: SecurityValues) -> Pem | None:
     location, text = given.path("ssl.truststore.location"), given.text("ssl.truststore.certificates")
     if location is None and text is None:
         return None
@@ -378,7 +380,7 @@ def _trusted(given: Given) -> Pem | None:
     return Pem(text=text)
 
 
-def _check_type(given: Given, store: str) -> None:
+def _check_type(given: SecurityValues, store: str) -> None:
     kind = given.value(f"{store}.type")
     if str(kind).upper() != "PEM":
         given.problem(
@@ -388,7 +390,7 @@ def _check_type(given: Given, store: str) -> None:
         )
 
 
-def _versions(given: Given) -> tuple[str, ...]:
+def _versions(given: SecurityValues) -> tuple[str, ...]:
     words = given.value("ssl.enabled.protocols")
     versions = tuple(words) if isinstance(words, tuple | list) else ()
     known = ("TLSv1.2", "TLSv1.3")
@@ -398,7 +400,7 @@ def _versions(given: Given) -> tuple[str, ...]:
     return tuple(word for word in known if word in versions)
 
 
-def _rules(given: Given) -> PrincipalRules:
+def _rules(given: SecurityValues) -> PrincipalRules:
     try:
         return parse_rules(given.text("ssl.principal.mapping.rules") or "DEFAULT")
     except ValueError as error:
@@ -409,7 +411,7 @@ def _rules(given: Given) -> PrincipalRules:
 # ---- SASL
 
 
-def _sasl_server(given: Given, node: Given) -> SaslServerSettings:
+def _sasl_server(given: SecurityValues, node: SecurityValues) -> SaslServerSettings:
     words = given.value("sasl.enabled.mechanisms")
     names: Iterable[str] = words if isinstance(words, tuple | list) else ()
     mechanisms = tuple(dict.fromkeys(names))
@@ -430,12 +432,12 @@ def _sasl_server(given: Given, node: Given) -> SaslServerSettings:
     )
 
 
-def _max_session(given: Given, mechanism: str) -> int:
+def _max_session(given: SecurityValues, mechanism: str) -> int:
     value = given.within(f"{mechanism.lower()}.").value("connections.max.reauth.ms")
     return value if isinstance(value, int) and value > 0 else 0
 
 
-def _plain_users(given: Given) -> Mapping[str, str]:
+def _plain_users(given: SecurityValues) -> Mapping[str, str]:
     within = given.within("plain.")
     entry = _login(within, PLAIN_MODULE)
     if entry is not None and not entry.users:
@@ -446,7 +448,7 @@ def _plain_users(given: Given) -> Mapping[str, str]:
     return {} if entry is None else entry.users
 
 
-def _sasl_client(given: Given, mechanism: str) -> SaslClientSettings | None:
+def _sasl_client(given: SecurityValues, mechanism: str) -> SaslClientSettings | None:
     within = given.within(f"{mechanism.lower()}.")
     entry = _login(within, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
@@ -457,7 +459,7 @@ def _sasl_client(given: Given, mechanism: str) -> SaslClientSettings | None:
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
-def _login(given: Given, module: str) -> LoginEntry | None:
+def _login(given: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
     text = given.text(key)
     if text is None:

@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
+from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 from quorate.metadata.network.security.certificates import (
     Certificate,
     Fault,
@@ -230,7 +230,7 @@ def _refusal_by(peer: Address, context: ssl.SSLContext) -> str | None:
     """Why a handshake with a server fails; None: it succeeds.
 
     Raises:
-        OSError: the server does not answer.
+        OSError: the server does not response.
     """
     with socket.create_connection((peer.host, peer.port), _PEER_TIMEOUT_S) as plain:
         established = False
@@ -242,7 +242,7 @@ def _refusal_by(peer: Address, context: ssl.SSLContext) -> str | None:
                     socket.socket.shutdown(secured, socket.SHUT_WR)
                 secured.recv(1)
         except ssl.SSLError as error:
-            if not ended_without_a_word(error) and error.reason != "TLSV1_ALERT_DECODE_ERROR":
+            if not closed_without_alert(error) and error.reason != "TLSV1_ALERT_DECODE_ERROR":
                 return explain_handshake(error)
             if not established:
                 raise

@@ -133,7 +133,7 @@ class TlsStream(trio.abc.Stream):
         """
         verdict: bool | None = None  # whether `take` ended it, or the stream's end
 
-        def hand_on(encrypted: bytes) -> bool:
+        def deliver(encrypted: bytes) -> bool:
             nonlocal verdict
             if encrypted:
                 self._incoming.write(encrypted)
@@ -144,10 +144,10 @@ class TlsStream(trio.abc.Stream):
                     verdict = True
             return verdict is None and not self._outgoing.pending
 
-        while hand_on(b"") or verdict is None:
+        while deliver(b"") or verdict is None:
             if self._outgoing.pending:  # an alert: other reads produce no data to send
                 await self._flush()
-            elif not await self._reading.feed(hand_on):
+            elif not await self._reading.feed(deliver):
                 self._incoming.write_eof()
         return verdict is True
 
@@ -174,10 +174,10 @@ class TlsStream(trio.abc.Stream):
     async def aclose(self) -> None:
         if not self._closed:
             self._closed = True
-            self._say_goodbye()
+            self._send_close_notify()
         await self._transport.aclose()
 
-    def _say_goodbye(self) -> None:
+    def _send_close_notify(self) -> None:
         """Sends close_notify, without which the other side's OpenSSL reports an error; skipped if that would block."""
         if self._socket is None or self._left or self._flushing.locked() or self._socket.fileno() < 0:
             return

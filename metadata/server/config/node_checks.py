@@ -20,8 +20,8 @@ from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.network.security.settings import (
     ClientSettings,
-    Given,
     ListenerSettings,
+    SecurityValues,
     controller_client_settings,
     listener_settings,
     uses,
@@ -227,7 +227,7 @@ def security_settings(reader: Reader, role: str) -> tuple[Mapping[str, ListenerS
     listeners = reader.values.get("listeners") or ()
     names = reader.values.get("controller.listener.names") or ()
     texts = {key: text.value for key, text in reader.raw.texts.items()}
-    given = Given(
+    given = SecurityValues(
         texts, lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key))
     )
     own = {

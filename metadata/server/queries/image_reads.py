@@ -12,7 +12,7 @@ import attrs
 
 from quorate.metadata.acls.permissions import permit_everything
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, described_by
+from quorate.metadata.network.call import Call, forwarded_configs
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import cluster, configs, tokens, topics
@@ -103,7 +103,11 @@ class ImageReads:
             self._create_topics(call, image, create_topic)
         cost = cost_of(request, image, authorizes=context.authorizer.authorizes)
         if cost > SLOW_PARTITIONS:
-            asked_from = (context.viewpoint(call), context.authorizer.cache_key(call), described_by(call))
+            asked_from = (
+                context.viewpoint(call),
+                context.authorizer.cache_key(call),
+                forwarded_configs(call),
+            )
             self._scheduler.submit_slow(
                 call, lambda: read(call, image), sources_of(request, image, asked_from)
             )

@@ -1,4 +1,4 @@
-"""ActiveController at work: answers, batches, the queue, heartbeats, the clock."""
+"""ActiveController: responses, batches, the queue, heartbeats, the clock."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def node() -> SteppedController:
     return controller_with_broker()
 
 
-# --- answers wait for the commit
+# --- responses wait for the commit
 
 
 def test_response_waits_until_its_records_are_committed(node: SteppedController) -> None:
@@ -59,12 +59,12 @@ def test_rejection_waits_for_the_uncommitted_records_it_depends_on(node: Stepped
 def test_response_without_records_has_a_fallback_for_a_replaced_leader(
     node: SteppedController,
 ) -> None:
-    """Its commit would have proved that this controller leads; a heartbeat's answer denies nobody anything."""
+    """Its commit would have proved that this controller leads; a heartbeat's response needs no such proof."""
     node.call(create("t"))
     token = node.submit(create("t"))
-    (refused,) = [one for one in node.turn().responses if one.token == token]
-    assert codes(refused.response) == [ErrorCode.topic_already_exists]
-    assert codes(refused.unless_replaced) == [ErrorCode.not_controller]
+    (rejected,) = [one for one in node.turn().responses if one.token == token]
+    assert codes(rejected.response) == [ErrorCode.topic_already_exists]
+    assert codes(rejected.unless_replaced) == [ErrorCode.not_controller]
 
     written = node.submit(create("u"))
     node.turn()
@@ -236,9 +236,9 @@ def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
     node.call(create("a", partitions=250))
     assert node.call(node.heartbeat(1, want_fence=True)).is_fenced
 
-    answers = [node.call(node.heartbeat(1)).is_fenced for _ in range(5)]
+    responses = [node.call(node.heartbeat(1)).is_fenced for _ in range(5)]
 
-    assert answers == [True, True, True, True, False]
+    assert responses == [True, True, True, True, False]
 
 
 def test_controlled_shutdown_waits_until_all_partitions_are_moved(
@@ -247,9 +247,9 @@ def test_controlled_shutdown_waits_until_all_partitions_are_moved(
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
     node.call(create("a", partitions=250))
 
-    answers = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(6)]
+    responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(6)]
 
-    assert answers == [False, False, False, False, False, True]
+    assert responses == [False, False, False, False, False, True]
     topic = node.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
@@ -465,7 +465,7 @@ def test_pause_of_the_controller_fences_no_broker(node: SteppedController) -> No
     assert any("60000 ms late" in note for note in effects.notes)
     assert node.controller.counters.sessions_extended_ms == node.now_ms - asked
     node.commit()
-    # From now on silence is the broker's own again.
+    # From now on missing heartbeats count again.
     node.pass_time(9_000)
     assert node.is_fenced(1)
 

@@ -46,14 +46,14 @@ def node() -> SteppedController:
 # --- bugs
 
 
-def poison(context: Context, request: CreateTopicsRequest) -> ControllerResult[Any]:
+def raising_handler(context: Context, request: CreateTopicsRequest) -> ControllerResult[Any]:
     raise ZeroDivisionError("a bug")
 
 
 def test_handler_that_raises_fails_its_request_and_keeps_the_leadership(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(table.HANDLERS, CreateTopicsRequest, poison)
+    monkeypatch.setitem(table.HANDLERS, CreateTopicsRequest, raising_handler)
     token = node.submit(create("t"))
 
     effects = node.turn()

@@ -1,4 +1,4 @@
-"""ActiveController: becoming active, losing leadership, and what becomes of those who wait."""
+"""ActiveController: becoming active, losing leadership, and the outcome of waiting requests."""
 
 import pytest
 
@@ -255,7 +255,7 @@ def test_records_of_a_new_leader_end_the_leadership_before_leader_changed(node: 
 def test_leader_without_the_migration_flag_resigns_during_a_migration(
     state: MigrationState,
 ) -> None:
-    """It would not write to ZooKeeper, in silence; Kafka's takes that for the end of the migration."""
+    """It would silently skip the writes to ZooKeeper; Kafka's takes that for the end of the migration."""
     node = SteppedController()
     moving = ZkMigrationStateRecord(zk_migration_state=state.value)
     node.log += [data_batch(0, 1, [*format_records(), moving])]

@@ -1,4 +1,4 @@
-"""Metadata transactions on the active controller and on a standby: the same images, and half of one never shows."""
+"""Metadata transactions: active and standby controllers have equal images, and no partial transaction is visible."""
 
 import uuid
 from collections.abc import Sequence
@@ -116,7 +116,7 @@ def test_transaction_of_a_failed_leader_leaves_nothing() -> None:
 
 
 def test_own_operation_of_another_epoch_is_rejected() -> None:
-    """What it continues was aborted: outside of its transaction it would be believed at once."""
+    """Its transaction was aborted: outside of it the records would become visible at once."""
     node = controller_with_broker()
     refused = node.call(
         OwnOperation(name="late", epoch=Epoch(0), run=lambda _context: ControllerResult([topic(0)], None))

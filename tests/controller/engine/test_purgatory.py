@@ -1,4 +1,4 @@
-"""Answers that wait, and what becomes of them when leadership is lost."""
+"""Responses that wait for a commit, and their outcome after a loss of leadership."""
 
 import pytest
 from hypothesis import given
@@ -110,7 +110,7 @@ def test_expired_response_reports_an_unknown_outcome() -> None:
 def test_success_is_reported_exactly_when_the_records_survived(
     sizes: list[int], kept_batches: int, new_epoch_step: int, data: st.DataObject
 ) -> None:
-    """Ours: batches of epoch 1. The next leader keeps some of them and goes on in another epoch."""
+    """This leader wrote batches of epoch 1. The next leader keeps some of them and goes on in another epoch."""
     ends: list[int] = []
     for size in sizes:
         ends.append((ends[-1] if ends else 0) + size)

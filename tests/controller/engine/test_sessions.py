@@ -1,4 +1,4 @@
-"""Broker sessions: who was heard of when, and who may leave."""
+"""Broker sessions: expiry, pauses, controlled shutdown and duplicate processes."""
 
 import pytest
 from hypothesis import settings
@@ -95,32 +95,32 @@ def test_new_registration_resets_the_metadata_offset() -> None:
     made.touch(2, 1, 50, 10)
     made.follow(1, broker(1, shutting_down=True), 10)
     made.partitions_done(1, 40, 10)
-    assert made.may_leave(1, 10)
+    assert made.may_shut_down(1, 10)
 
     made.follow(2, broker(2, epoch=2), 10)
 
-    assert not made.may_leave(1, 10)
+    assert not made.may_shut_down(1, 10)
 
 
 def test_broker_may_shut_down_once_all_active_brokers_have_its_records() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2), broker(3), broker(4, fenced=True))
-    assert not made.may_leave(1, 0), "nothing was handed over yet"
+    assert not made.may_shut_down(1, 0), "nothing was handed over yet"
 
     made.partitions_done(1, 40, 0)
-    assert not made.may_leave(1, 0)
+    assert not made.may_shut_down(1, 0)
     made.touch(2, 1, 40, 0)
     made.touch(3, 1, 39, 0)
-    assert not made.may_leave(1, 0)
+    assert not made.may_shut_down(1, 0)
     made.touch(3, 1, 41, 0)
-    assert made.may_leave(1, 0)
+    assert made.may_shut_down(1, 0)
 
 
 def test_lagging_broker_delays_a_shutdown_by_one_session_at_most() -> None:
     made = sessions(broker(1, shutting_down=True), broker(2))
     made.partitions_done(1, 40, 500)
 
-    assert not made.may_leave(1, 599)
-    assert made.may_leave(1, 600)
+    assert not made.may_shut_down(1, 599)
+    assert made.may_shut_down(1, 600)
 
 
 def test_partitions_done_before_a_shutdown_do_not_permit_it() -> None:
@@ -130,9 +130,9 @@ def test_partitions_done_before_a_shutdown_do_not_permit_it() -> None:
 
     made.follow(1, broker(1, shutting_down=True), 1)
 
-    assert not made.may_leave(1, 1)
+    assert not made.may_shut_down(1, 1)
     made.partitions_done(1, 10, 1)
-    assert made.may_leave(1, 1)
+    assert made.may_shut_down(1, 1)
 
 
 def test_partitions_are_pending_until_marked_done() -> None:
@@ -153,7 +153,7 @@ def test_metadata_offset_of_a_session_never_decreases() -> None:
     made.touch(2, 1, 40, 0)
     made.touch(2, 1, 10, 0)
 
-    assert made.may_leave(1, 0)
+    assert made.may_shut_down(1, 0)
 
 
 def test_shutdown_waits_for_the_offset_of_the_first_handover_only() -> None:
@@ -162,14 +162,14 @@ def test_shutdown_waits_for_the_offset_of_the_first_handover_only() -> None:
     made.partitions_done(1, 90, 50)
     made.touch(2, 1, 40, 0)
 
-    assert made.may_leave(1, 0)
+    assert made.may_shut_down(1, 0)
 
 
 def test_pause_of_the_controller_extends_sessions() -> None:
     made = sessions(broker(1), broker(2))
     made.touch(2, 1, 0, 10)
 
-    made.forgive(1_000)
+    made.extend(1_000)
 
     assert made.next_expiry_ms() == 1_100
     assert [*made.expired(1_105)] == [1]
@@ -177,9 +177,9 @@ def test_pause_of_the_controller_extends_sessions() -> None:
 
 def test_repeated_pauses_extend_a_session_by_one_timeout_until_the_next_heartbeat() -> None:
     made = sessions(broker(1), broker(2))
-    made.forgive(60)
+    made.extend(60)
     made.touch(2, 1, 0, 70)
-    made.forgive(60)
+    made.extend(60)
 
     assert [*made.expired(199)] == []
     assert [*made.expired(200)] == [1]
@@ -208,19 +208,19 @@ def test_closed_connection_marks_a_broker_as_disconnected() -> None:
 
 @pytest.mark.parametrize("twin", [True, False])
 def test_live_duplicate_of_a_broker_is_recognized_by_its_address(twin: bool) -> None:
-    """A rival at the first one's address cannot be distinguished from its next life."""
+    """A duplicate at the same address cannot be distinguished from a restart."""
     made = sessions(broker(1))
     for beats, proven in [(0, False), (1, False), (2, True), (3, True)]:
         if beats:
             made.touch(1, 1, 0, 0, connected=lambda: False)
-        made.rival_came(1, same_address=twin)
-        assert made.has_rival(1, same_address=twin) == proven
-        assert not made.has_rival(1, same_address=not twin)
+        made.note_duplicate(1, same_address=twin)
+        assert made.has_duplicate(1, same_address=twin) == proven
+        assert not made.has_duplicate(1, same_address=not twin)
         assert made.is_disconnected(1, same_address=False) == (beats > 0 and not proven)
         assert made.is_disconnected(1, same_address=True) == (beats > 0 and not (proven and twin))
 
     made.follow(1, broker(1, epoch=2), 0)
-    assert not made.has_rival(1, same_address=twin), "another registration"
+    assert not made.has_duplicate(1, same_address=twin), "another registration"
 
 
 class SessionsAgainstAModel(RuleBasedStateMachine):
@@ -232,13 +232,13 @@ class SessionsAgainstAModel(RuleBasedStateMachine):
         self.now_ms = 0
         self.registered: dict[int, tuple[int, bool]] = {}
         self.heard_ms: dict[int, int] = {}
-        self.forgiven_ms: dict[int, int] = {}
+        self.extended_ms: dict[int, int] = {}
         self.known_alive: set[tuple[int, int]] = set()
         """(id, epoch) of which a heartbeat came."""
 
     def heard(self, broker_id: int) -> None:
         self.heard_ms[broker_id] = self.now_ms
-        self.forgiven_ms[broker_id] = 0
+        self.extended_ms[broker_id] = 0
 
     @rule(broker_id=st.integers(1, 4), fenced=st.booleans(), renew=st.booleans())
     def register(self, broker_id: int, fenced: bool, renew: bool) -> None:
@@ -256,7 +256,7 @@ class SessionsAgainstAModel(RuleBasedStateMachine):
     def unregister(self, broker_id: int) -> None:
         self.registered.pop(broker_id, None)
         self.known_alive = {one for one in self.known_alive if one[0] != broker_id}
-        self.forgiven_ms.pop(broker_id, None)
+        self.extended_ms.pop(broker_id, None)
         self.sessions.follow(broker_id, None, self.now_ms)
 
     @rule(broker_id=st.integers(1, 4), old=st.booleans())
@@ -272,15 +272,15 @@ class SessionsAgainstAModel(RuleBasedStateMachine):
     def wait(self, passed_ms: int) -> None:
         self.now_ms += passed_ms
 
-    @rule(silence_ms=st.integers(1, 200))
-    def stall(self, silence_ms: int) -> None:
-        self.now_ms += silence_ms
-        self.sessions.forgive(silence_ms)
-        for broker_id, forgiven_ms in self.forgiven_ms.items():
-            left_ms = max(0, TIMEOUT_MS - forgiven_ms)
-            granted_ms = min(silence_ms, left_ms) if forgiven_ms else silence_ms
+    @rule(pause_ms=st.integers(1, 200))
+    def stall(self, pause_ms: int) -> None:
+        self.now_ms += pause_ms
+        self.sessions.extend(pause_ms)
+        for broker_id, extended_ms in self.extended_ms.items():
+            left_ms = max(0, TIMEOUT_MS - extended_ms)
+            granted_ms = min(pause_ms, left_ms) if extended_ms else pause_ms
             self.heard_ms[broker_id] += granted_ms
-            self.forgiven_ms[broker_id] += granted_ms
+            self.extended_ms[broker_id] += granted_ms
 
     @invariant()
     def agrees(self) -> None:

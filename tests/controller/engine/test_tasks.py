@@ -1,4 +1,4 @@
-"""What the active controller does by the clock."""
+"""The periodic tasks of the active controller."""
 
 from typing import Any
 
@@ -130,7 +130,7 @@ def test_enabling_unclean_elections_takes_effect_at_once(where: str) -> None:
 def unfence_without_elections(
     node: SteppedController, broker_id: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is left when a controller dies between the two."""
+    """The state after a controller fails between unfencing and the elections."""
     with monkeypatch.context() as patched:
         patched.setattr("quorate.controller.handlers.isr._given_to", lambda *_: iter(()))
         node.call(node.heartbeat(broker_id))

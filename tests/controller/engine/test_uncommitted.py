@@ -20,7 +20,7 @@ from tests.controller.stepped_controller import control_batch, data_batch
 BASE = Offset(100)
 
 
-def speculation() -> UncommittedState:
+def uncommitted_state() -> UncommittedState:
     return UncommittedState(MetadataImage.EMPTY, Epoch(3), BASE)
 
 
@@ -34,7 +34,7 @@ def sealed(made: UncommittedState) -> tuple[RecordBatch, ...]:
 
 
 def test_adding_no_records_makes_no_batch() -> None:
-    made = speculation()
+    made = uncommitted_state()
 
     assert made.add([], atomic=True, wall_ms=1) == ()
     assert sealed(made) == ()
@@ -42,7 +42,7 @@ def test_adding_no_records_makes_no_batch() -> None:
 
 
 def test_consecutive_operations_share_one_batch() -> None:
-    made = speculation()
+    made = uncommitted_state()
     made.add([setting(1), setting(2)], atomic=True, wall_ms=5)
     made.add([setting(3)], atomic=False, wall_ms=5)
     assert made.is_pending
@@ -57,34 +57,34 @@ def test_consecutive_operations_share_one_batch() -> None:
 
 
 def test_committed_batch_returns_its_image_and_deltas() -> None:
-    made = speculation()
+    made = uncommitted_state()
     first = made.add([setting(1)], atomic=True, wall_ms=5)
     second = made.add([setting(2)], atomic=True, wall_ms=5)
     (batch,) = sealed(made)
 
-    link = made.committed(batch)
+    pending = made.committed(batch)
 
-    assert link is not None
-    assert link.image is made.image
-    assert link.image.provenance.offset == batch.end_offset - 1
-    assert link.image.provenance.append_time_ms == batch.append_time_ms
-    assert link.deltas == (*first, *second)
+    assert pending is not None
+    assert pending.image is made.image
+    assert pending.image.provenance.offset == batch.end_offset - 1
+    assert pending.image.provenance.append_time_ms == batch.append_time_ms
+    assert pending.deltas == (*first, *second)
     assert not made.is_pending
 
 
 def test_committed_returns_none_for_a_batch_of_another_writer() -> None:
-    made = speculation()
+    made = uncommitted_state()
     made.add([setting(1)], atomic=True, wall_ms=5)
     sealed(made)
 
     assert made.committed(control_batch(99, 3)) is None
-    assert speculation().committed(control_batch(100, 3)) is None
+    assert uncommitted_state().committed(control_batch(100, 3)) is None
     with pytest.raises(InvariantViolated):
         made.committed(data_batch(100, 4, [setting(1)]))
 
 
 def test_failed_operation_leaves_the_state_unchanged() -> None:
-    made = speculation()
+    made = uncommitted_state()
     made.add([setting(1)], atomic=True, wall_ms=5)
     image, offset = made.image, made.next_offset
     impossible: Sequence[AnyDataRecord] = [setting(2), RemoveTopicRecord(topic_id=uuid.UUID(int=5))]
@@ -107,7 +107,7 @@ def test_failed_operation_leaves_the_state_unchanged() -> None:
     ids=["records", "bytes"],
 )
 def test_atomic_operation_larger_than_a_batch_is_rejected(records: list[AnyDataRecord]) -> None:
-    made = speculation()
+    made = uncommitted_state()
 
     with pytest.raises(RequestRejected) as refusal:
         made.add(records, atomic=True, wall_ms=5)
@@ -117,7 +117,7 @@ def test_atomic_operation_larger_than_a_batch_is_rejected(records: list[AnyDataR
 
 
 def test_non_atomic_operation_is_also_split_by_bytes() -> None:
-    made = speculation()
+    made = uncommitted_state()
     records = [setting(number, "v" * 30_000) for number in range(600)]
 
     made.add(records, atomic=False, wall_ms=5)
@@ -129,7 +129,7 @@ def test_non_atomic_operation_is_also_split_by_bytes() -> None:
 
 
 def test_large_operation_fills_its_batches() -> None:
-    made = speculation()
+    made = uncommitted_state()
 
     made.add([NoOpRecord()] * 25_000, atomic=False, wall_ms=5)
 
@@ -137,7 +137,7 @@ def test_large_operation_fills_its_batches() -> None:
 
 
 def test_offsets_skip_records_that_raft_appended() -> None:
-    made = speculation()
+    made = uncommitted_state()
     made.add([setting(1)], atomic=True, wall_ms=5)
     sealed(made)
 
@@ -151,7 +151,7 @@ def test_offsets_skip_records_that_raft_appended() -> None:
 
 @given(st.lists(st.tuples(st.integers(1, 40), st.booleans(), st.booleans()), min_size=1, max_size=12))
 def test_every_split_into_batches_gives_the_same_image(operations: list[tuple[int, bool, bool]]) -> None:
-    made = speculation()
+    made = uncommitted_state()
     everything: list[AnyDataRecord] = []
     batches: list[RecordBatch] = []
     for number, (count, atomic, seal_after) in enumerate(operations):

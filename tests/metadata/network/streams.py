@@ -66,7 +66,7 @@ class Client:
             self._buffer.feed(data)
         return frame
 
-    async def answer(self, api_key: int, version: int) -> tuple[int, Any]:
+    async def response(self, api_key: int, version: int) -> tuple[int, Any]:
         """(correlation id, value) of the next response."""
         frame = await self.frame()
         assert frame is not None, "the server closed the connection"
@@ -80,7 +80,7 @@ class Client:
 
 
 async def settled(holds: Callable[[], bool]) -> None:
-    """Waits until nothing can happen any more, then insists."""
+    """Waits until all tasks are blocked, then asserts the condition."""
     await trio.testing.wait_all_tasks_blocked()
     assert holds()
 

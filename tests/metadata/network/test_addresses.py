@@ -1,4 +1,4 @@
-"""Listeners, servers and protocols as people write them."""
+"""Listeners, servers and protocols as users write them."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""Calls inside envelopes: the client's request arrives as its own, and the answer comes back untouched."""
+"""Calls inside envelopes: the request keeps its client's identity, and the response is returned unchanged."""
 
 from typing import Any
 
@@ -28,7 +28,7 @@ SERVED = frozenset(APIS)
 CREATE = CreateTopicsRequest(topics=(CreatableTopic(name="a"),))
 
 
-class Box:
+class RecordingSink:
     """A sink that keeps what is delivered."""
 
     def __init__(self) -> None:
@@ -40,9 +40,11 @@ class Box:
         self.frames.append(data[4:])
 
 
-def call_of(box: Box, frame: bytes, *, principal: str = "User:alice", client_host: str = "10.0.0.7") -> Call:
+def call_of(
+    sink: RecordingSink, frame: bytes, *, principal: str = "User:alice", client_host: str = "10.0.0.7"
+) -> Call:
     return Call(
-        box,
+        sink,
         frame,
         principal=principal,
         client_host=client_host,
@@ -52,16 +54,16 @@ def call_of(box: Box, frame: bytes, *, principal: str = "User:alice", client_hos
     )
 
 
-def client_call(request: Any = CREATE, version: int = 7, **who: str) -> tuple[Call, Box]:
-    box = Box()
-    return call_of(box, encode_request(request, version, 42, "adminclient-1")[4:], **who), box
+def client_call(request: Any = CREATE, version: int = 7, **who: str) -> tuple[Call, RecordingSink]:
+    sink = RecordingSink()
+    return call_of(sink, encode_request(request, version, 42, "adminclient-1")[4:], **who), sink
 
 
-def enveloped(request: EnvelopeRequest) -> tuple[Call, Box]:
+def enveloped(request: EnvelopeRequest) -> tuple[Call, RecordingSink]:
     """The envelope's call, as the controller received it from a broker."""
-    box = Box()
+    sink = RecordingSink()
     frame = encode_request(request, 0, 9, "1")[4:]
-    return call_of(box, frame, principal="User:broker", client_host="10.0.0.1"), box
+    return call_of(sink, frame, principal="User:broker", client_host="10.0.0.1"), sink
 
 
 def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
@@ -79,16 +81,16 @@ def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
 
 def test_inner_response_uses_the_version_and_correlation_id_of_the_client() -> None:
     call, client_box = client_call(version=5)
-    outer, box = enveloped(envelope_of(call))
+    outer, sink = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
     assert inner is not None
     answer = CreateTopicsResponse(topics=(CreatableTopicResult(name="a", num_partitions=1, configs=()),))
 
     inner.respond(answer)
 
-    (response,) = box.responses
+    (response,) = sink.responses
     assert response.error_code is ErrorCode.none
-    assert response.rests_on == 77
+    assert response.required_offset == 77
     assert response.response_data == encode_response(19, 5, 42, answer)[4:]
     call.relay_response(response.response_data)
     assert decode_response(19, 5, client_box.frames[0]) == answer
@@ -96,13 +98,13 @@ def test_inner_response_uses_the_version_and_correlation_id_of_the_client() -> N
 
 def test_not_controller_is_returned_on_the_envelope_instead_of_inside_it() -> None:
     call, _ = client_call()
-    outer, box = enveloped(envelope_of(call))
+    outer, sink = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
     assert inner is not None
 
     inner.reject(ErrorCode.not_controller, "node 2 is")
 
-    assert box.responses == [EnvelopeResponse(error_code=ErrorCode.not_controller)]
+    assert sink.responses == [EnvelopeResponse(error_code=ErrorCode.not_controller)]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +115,7 @@ def test_not_leader_of_describe_quorum_becomes_not_controller_on_the_envelope(
     code: ErrorCode, moved: bool
 ) -> None:
     call, _ = client_call(DescribeQuorumRequest(), 2)
-    outer, box = enveloped(envelope_of(call))
+    outer, sink = enveloped(envelope_of(call))
     inner = open_envelope(outer, SERVED, lambda: 77)
     assert inner is not None
     partition = DescribeQuorumResponsePartitionData(
@@ -123,8 +125,8 @@ def test_not_leader_of_describe_quorum_becomes_not_controller_on_the_envelope(
 
     inner.respond(DescribeQuorumResponse(topics=(topic,)))
 
-    assert (box.responses[0].error_code is ErrorCode.not_controller) == moved
-    assert (box.responses[0].response_data is None) == moved
+    assert (sink.responses[0].error_code is ErrorCode.not_controller) == moved
+    assert (sink.responses[0].response_data is None) == moved
 
 
 HEARTBEAT = BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=0)
@@ -160,12 +162,12 @@ GOOD = envelope_of(client_call()[0])
     ],
 )
 def test_invalid_envelope_is_rejected_and_logged(changes: dict[str, Any], code: ErrorCode) -> None:
-    outer, box = enveloped(attrs.evolve(GOOD, **changes))
+    outer, sink = enveloped(attrs.evolve(GOOD, **changes))
 
     with structlog.testing.capture_logs() as logs:
         assert open_envelope(outer, SERVED, lambda: 77) is None
 
-    assert box.responses == [EnvelopeResponse(error_code=code)]
+    assert sink.responses == [EnvelopeResponse(error_code=code)]
     assert [(line["event"], line["sender"]) for line in logs] == [("an envelope was rejected", "10.0.0.1")]
 
 
@@ -207,18 +209,18 @@ def test_read_gets_its_response_its_rejection_or_unknown_server_error() -> None:
             refuse,
             fail,
         ):
-            call, box = client_call()
+            call, sink = client_call()
             respond_to_read(call, read)
-            codes.append(box.responses[0].topics[0].error_code)
+            codes.append(sink.responses[0].topics[0].error_code)
 
     assert codes == [ErrorCode.none, ErrorCode.invalid_request, ErrorCode.unknown_server_error]
     assert [line["event"] for line in logs] == ["unexpected error"]
 
 
 def test_second_response_violates_an_invariant() -> None:
-    call, box = client_call()
+    call, sink = client_call()
     call.respond(CreateTopicsResponse())
 
     with pytest.raises(InvariantViolated):
         call.relay_response(b"again")
-    assert len(box.responses) == 1
+    assert len(sink.responses) == 1

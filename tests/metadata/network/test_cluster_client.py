@@ -15,7 +15,7 @@ from quorate.metadata.network import cluster_client as client_module
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.call import Call
 from quorate.metadata.network.cluster_client import NoResponse, OutcomeUnknown, open_client
-from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, greet
+from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import (
@@ -48,13 +48,13 @@ class Node:
     has_metadata: bool = True
     is_up: bool = True
     is_silent: bool = False
-    """Takes requests and never answers."""
+    """Takes requests and never responds."""
     drops: int = 0
-    """Connections that it still breaks at their first request after the greeting."""
+    """Connections that it still breaks at their first request after ApiVersions."""
     lacks: frozenset[int] = frozenset()
     """APIs that it does not offer."""
     believes: int | None = None
-    """Whom it takes for the controller, whatever the others say."""
+    """The controller that it reports, whatever the others report."""
     asked: list[str] = attrs.field(factory=list)
     source: MemorySource = attrs.field(factory=MemorySource)
 
@@ -115,9 +115,9 @@ class Cluster:
     def __init__(self, nursery: trio.Nursery, count: int = 3) -> None:
         self.nodes = {number: Node(self, number) for number in range(1, count + 1)}
         self.controller_id = 1
-        """What the nodes say."""
+        """The controller that the nodes report."""
         self.active_id = 1
-        """What is the case."""
+        """The controller that is really active."""
         for node in self.nodes.values():
             nursery.start_soon(Listener("X", node).serve, [node.source])
 
@@ -132,14 +132,14 @@ class Cluster:
         stream = client.stream
         if node.drops:
             node.drops -= 1
-            connection = await greet(stream, address)
+            connection = await negotiate(stream, address)
             stream.send_stream.send_all_hook = breaking(stream)
             return connection
-        return await greet(stream, address)
+        return await negotiate(stream, address)
 
 
 def breaking(stream: Any) -> Callable[[], Any]:
-    """Lets the bytes out, and then the connection is gone."""
+    """Delivers the bytes, and then breaks the connection."""
     deliver = stream.send_stream.send_all_hook
 
     async def hook() -> None:
@@ -186,7 +186,7 @@ async def test_not_controller_moves_the_write_to_the_new_controller(
 async def test_not_leader_moves_a_raft_request_to_the_new_leader(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
-    """The quorum's own requests are refused with NOT_LEADER_OR_FOLLOWER. A voter that was removed lives on."""
+    """The quorum's own requests are rejected with NOT_LEADER_OR_FOLLOWER. A voter that was removed lives on."""
     async with client_of(1) as client:
         await client.call_controller(DescribeQuorumRequest(), 30_000)
         cluster.controller_id = cluster.active_id = 2
@@ -211,7 +211,7 @@ async def test_write_moves_from_a_dead_controller_to_the_new_one(
 async def test_other_nodes_are_asked_if_one_keeps_reporting_a_dead_controller(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
-    """A voter of a log that a recovery gave up, or one that is cut off: it answers first, and knows nothing new."""
+    """A voter of a log that a recovery replaced, or a partitioned one, responds first with stale information."""
     cluster.nodes[1].believes = 2
     cluster.nodes[2].is_up = False
     cluster.controller_id = cluster.active_id = 3
@@ -238,7 +238,7 @@ async def test_write_waits_for_an_election_to_end(cluster: Cluster, autojump_clo
 
 
 async def test_backoff_grows_between_attempts(cluster: Cluster, autojump_clock: MockClock) -> None:
-    """An election must not be met by a crowd of clients that ask without a breath."""
+    """Clients must not flood the quorum with retries during an election."""
     cluster.controller_id = -1
 
     async with client_of(1) as client:
@@ -341,7 +341,7 @@ async def test_hanging_node_does_not_use_up_the_timeout_of_a_read(
         assert trio.current_time() == pytest.approx(5, abs=0.1)
         await client.call_any(READ, 30_000)
 
-    assert trio.current_time() == pytest.approx(5, abs=0.1)  # the one that answered is asked first
+    assert trio.current_time() == pytest.approx(5, abs=0.1)  # the one that responded is asked first
 
 
 async def test_controller_is_found_by_describe_cluster_where_metadata_is_not_offered(
@@ -376,7 +376,7 @@ async def test_unsupported_request_is_rejected_at_once(cluster: Cluster, autojum
 async def test_forwarding_broker_that_lacks_the_api_is_skipped(
     cluster: Cluster, autojump_clock: MockClock
 ) -> None:
-    """A broker names itself for the controller, since it forwards; what only controllers answer it does not offer."""
+    """A broker reports itself as controller, since it forwards; it does not offer the APIs of controllers."""
     cluster.controller_id = cluster.active_id = 3
     cluster.nodes[1].believes = 1
     cluster.nodes[1].lacks = frozenset({UnregisterBrokerRequest.api_key})
@@ -419,7 +419,7 @@ def test_client_without_bootstrap_addresses_is_rejected() -> None:
 async def test_authentication_failure_at_a_discovered_node_is_not_final(
     cluster: Cluster, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Brokers take another login than controllers; who is named counts."""
+    """Brokers may need other credentials than controllers; only a failure at a bootstrap server is final."""
     cluster.controller_id = 2
 
     async def refuse_elsewhere(address: Address, **how: Any) -> Connection:
@@ -438,7 +438,7 @@ async def test_authentication_failure_at_a_discovered_node_is_not_final(
 async def test_disconnect_during_authentication_is_retried_a_limited_number_of_times(
     cluster: Cluster, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, cuts: int, kind: FailureKind
 ) -> None:
-    """A node that is killed at that moment looks like one that wants something else from us; a refusal does not."""
+    """A node that is killed at that moment looks like one that wants something else from us; a rejection does not."""
     left = [cuts]
 
     async def cut(address: Address, **how: Any) -> Connection:
@@ -449,7 +449,7 @@ async def test_disconnect_during_authentication_is_retried_a_limited_number_of_t
 
     monkeypatch.setattr(client_module, "connect", cut)
     async with client_of(1) as client:
-        if kind is FailureKind.DISCONNECTED and cuts <= client_module.CUTS_FORGIVEN:
+        if kind is FailureKind.DISCONNECTED and cuts <= client_module.MAX_DISCONNECTS:
             assert (await client.call_any(READ, 30_000)).brokers
         else:
             with pytest.raises(CallFailed, match="ended the connection"):

@@ -1,4 +1,4 @@
-"""One connection: what its opening tells of a node, and how each request ends exactly once."""
+"""One connection: connecting, version negotiation, and requests, each of which ends exactly once."""
 
 import errno
 import socket
@@ -21,7 +21,7 @@ from quorate.metadata.network.connection import (
     Failure,
     FailureKind,
     connect,
-    greet,
+    negotiate,
 )
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest, UnregisterBrokerResponse
 from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
@@ -56,14 +56,14 @@ class Peer:
         assert frame is not None
         return decode_request(frame)
 
-    async def answer(self, api_key: int, version: int, correlation_id: int, value: Any) -> None:
+    async def respond(self, api_key: int, version: int, correlation_id: int, value: Any) -> None:
         await self.stream.send_all(encode_response(api_key, version, correlation_id, value))
 
     async def offer(self) -> None:
-        """Plays the greeting."""
+        """Responds to the first ApiVersions."""
         asked = await self.request()
         assert asked.api_key == API_VERSIONS
-        await self.answer(API_VERSIONS, asked.api_version, asked.correlation_id, OFFER)
+        await self.respond(API_VERSIONS, asked.api_version, asked.correlation_id, OFFER)
 
 
 @asynccontextmanager
@@ -72,7 +72,7 @@ async def connected(ends: tuple[Any, Any] | None = None) -> AsyncIterator[tuple[
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(peer.offer)
-            connection = await greet(peer.ours, ADDRESS)
+            connection = await negotiate(peer.ours, ADDRESS)
             nursery.start_soon(connection.run)
             yield connection, peer
             connection.close()
@@ -104,10 +104,10 @@ async def test_negotiation_sends_the_client_id_and_learns_the_versions() -> None
             assert (asked.api_key, asked.api_version, asked.client_id) == (API_VERSIONS, 5, "me")
             assert asked.body.client_software_name == "quorate"
             assert asked.body.client_software_version
-            await peer.answer(API_VERSIONS, 5, asked.correlation_id, OFFER)
+            await peer.respond(API_VERSIONS, 5, asked.correlation_id, OFFER)
 
         nursery.start_soon(play)
-        connection = await greet(peer.ours, ADDRESS, client_id="me")
+        connection = await negotiate(peer.ours, ADDRESS, client_id="me")
 
     assert connection.peer == OFFER
     assert connection.version_of(UNREGISTER) == 0
@@ -130,12 +130,12 @@ async def test_negotiation_retries_in_the_version_of_an_older_node(theirs: int) 
                     refused = ApiVersionsResponse(
                         error_code=unsupported_api_versions().error_code, api_keys=(own,)
                     )
-                    await peer.answer(API_VERSIONS, 0, asked.correlation_id, refused)
+                    await peer.respond(API_VERSIONS, 0, asked.correlation_id, refused)
                 else:
-                    await peer.answer(API_VERSIONS, asked.api_version, asked.correlation_id, OFFER)
+                    await peer.respond(API_VERSIONS, asked.api_version, asked.correlation_id, OFFER)
 
         nursery.start_soon(play)
-        connection = await greet(peer.ours, ADDRESS)
+        connection = await negotiate(peer.ours, ADDRESS)
 
     assert versions == [5, theirs]
     assert connection.peer.api_keys == OFFER.api_keys
@@ -160,7 +160,7 @@ async def test_negotiation_classifies_peers_that_are_not_kafka_nodes(
     await peer.stream.send_eof()
 
     with pytest.raises(ConnectFailed) as caught:
-        await greet(peer.ours, ADDRESS)
+        await negotiate(peer.ours, ADDRESS)
 
     assert caught.value.failure.kind is kind
     assert not caught.value.failure.written
@@ -261,19 +261,23 @@ async def test_connect_timeout_tells_whether_the_connection_was_accepted(
 
 async def test_concurrent_requests_are_matched_to_their_responses() -> None:
     async with connected() as (connection, peer):
-        replies: dict[int, Any] = {}
+        responses: dict[int, Any] = {}
 
         def keep(broker_id: int) -> Callable[[Any], None]:
-            return lambda reply: replies.setdefault(broker_id, reply)
+            return lambda response: responses.setdefault(broker_id, response)
 
         for broker_id in (1, 2, 3):
             connection.send(unregister(broker_id), keep(broker_id))
         asked = [await peer.request() for _ in range(3)]
         for request in reversed(asked):
-            await peer.answer(UNREGISTER, 0, request.correlation_id, done(str(request.body.broker_id)))
+            await peer.respond(UNREGISTER, 0, request.correlation_id, done(str(request.body.broker_id)))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert {key: reply.error_message for key, reply in replies.items()} == {1: "1", 2: "2", 3: "3"}
+        assert {key: response.error_message for key, response in responses.items()} == {
+            1: "1",
+            2: "2",
+            3: "3",
+        }
         assert connection.in_flight == 0
 
 
@@ -282,7 +286,7 @@ async def test_call_waits_for_its_response() -> None:
 
         async def play() -> None:
             request = await peer.request()
-            await peer.answer(UNREGISTER, 0, request.correlation_id, done("well"))
+            await peer.respond(UNREGISTER, 0, request.correlation_id, done("well"))
 
         nursery.start_soon(play)
         assert await connection.call(unregister(1), 1_000) == done("well")
@@ -295,15 +299,15 @@ async def test_response_after_the_timeout_is_dropped(autojump_clock: trio.testin
         assert caught.value.failure.kind is FailureKind.TIMED_OUT
         assert caught.value.failure.written
         late = await peer.request()
-        await peer.answer(UNREGISTER, 0, late.correlation_id, done("late"))
+        await peer.respond(UNREGISTER, 0, late.correlation_id, done("late"))
 
-        replies: list[Any] = []
-        connection.send(unregister(2), replies.append, timeout_ms=500)
+        responses: list[Any] = []
+        connection.send(unregister(2), responses.append, timeout_ms=500)
         request = await peer.request()
-        await peer.answer(UNREGISTER, 0, request.correlation_id, done("in time"))
+        await peer.respond(UNREGISTER, 0, request.correlation_id, done("in time"))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert replies == [done("in time")]
+        assert responses == [done("in time")]
         assert connection.is_open
 
 
@@ -330,14 +334,16 @@ async def test_request_that_timed_out_unwritten_is_never_sent(autojump_clock: tr
     async with connected() as (connection, peer):
         deliver = peer.ours.send_stream.send_all_hook
         peer.ours.send_stream.send_all_hook = never_written_before(1.0, deliver)
-        replies: list[Any] = []
-        connection.send(unregister(1), replies.append)
+        responses: list[Any] = []
+        connection.send(unregister(1), responses.append)
         await trio.testing.wait_all_tasks_blocked(0.01)
-        connection.send(unregister(2), replies.append, timeout_ms=300)
-        connection.send(unregister(3), replies.append)
+        connection.send(unregister(2), responses.append, timeout_ms=300)
+        connection.send(unregister(3), responses.append)
         await trio.sleep(0.5)
 
-        assert [(reply.kind, reply.written) for reply in replies] == [(FailureKind.TIMED_OUT, False)]
+        assert [(response.kind, response.written) for response in responses] == [
+            (FailureKind.TIMED_OUT, False)
+        ]
         assert [(await peer.request()).body.broker_id for _ in range(2)] == [1, 3]
 
 
@@ -351,17 +357,17 @@ def never_written_before(seconds: float, deliver: Any) -> Callable[[], Any]:
 
 async def test_lost_connection_reports_for_each_request_whether_it_was_written() -> None:
     async with connected() as (connection, peer):
-        replies: dict[int, Failure] = {}
-        connection.send(unregister(1), lambda reply: replies.setdefault(1, reply))
+        responses: dict[int, Failure] = {}
+        connection.send(unregister(1), lambda response: responses.setdefault(1, response))
         await peer.request()
         peer.ours.send_stream.send_all_hook = never_written
-        connection.send(unregister(2), lambda reply: replies.setdefault(2, reply))
+        connection.send(unregister(2), lambda response: responses.setdefault(2, response))
         await trio.testing.wait_all_tasks_blocked()
-        connection.send(unregister(3), lambda reply: replies.setdefault(3, reply))
+        connection.send(unregister(3), lambda response: responses.setdefault(3, response))
         await peer.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
 
-        assert {key: (reply.kind, reply.written) for key, reply in replies.items()} == {
+        assert {key: (response.kind, response.written) for key, response in responses.items()} == {
             1: (FailureKind.RESET, True),
             2: (FailureKind.RESET, True),  # handed to the socket: a part may have left
             3: (FailureKind.RESET, False),
@@ -369,21 +375,21 @@ async def test_lost_connection_reports_for_each_request_whether_it_was_written()
         assert not connection.is_open
         late: list[Failure] = []
         connection.send(unregister(4), late.append)
-        assert [(reply.kind, reply.written) for reply in late] == [(FailureKind.RESET, False)]
+        assert [(response.kind, response.written) for response in late] == [(FailureKind.RESET, False)]
 
 
 async def test_each_request_ends_exactly_once() -> None:
     async with connected() as (connection, peer):
-        replies: list[Any] = []
-        connection.send(unregister(1), replies.append, timeout_ms=60_000)
+        responses: list[Any] = []
+        connection.send(unregister(1), responses.append, timeout_ms=60_000)
         request = await peer.request()
-        await peer.answer(UNREGISTER, 0, request.correlation_id, done("first"))
-        await peer.answer(UNREGISTER, 0, request.correlation_id, done("again"))
+        await peer.respond(UNREGISTER, 0, request.correlation_id, done("first"))
+        await peer.respond(UNREGISTER, 0, request.correlation_id, done("again"))
         await peer.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
         connection.close()
 
-        assert replies == [done("first")]
+        assert responses == [done("first")]
 
 
 @pytest.mark.parametrize(
@@ -397,13 +403,13 @@ async def test_each_request_ends_exactly_once() -> None:
 )
 async def test_protocol_violation_of_the_peer_closes_the_connection(said: bytes) -> None:
     async with connected() as (connection, peer):
-        replies: list[Any] = []
-        connection.send(unregister(1), replies.append)
+        responses: list[Any] = []
+        connection.send(unregister(1), responses.append)
         await peer.request()
         await peer.stream.send_all(said)
         await trio.testing.wait_all_tasks_blocked()
 
-        (failure,) = replies
+        (failure,) = responses
         assert (failure.kind, failure.written) == (FailureKind.NOT_KAFKA, True)
         assert "violated the Kafka protocol" in failure.text
 
@@ -419,39 +425,41 @@ async def test_unsolicited_response_after_negotiation_is_a_protocol_violation() 
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(offer_and_more)
-        connection = await greet(peer.ours, ADDRESS)
+        connection = await negotiate(peer.ours, ADDRESS)
         assert (await connection.run()).kind is FailureKind.NOT_KAFKA
 
 
 async def test_request_that_the_peer_does_not_support_is_not_sent() -> None:
     async with connected() as (connection, peer):
-        replies: list[Any] = []
-        connection.send(RemoveRaftVoterRequest(voter_id=1, voter_directory_id=ZERO_UUID), replies.append)
-        connection.send(UpdateFeaturesRequest(validate_only=True), replies.append)
+        responses: list[Any] = []
+        connection.send(RemoveRaftVoterRequest(voter_id=1, voter_directory_id=ZERO_UUID), responses.append)
+        connection.send(UpdateFeaturesRequest(validate_only=True), responses.append)
         connection.send(ApiVersionsRequest(), lambda _: None)
 
-        assert [(reply.kind, reply.written) for reply in replies] == [
+        assert [(response.kind, response.written) for response in responses] == [
             (FailureKind.UNSUPPORTED_VERSION, False)
         ] * 2
-        assert "does not offer RemoveRaftVoter" in replies[0].text
-        assert replies[0].text.endswith("The node has another role or an older release; use another node")
-        assert "validate_only" in replies[1].text
+        assert "does not offer RemoveRaftVoter" in responses[0].text
+        assert responses[0].text.endswith("The node has another role or an older release; use another node")
+        assert "validate_only" in responses[1].text
         assert (await peer.request()).api_key == API_VERSIONS
 
 
 async def test_request_above_the_in_flight_limit_fails() -> None:
     async with connected() as (connection, peer):
-        replies: list[Any] = []
+        responses: list[Any] = []
         for number in range(MAX_IN_FLIGHT + 1):
-            connection.send(unregister(number), replies.append)
-        assert [(reply.kind, reply.written) for reply in replies] == [(FailureKind.TOO_MANY, False)]
+            connection.send(unregister(number), responses.append)
+        assert [(response.kind, response.written) for response in responses] == [
+            (FailureKind.TOO_MANY, False)
+        ]
 
         request = await peer.request()
-        await peer.answer(UNREGISTER, 0, request.correlation_id, done("one"))
+        await peer.respond(UNREGISTER, 0, request.correlation_id, done("one"))
         await trio.testing.wait_all_tasks_blocked()
-        connection.send(unregister(0), replies.append)
+        connection.send(unregister(0), responses.append)
 
-        assert replies[1:] == [done("one")]
+        assert responses[1:] == [done("one")]
 
 
 async def test_run_returns_the_reason_for_its_end() -> None:
@@ -460,7 +468,7 @@ async def test_run_returns_the_reason_for_its_end() -> None:
         reasons = []
         async with trio.open_nursery() as nursery:
             nursery.start_soon(peer.offer)
-            connection = await greet(peer.ours, ADDRESS)
+            connection = await negotiate(peer.ours, ADDRESS)
 
             async def run(connection: Connection = connection, reasons: list[Failure] = reasons) -> None:
                 reasons.append(await connection.run())
@@ -477,16 +485,16 @@ async def test_run_returns_the_reason_for_its_end() -> None:
 
 async def test_cancelled_connection_fails_its_requests_in_flight() -> None:
     peer = Peer()
-    replies: list[Any] = []
+    responses: list[Any] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.offer)
-        connection = await greet(peer.ours, ADDRESS)
+        connection = await negotiate(peer.ours, ADDRESS)
         nursery.start_soon(connection.run)
-        connection.send(unregister(1), replies.append)
+        connection.send(unregister(1), responses.append)
         await peer.request()
         nursery.cancel_scope.cancel()
 
-    assert [(reply.kind, reply.written) for reply in replies] == [(FailureKind.CLOSED, True)]
+    assert [(response.kind, response.written) for response in responses] == [(FailureKind.CLOSED, True)]
 
 
 # --- on a socket of the kernel, where a request is written in the turn that sends it ---------------------
@@ -498,12 +506,12 @@ def long_request(length: int) -> ApiVersionsRequest:
 
 async def test_request_is_written_at_once_if_the_socket_accepts_it() -> None:
     async with connected(socket_pair()) as (connection, peer):
-        replies: list[Any] = []
-        connection.send(unregister(1), replies.append)
+        responses: list[Any] = []
+        connection.send(unregister(1), responses.append)
         connection.close()  # no task has run since
 
         assert (await peer.request()).body == unregister(1)
-        assert [(reply.kind, reply.written) for reply in replies] == [(FailureKind.CLOSED, True)]
+        assert [(response.kind, response.written) for response in responses] == [(FailureKind.CLOSED, True)]
 
 
 async def test_requests_on_a_full_socket_are_not_interleaved() -> None:
@@ -523,16 +531,16 @@ async def test_requests_on_a_full_socket_are_not_interleaved() -> None:
 
 
 async def test_partly_written_request_is_completed(autojump_clock: trio.testing.MockClock) -> None:
-    """Given up or not: the other side has half a frame and waits for the rest."""
+    """Even after its timeout: the other side has half a frame and waits for the rest."""
     async with connected(socket_pair(4_608)) as (connection, peer):
-        replies: list[Any] = []
-        connection.send(long_request(30_000), replies.append, timeout_ms=100)
-        connection.send(long_request(20_000), replies.append, timeout_ms=100)
+        responses: list[Any] = []
+        connection.send(long_request(30_000), responses.append, timeout_ms=100)
+        connection.send(long_request(20_000), responses.append, timeout_ms=100)
         await trio.sleep(1)
-        connection.send(unregister(1), replies.append)
+        connection.send(unregister(1), responses.append)
 
-        assert [reply.kind for reply in replies] == [FailureKind.TIMED_OUT] * 2
-        sent = [reply.written for reply in replies]
+        assert [response.kind for response in responses] == [FailureKind.TIMED_OUT] * 2
+        sent = [response.written for response in responses]
         bodies = [(await peer.request()).body for _ in range(sent.count(True) + 1)]
         assert sent[0]
         assert bodies[0] == long_request(30_000)

@@ -1,21 +1,21 @@
-"""What clients may take of a node: who is refused, who is cut, and that all is given back."""
+"""The connection limiter: which connections are refused or closed, and that their resources are released."""
 
 import attrs
 
 from quorate.metadata.network.connection_limits import (
-    MADE_ROOM,
+    DISPLACED,
     TOO_MANY,
-    TOO_MANY_OF_ADDRESS,
+    TOO_MANY_FROM_ADDRESS,
+    ConnectionKind,
     ConnectionLimiter,
     Limits,
     Refusal,
-    Standing,
 )
 
 
 @attrs.define(eq=False)
 class Client:
-    """A connection, as the room sees it."""
+    """A connection, as the limiter sees it."""
 
     unread_bytes: int = 0
     in_progress: int = 0
@@ -115,19 +115,23 @@ def test_only_requests_beyond_the_first_of_a_connection_count_as_pipelined() -> 
     assert limiter.pipelined == 0
 
 
-def full_node(*standings: Standing, spare: int = 2) -> tuple[ConnectionLimiter, list[Client]]:
+def full_node(*kinds: ConnectionKind, spare: int = 2) -> tuple[ConnectionLimiter, list[Client]]:
     """Its connections were accepted at 0; the first has been idle longest."""
-    limiter = ConnectionLimiter(Limits(connections=len(standings), spare_connections=spare))
-    clients = [entering(limiter, "a") for _ in standings]
-    for number, (client, standing) in enumerate(zip(clients, standings, strict=True)):
+    limiter = ConnectionLimiter(Limits(connections=len(kinds), spare_connections=spare))
+    clients = [entering(limiter, "a") for _ in kinds]
+    for number, (client, kind) in enumerate(zip(clients, kinds, strict=True)):
         client.active_ms = number
-        assert standing is Standing.SILENT or limiter.identify(client, standing, 0)
+        assert kind is ConnectionKind.SILENT or limiter.identify(client, kind, 0)
     return limiter, clients
 
 
 def test_peers_replace_silent_connections_then_idle_clients_then_busy_clients_then_peers() -> None:
     limiter, (peer, busy, idle, recent, silent) = full_node(
-        Standing.PEER, Standing.CLIENT, Standing.CLIENT, Standing.CLIENT, Standing.SILENT
+        ConnectionKind.PEER,
+        ConnectionKind.CLIENT,
+        ConnectionKind.CLIENT,
+        ConnectionKind.CLIENT,
+        ConnectionKind.SILENT,
     )
     limiter.request_started(busy)
     remaining = [silent, idle, recent, busy, peer]
@@ -135,24 +139,24 @@ def test_peers_replace_silent_connections_then_idle_clients_then_busy_clients_th
     while remaining:
         arriving = entering(limiter, "b")
         arriving.active_ms = 100
-        assert limiter.identify(arriving, Standing.PEER, 100)
-        assert remaining.pop(0).why == MADE_ROOM
+        assert limiter.identify(arriving, ConnectionKind.PEER, 100)
+        assert remaining.pop(0).why == DISPLACED
         assert [one.why for one in remaining] == [None] * len(remaining)
 
 
 def test_client_replaces_only_a_connection_that_was_silent_for_three_seconds() -> None:
-    limiter, (client, silent) = full_node(Standing.CLIENT, Standing.SILENT)
+    limiter, (client, silent) = full_node(ConnectionKind.CLIENT, ConnectionKind.SILENT)
     early, late = entering(limiter, "b"), entering(limiter, "b")
 
-    assert not limiter.identify(early, Standing.CLIENT, 2_999)
-    assert not limiter.identify(early, Standing.PEER, 2_999)
-    assert limiter.identify(late, Standing.CLIENT, 3_000)
-    assert not limiter.identify(entering(limiter, "b"), Standing.CLIENT, 600_000)
-    assert (client.why, silent.why, early.why, late.why) == (None, MADE_ROOM, TOO_MANY, None)
+    assert not limiter.identify(early, ConnectionKind.CLIENT, 2_999)
+    assert not limiter.identify(early, ConnectionKind.PEER, 2_999)
+    assert limiter.identify(late, ConnectionKind.CLIENT, 3_000)
+    assert not limiter.identify(entering(limiter, "b"), ConnectionKind.CLIENT, 600_000)
+    assert (client.why, silent.why, early.why, late.why) == (None, DISPLACED, TOO_MANY, None)
 
 
 def test_spare_connections_are_limited_in_number_and_time() -> None:
-    limiter, (client,) = full_node(Standing.CLIENT)
+    limiter, (client,) = full_node(ConnectionKind.CLIENT)
     spare = [Client() for _ in range(3)]
     for accepted_ms, one in enumerate(spare):
         limiter.add(one, "b", accepted_ms)
@@ -166,48 +170,48 @@ def test_spare_connections_are_limited_in_number_and_time() -> None:
 
 
 def test_spare_connection_is_admitted_when_another_closes() -> None:
-    limiter, (client,) = full_node(Standing.CLIENT)
+    limiter, (client,) = full_node(ConnectionKind.CLIENT)
     spare = entering(limiter, "b")
 
     limiter.remove(client)
     limiter.expire_spare(600_000)
 
-    assert limiter.identify(spare, Standing.CLIENT, 600_000)
+    assert limiter.identify(spare, ConnectionKind.CLIENT, 600_000)
     assert spare.why is None
 
 
-def full_address(*standings: Standing) -> tuple[ConnectionLimiter, list[Client]]:
+def full_address(*kinds: ConnectionKind) -> tuple[ConnectionLimiter, list[Client]]:
     """Address "a" is at its limit, the node is not."""
-    limiter = ConnectionLimiter(Limits(connections_per_address=len(standings), spare_connections=2))
-    clients = [entering(limiter, "a") for _ in standings]
-    for client, standing in zip(clients, standings, strict=True):
-        assert limiter.identify(client, standing, 0)
+    limiter = ConnectionLimiter(Limits(connections_per_address=len(kinds), spare_connections=2))
+    clients = [entering(limiter, "a") for _ in kinds]
+    for client, kind in zip(clients, kinds, strict=True):
+        assert limiter.identify(client, kind, 0)
     return limiter, clients
 
 
 def test_peer_replaces_a_client_of_its_full_address_but_no_peer_and_no_other_address() -> None:
-    limiter, (peer, client) = full_address(Standing.PEER, Standing.CLIENT)
+    limiter, (peer, client) = full_address(ConnectionKind.PEER, ConnectionKind.CLIENT)
     elsewhere = entering(limiter, "b")
     first, second = entering(limiter, "a"), entering(limiter, "a")
 
-    assert limiter.identify(first, Standing.PEER, 0)
-    assert not limiter.identify(second, Standing.PEER, 0)
+    assert limiter.identify(first, ConnectionKind.PEER, 0)
+    assert not limiter.identify(second, ConnectionKind.PEER, 0)
     assert [one.why for one in (peer, client, elsewhere, second)] == [
         None,
-        MADE_ROOM,
+        DISPLACED,
         None,
-        TOO_MANY_OF_ADDRESS,
+        TOO_MANY_FROM_ADDRESS,
     ]
 
 
 def test_client_of_a_full_address_is_refused_and_delays_no_other_address() -> None:
-    limiter, (kept,) = full_address(Standing.CLIENT)
+    limiter, (kept,) = full_address(ConnectionKind.CLIENT)
     excess, elsewhere = entering(limiter, "a"), entering(limiter, "b")
 
-    assert limiter.identify(elsewhere, Standing.CLIENT, 0)
-    assert not limiter.identify(excess, Standing.CLIENT, 0)
-    assert (kept.why, excess.why) == (None, TOO_MANY_OF_ADDRESS)
+    assert limiter.identify(elsewhere, ConnectionKind.CLIENT, 0)
+    assert not limiter.identify(excess, ConnectionKind.CLIENT, 0)
+    assert (kept.why, excess.why) == (None, TOO_MANY_FROM_ADDRESS)
     limiter.remove(excess)
     waiting = entering(limiter, "a")
     limiter.remove(kept)
-    assert limiter.identify(waiting, Standing.CLIENT, 0)
+    assert limiter.identify(waiting, ConnectionKind.CLIENT, 0)

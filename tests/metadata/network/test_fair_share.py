@@ -20,7 +20,7 @@ SHARE = Limits().share
 Clock = trio.testing.MockClock
 
 
-class Turns(trio.abc.Instrument):
+class TurnCounter(trio.abc.Instrument):
     """Counts the turns of the loop."""
 
     def __init__(self) -> None:
@@ -30,12 +30,12 @@ class Turns(trio.abc.Instrument):
         self.now += 1
 
 
-class Desk:
+class RecordingService:
     """A service that notes in which turn it was given which request of which connection."""
 
     serves = frozenset({UnregisterBrokerRequest.api_key})
 
-    def __init__(self, turns: Turns, *, at_once: bool) -> None:
+    def __init__(self, turns: TurnCounter, *, at_once: bool) -> None:
         self.turns = turns
         self.at_once = at_once
         self.calls: list[Call] = []
@@ -55,21 +55,21 @@ class Desk:
 
 
 @contextmanager
-def counted() -> Iterator[Turns]:
-    turns = Turns()
+def counted() -> Iterator[TurnCounter]:
+    turns = TurnCounter()
     trio.lowlevel.add_instrument(turns)
     yield turns
     trio.lowlevel.remove_instrument(turns)
 
 
 @asynccontextmanager
-async def serving(*, at_once: bool) -> AsyncIterator[tuple[Desk, MemorySource]]:
+async def serving(*, at_once: bool) -> AsyncIterator[tuple[RecordingService, MemorySource]]:
     source = MemorySource()
     with counted() as turns:
-        desk = Desk(turns, at_once=at_once)
+        service = RecordingService(turns, at_once=at_once)
         async with trio.open_nursery() as nursery:
-            await nursery.start(Listener("CONTROLLER", desk).serve, [source])
-            yield desk, source
+            await nursery.start(Listener("CONTROLLER", service).serve, [source])
+            yield service, source
             nursery.cancel_scope.cancel()
 
 
@@ -81,62 +81,62 @@ async def pipeline(client: Client, count: int) -> None:
 
 @pytest.mark.usefixtures("mock_clock")
 async def test_turn_takes_a_limited_share_of_each_pipeline() -> None:
-    async with serving(at_once=True) as (desk, source):
+    async with serving(at_once=True) as (service, source):
         for _ in range(3):
             await pipeline(source.connect(), 20 * SHARE)
         newcomer = source.connect()
         await pipeline(newcomer, 1)
-        await newcomer.answer(UnregisterBrokerRequest.api_key, 0)
-        taken_before = len(desk.calls)
-        await settled(lambda: len(desk.calls) == 60 * SHARE + 1)
+        await newcomer.response(UnregisterBrokerRequest.api_key, 0)
+        taken_before = len(service.calls)
+        await settled(lambda: len(service.calls) == 60 * SHARE + 1)
 
         assert taken_before < 30 * SHARE  # half of them
-        assert max(desk.taken.values()) == SHARE
-        (answered_in,) = (turn for turn, connection_id in desk.taken if connection_id == 4)
-        later = [turn for turn, _ in desk.taken if turn > answered_in]
+        assert max(service.taken.values()) == SHARE
+        (answered_in,) = (turn for turn, connection_id in service.taken if connection_id == 4)
+        later = [turn for turn, _ in service.taken if turn > answered_in]
         assert len(later) == len(set(later)) > 20  # one connection after the other
 
 
 @pytest.mark.usefixtures("mock_clock")
 async def test_slow_request_uses_up_the_share_of_its_connection(mock_clock: Clock) -> None:
-    async with serving(at_once=True) as (desk, source):
-        handle = desk.handle
+    async with serving(at_once=True) as (service, source):
+        handle = service.handle
 
         def slowly(call: Call) -> None:
             mock_clock.jump(0.02)
             handle(call)
 
-        desk.handle = slowly  # type: ignore[method-assign]
+        service.handle = slowly  # type: ignore[method-assign]
         await pipeline(source.connect(), 5)
-        await settled(lambda: len(desk.calls) == 5)
+        await settled(lambda: len(service.calls) == 5)
 
-        assert set(desk.taken.values()) == {1}
+        assert set(service.taken.values()) == {1}
 
 
 @pytest.mark.usefixtures("mock_clock")
 async def test_many_pipelines_have_fewer_requests_in_progress_than_one_alone() -> None:
-    async with serving(at_once=False) as (desk, source):
+    async with serving(at_once=False) as (service, source):
         await pipeline(source.connect(), 1_000)
-        await settled(lambda: len(desk.calls) == Limits().pipelined)
+        await settled(lambda: len(service.calls) == Limits().pipelined)
         for _ in range(3):
             await pipeline(source.connect(), 1_000)
-        await settled(lambda: [len(desk.of(number)) for number in (2, 3, 4)] == [SHARE] * 3)
+        await settled(lambda: [len(service.of(number)) for number in (2, 3, 4)] == [SHARE] * 3)
 
-        for call in desk.of(2):
+        for call in service.of(2):
             call.respond(UnregisterBrokerResponse())
-        await settled(lambda: len(desk.of(2)) == 2 * SHARE)
-        assert len(desk.of(1)) == Limits().pipelined
+        await settled(lambda: len(service.of(2)) == 2 * SHARE)
+        assert len(service.of(1)) == Limits().pipelined
 
 
 @pytest.mark.usefixtures("mock_clock")
 async def test_twenty_pipelines_divide_the_limit_among_them() -> None:
-    async with serving(at_once=False) as (desk, source):
+    async with serving(at_once=False) as (service, source):
         shares = [256, *[SHARE] * 7, 11, 10, 9, 9, 8, 7, 7, 7, 6, 6, 6, 5]
         for number, share in enumerate(shares, 1):
             await pipeline(source.connect(), 300)
-            await settled(lambda number=number, share=share: len(desk.of(number)) >= share)
+            await settled(lambda number=number, share=share: len(service.of(number)) >= share)
 
-        assert [len(desk.of(number)) for number in range(1, 21)] == shares
+        assert [len(service.of(number)) for number in range(1, 21)] == shares
 
 
 @pytest.mark.usefixtures("mock_clock")
@@ -153,11 +153,11 @@ async def test_queued_connections_are_accepted_in_one_turn() -> None:
     clients = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(20)]
     with counted() as turns:
         async with trio.open_nursery() as nursery:
-            await nursery.start(Watched("CONTROLLER", Desk(turns, at_once=True)).serve, sources)
+            await nursery.start(Watched("CONTROLLER", RecordingService(turns, at_once=True)).serve, sources)
             for client in clients:
                 speaker = Client(client)
                 await pipeline(speaker, 1)
-                await speaker.answer(UnregisterBrokerRequest.api_key, 0)
+                await speaker.response(UnregisterBrokerRequest.api_key, 0)
                 await client.aclose()
             nursery.cancel_scope.cancel()
 

@@ -1,10 +1,10 @@
-"""What is said of a handshake that failed, whatever Python's version calls it."""
+"""Explanations of failed TLS handshakes, for the errors of every Python version."""
 
 import ssl
 
 import pytest
 
-from quorate.metadata.network.handshakes import ended_without_a_word, explain_handshake
+from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 
 
 def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
@@ -24,12 +24,12 @@ def _failed(kind: type[ssl.SSLError], reason: str | None) -> ssl.SSLError:
     ids=lambda error: type(error).__name__,
 )
 def test_end_of_stream_is_recognized_as_a_close_without_an_alert(error: BaseException) -> None:
-    assert ended_without_a_word(error)
+    assert closed_without_alert(error)
     assert explain_handshake(error) == "the other side closed the connection during the TLS handshake"
 
 
 def test_tls_alert_is_explained_and_is_not_a_plain_close() -> None:
     error = _failed(ssl.SSLError, "NO_SHARED_CIPHER")
 
-    assert not ended_without_a_word(error)
+    assert not closed_without_alert(error)
     assert explain_handshake(error) == "the two sides have no cipher in common"

@@ -24,7 +24,7 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsRequest,
     CreateTopicsResponse,
 )
-from tests.metadata.network.test_listener import UNREGISTER, Desk, answer, serving, unregister
+from tests.metadata.network.test_listener import UNREGISTER, RecordingService, respond, serving, unregister
 from tests.metadata.protocol.long_lists import long_request
 
 CREATE = CreateTopicsRequest.api_key
@@ -47,7 +47,7 @@ async def until(holds: Callable[[], bool]) -> None:
 
 
 def in_the_loop(monkeypatch: pytest.MonkeyPatch, name: str) -> list[Any]:
-    """Collects the results of a function of `request`, where the thread of the event loop called it."""
+    """Collects the results of a function of `call`, where the thread of the event loop called it."""
     results, real, loop = [], getattr(call_module, name), threading.current_thread()
 
     def watched(*arguments: Any) -> Any:
@@ -65,16 +65,16 @@ async def test_client_is_not_read_from_until_its_large_request_has_a_response() 
         client, other = served.connect(), served.connect()
         await client.send(creating(1_000), 7, 1)
         await client.send(unregister(1), 0, 2)
-        await until(lambda: len(served.desk.calls) == 1)
+        await until(lambda: len(served.service.calls) == 1)
         await other.send(unregister(2), 0, 1)
         await trio.testing.wait_all_tasks_blocked()
-        assert [call.request for call in served.desk.calls] == [creating(1_000), unregister(2)]
+        assert [call.request for call in served.service.calls] == [creating(1_000), unregister(2)]
 
-        served.desk.calls[0].respond(created(1))
-        await until(lambda: len(served.desk.calls) == 3)
-        answer(served.desk.calls[2])
+        served.service.calls[0].respond(created(1))
+        await until(lambda: len(served.service.calls) == 3)
+        respond(served.service.calls[2])
 
-        assert [(await client.answer(*api))[0] for api in ((CREATE, 7), (UNREGISTER, 0))] == [1, 2]
+        assert [(await client.response(*api))[0] for api in ((CREATE, 7), (UNREGISTER, 0))] == [1, 2]
 
 
 async def test_large_request_is_decoded_outside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,19 +86,19 @@ async def test_large_request_is_decoded_outside_the_event_loop(monkeypatch: pyte
 
     large = creating(1_000)
     monkeypatch.setattr(CreatableTopic, "__init__", init)
-    monkeypatch.setattr(Desk, "serves", {CREATE, EnvelopeRequest.api_key})
+    monkeypatch.setattr(RecordingService, "serves", {CREATE, EnvelopeRequest.api_key})
     async with serving() as served:
         await served.connect().send(large, 7, 1)
-        await until(lambda: len(served.desk.calls) == 1)
+        await until(lambda: len(served.service.calls) == 1)
         broker, inner = served.connect(), []
-        await broker.send(envelope_of(served.desk.calls[0]), 0, 1)
+        await broker.send(envelope_of(served.service.calls[0]), 0, 1)
         await broker.send(CreateTopicsRequest(topics=(), timeout_ms=1), 7, 2)
-        await until(lambda: len(served.desk.calls) == 3)  # an envelope does not stop its connection
-        handle_envelope(served.desk.calls[1], {CREATE}, lambda: 0, inner.append)
+        await until(lambda: len(served.service.calls) == 3)  # an envelope does not stop its connection
+        handle_envelope(served.service.calls[1], {CREATE}, lambda: 0, inner.append)
         await until(lambda: len(inner) == 1)
         inner[0].respond(created(1_000))
 
-        _, response = await broker.answer(EnvelopeRequest.api_key, 0)
+        _, response = await broker.response(EnvelopeRequest.api_key, 0)
 
     assert inner[0].request == large
     assert decode_response(CREATE, 7, response.response_data) == created(1_000)
@@ -114,12 +114,12 @@ async def test_large_response_is_encoded_outside_the_event_loop_and_keeps_its_or
         client = served.connect()
         await client.send(creating(1), 7, 1)
         await client.send(unregister(1), 0, 2)
-        await until(lambda: len(served.desk.calls) == 2)
-        served.desk.calls[0].respond(created(6_000))
-        answer(served.desk.calls[1])
+        await until(lambda: len(served.service.calls) == 2)
+        served.service.calls[0].respond(created(6_000))
+        respond(served.service.calls[1])
 
-        assert await client.answer(CREATE, 7) == (1, created(6_000))
-        assert (await client.answer(UNREGISTER, 0))[0] == 2
+        assert await client.response(CREATE, 7) == (1, created(6_000))
+        assert (await client.response(UNREGISTER, 0))[0] == 2
     assert max(map(len, encoded)) < 100
 
 
@@ -132,18 +132,18 @@ async def test_write_over_its_limit_is_rejected_outside_the_event_loop(
         frame = long_request(CREATE, 7, ("topics", "configs"), sizes.MAX_ELEMENTS_OF_WRITE)
         await client.stream.send_all(framed(frame))
 
-        (topic,) = (await client.answer(CREATE, 7))[1].topics
+        (topic,) = (await client.response(CREATE, 7))[1].topics
 
     assert topic.error_code is ErrorCode.policy_violation
     assert "Split the request" in topic.error_message
-    assert (served.desk.calls, refusals) == ([], [])
+    assert (served.service.calls, refusals) == ([], [])
 
 
 async def test_request_over_the_limit_of_elements_closes_its_connection(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(sizes, "max_elements", lambda _: 999)
-    monkeypatch.setattr(intake, "ROOM_BYTES", 12_000)
+    monkeypatch.setattr(intake, "BUDGET_BYTES", 12_000)
     async with serving() as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
@@ -152,21 +152,21 @@ async def test_request_over_the_limit_of_elements_closes_its_connection(
             await until(lambda: bool(logs))
         assert "more than 999 list elements" in logs[0]["why"]
 
-        await served.connect().send(creating(999), 7, 1)  # it needs the room of the first
-        await until(lambda: len(served.desk.calls) == 1)
+        await served.connect().send(creating(999), 7, 1)  # it needs the budget of the first
+        await until(lambda: len(served.service.calls) == 1)
 
 
 @pytest.mark.parametrize("end", ["answered", "disconnected"])
 async def test_large_requests_wait_for_the_memory_budget(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
-    monkeypatch.setattr(intake, "ROOM_BYTES", 25_000)
+    monkeypatch.setattr(intake, "BUDGET_BYTES", 25_000)
     async with serving() as served:
         clients = [served.connect() for _ in range(4)]
         for number, client in enumerate(clients[:3], 1):
             await client.send(creating(1_000), 7, number)
-            await until(lambda: len(served.desk.calls) == min(number, 2))  # noqa: B023
+            await until(lambda: len(served.service.calls) == min(number, 2))  # noqa: B023
         await clients[3].send(unregister(1), 0, 4)
         await trio.testing.wait_all_tasks_blocked(0.05)
-        calls: list[Call] = served.desk.calls
+        calls: list[Call] = served.service.calls
         assert [call.correlation_id for call in calls] == [1, 2, 4]
 
         if end == "answered":
@@ -205,9 +205,9 @@ async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress
     usual = gc.get_threshold()
     async with serving() as served:
         await served.connect().send(creating(30_000), 7, 1)
-        await until(lambda: len(served.desk.calls) == 1)
+        await until(lambda: len(served.service.calls) == 1)
         assert gc.get_threshold()[2] > 10**9
 
-        served.desk.calls[0].respond(created(1))
+        served.service.calls[0].respond(created(1))
 
         await until(lambda: gc.get_threshold() == usual)

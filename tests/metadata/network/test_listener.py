@@ -27,8 +27,8 @@ from tests.metadata.network.streams import Client, MemorySource, settled
 UNREGISTER = UnregisterBrokerRequest.api_key
 
 
-class Desk:
-    """A service that keeps the calls until the test answers them."""
+class RecordingService:
+    """A service that keeps the calls until the test responds to them."""
 
     serves = frozenset({UNREGISTER, CreateTopicsRequest.api_key})
 
@@ -42,10 +42,10 @@ class Desk:
     def handle(self, call: Call) -> None:
         self.calls.append(call)
         if self.at_once:
-            answer(call)
+            respond(call)
 
 
-def answer(call: Call) -> None:
+def respond(call: Call) -> None:
     call.respond(UnregisterBrokerResponse(error_message=f"broker {call.request.broker_id}"))
 
 
@@ -53,15 +53,15 @@ def unregister(broker_id: int) -> UnregisterBrokerRequest:
     return UnregisterBrokerRequest(broker_id=broker_id)
 
 
-class Served:
+class RunningListener:
     """A listener under test, with what it serves and where it accepts."""
 
     def __init__(
-        self, listener: Listener, desk: Desk, source: MemorySource, limiter: ConnectionLimiter
+        self, listener: Listener, service: RecordingService, source: MemorySource, limiter: ConnectionLimiter
     ) -> None:
         self.listener = listener
         self.limiter = limiter
-        self.desk = desk
+        self.service = service
         self.source = source
 
     def connect(self) -> Client:
@@ -74,14 +74,14 @@ class Served:
 @asynccontextmanager
 async def serving(
     *, at_once: bool = False, security: Security | None = None, **limits: int
-) -> AsyncIterator[Served]:
-    desk = Desk(at_once)
+) -> AsyncIterator[RunningListener]:
+    service = RecordingService(at_once)
     source = MemorySource()
     limiter = ConnectionLimiter(Limits(**limits))
-    listener = Listener("CONTROLLER", desk, security=security, limiter=limiter)
+    listener = Listener("CONTROLLER", service, security=security, limiter=limiter)
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, [source])
-        yield Served(listener, desk, source, limiter)
+        yield RunningListener(listener, service, source, limiter)
         nursery.cancel_scope.cancel()
 
 
@@ -102,16 +102,19 @@ async def test_request_reaches_the_service_and_its_response_the_client() -> None
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(4), 0, 77)
-        await settled(lambda: len(served.desk.calls) == 1)
+        await settled(lambda: len(served.service.calls) == 1)
 
-        call = served.desk.calls[0]
+        call = served.service.calls[0]
         assert (call.api_key, call.api_version, call.client_id) == (UNREGISTER, 0, "tester")
         assert (call.principal, call.listener_name) == ("User:ANONYMOUS", "CONTROLLER")
         assert call.request == unregister(4)
         assert call.frame == encode_request(unregister(4), 0, 77, "tester")[4:]
-        answer(call)
+        respond(call)
 
-        assert await client.answer(UNREGISTER, 0) == (77, UnregisterBrokerResponse(error_message="broker 4"))
+        assert await client.response(UNREGISTER, 0) == (
+            77,
+            UnregisterBrokerResponse(error_message="broker 4"),
+        )
 
 
 async def test_responses_are_sent_in_request_order() -> None:
@@ -119,16 +122,16 @@ async def test_responses_are_sent_in_request_order() -> None:
         client = served.connect()
         for number in range(3):
             await client.send(unregister(number), 0, 100 + number)
-        await settled(lambda: len(served.desk.calls) == 3)
-        first, second, third = served.desk.calls
+        await settled(lambda: len(served.service.calls) == 3)
+        first, second, third = served.service.calls
         writes = watch_writes(client)
 
-        answer(second)
-        answer(third)
+        respond(second)
+        respond(third)
         await settled(lambda: writes == [])  # nothing overtakes the first
-        answer(first)
+        respond(first)
 
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(3)] == [100, 101, 102]
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(3)] == [100, 101, 102]
 
 
 async def test_responses_to_a_burst_are_sent_in_one_write(mock_clock: trio.testing.MockClock) -> None:
@@ -138,7 +141,7 @@ async def test_responses_to_a_burst_are_sent_in_one_write(mock_clock: trio.testi
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(20)))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(20)] == list(range(20))
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(20)] == list(range(20))
         assert len(writes) == 1
 
 
@@ -149,25 +152,23 @@ async def test_request_that_arrives_byte_by_byte_is_served() -> None:
             await client.stream.send_all(bytes([byte]))
             await trio.testing.wait_all_tasks_blocked()
 
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(2)] == [1, 2]
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(2)] == [1, 2]
 
 
 async def test_client_is_not_read_from_while_too_many_of_its_requests_wait() -> None:
     async with serving(pipelined=3) as served:
         client = served.connect()
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(5)))
-        await settled(lambda: len(served.desk.calls) == 3)
+        await settled(lambda: len(served.service.calls) == 3)
 
-        answer(served.desk.calls[1])
-        await settled(
-            lambda: len(served.desk.calls) == 3
-        )  # answered, but not before its turn: it still waits
-        answer(served.desk.calls[0])
-        await settled(lambda: len(served.desk.calls) == 5)
+        respond(served.service.calls[1])
+        await settled(lambda: len(served.service.calls) == 3)  # its response waits for the earlier ones
+        respond(served.service.calls[0])
+        await settled(lambda: len(served.service.calls) == 5)
 
-        for call in served.desk.calls[2:]:
-            answer(call)
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
+        for call in served.service.calls[2:]:
+            respond(call)
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
 
 
 async def test_unknown_version_of_api_versions_lets_librdkafka_find_a_supported_one() -> None:
@@ -180,17 +181,17 @@ async def test_unknown_version_of_api_versions_lets_librdkafka_find_a_supported_
         newest[6:8] = (9).to_bytes(2, "big")
         await client.stream.send_all(newest)
 
-        correlation_id, refused = await client.answer(API_VERSIONS, 0)
+        correlation_id, refused = await client.response(API_VERSIONS, 0)
         assert correlation_id == 1
         assert refused.error_code is ErrorCode.unsupported_version
         (own,) = refused.api_keys
         await client.send(ApiVersionsRequest(), own.max_version, 2)
-        correlation_id, found = await client.answer(API_VERSIONS, own.max_version)
+        correlation_id, found = await client.response(API_VERSIONS, own.max_version)
 
         assert correlation_id == 2
         assert found.error_code is ErrorCode.none
-        assert {api.api_key for api in found.api_keys} == {API_VERSIONS, *Desk.serves}
-        assert served.desk.calls == []
+        assert {api.api_key for api in found.api_keys} == {API_VERSIONS, *RecordingService.serves}
+        assert served.service.calls == []
 
 
 @pytest.mark.parametrize(
@@ -223,7 +224,7 @@ async def test_invalid_bytes_close_only_the_connection_of_their_sender(bad: byte
         assert [line["event"] for line in logs] == ["connection closed"]
         assert logs[0]["why"]
         await good.send(unregister(1), 0, 1)
-        assert (await good.answer(UNREGISTER, 0))[0] == 1
+        assert (await good.response(UNREGISTER, 0))[0] == 1
 
 
 @settings(max_examples=60, deadline=None)
@@ -239,7 +240,7 @@ def test_random_bytes_only_close_the_connection(chunks: list[bytes]) -> None:
                     break
                 await trio.testing.wait_all_tasks_blocked()
             await good.send(unregister(1), 0, 1)
-            assert (await good.answer(UNREGISTER, 0))[0] == 1
+            assert (await good.response(UNREGISTER, 0))[0] == 1
 
     with structlog.testing.capture_logs():
         trio.run(main)
@@ -253,7 +254,7 @@ async def test_truncated_frame_ends_the_connection_without_a_warning() -> None:
 
         assert await client.is_closed()
         await settled(lambda: served.listener.connections == 0)
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 async def test_service_is_told_of_a_disconnect_and_may_still_respond() -> None:
@@ -261,27 +262,27 @@ async def test_service_is_told_of_a_disconnect_and_may_still_respond() -> None:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
         await client.send(unregister(2), 0, 2)
-        await settled(lambda: len(served.desk.calls) == 2)
+        await settled(lambda: len(served.service.calls) == 2)
         gone = []
-        for call in served.desk.calls:
+        for call in served.service.calls:
             call.on_gone = lambda call=call: gone.append(call.correlation_id)  # type: ignore[misc]
-        answer(served.desk.calls[1])
-        assert [call.connected() for call in served.desk.calls] == [True, True]
+        respond(served.service.calls[1])
+        assert [call.connected() for call in served.service.calls] == [True, True]
 
         await client.stream.aclose()
         await settled(lambda: served.listener.connections == 0)
 
-        assert (gone, [call.connected() for call in served.desk.calls]) == ([1], [False, False])
-        answer(served.desk.calls[0])
+        assert (gone, [call.connected() for call in served.service.calls]) == ([1], [False, False])
+        respond(served.service.calls[0])
 
 
 async def test_second_response_to_a_call_is_an_error() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        call = served.desk.calls[0]
-        answer(call)
+        await settled(lambda: len(served.service.calls) == 1)
+        call = served.service.calls[0]
+        respond(call)
 
         with pytest.raises(InvariantViolated, match="second response"):
             call.reject(ErrorCode.not_controller, "too late")
@@ -293,15 +294,15 @@ async def test_unencodable_response_becomes_unknown_server_error() -> None:
         client = served.connect()
         await client.send(CreateTopicsRequest(), 7, 1)
         await client.send(unregister(1), 0, 2)
-        await settled(lambda: len(served.desk.calls) == 2)
+        await settled(lambda: len(served.service.calls) == 2)
         with structlog.testing.capture_logs() as logs:
-            served.desk.calls[0].respond(
+            served.service.calls[0].respond(
                 CreateTopicsResponse(topics=(CreatableTopicResult(name="n" * 40_000),))
             )
-            served.desk.calls[1].respond(UnregisterBrokerResponse(throttle_time_ms="soon"))  # type: ignore[arg-type]
+            served.service.calls[1].respond(UnregisterBrokerResponse(throttle_time_ms="soon"))  # type: ignore[arg-type]
 
-        assert await client.answer(CreateTopicsRequest.api_key, 7) == (1, CreateTopicsResponse())
-        _, refused = await client.answer(UNREGISTER, 0)
+        assert await client.response(CreateTopicsRequest.api_key, 7) == (1, CreateTopicsResponse())
+        _, refused = await client.response(UNREGISTER, 0)
         assert refused.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["a response could not be encoded"] * 2
 
@@ -310,10 +311,10 @@ async def test_rejection_uses_the_response_class_of_its_api() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(9), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        served.desk.calls[0].reject(ErrorCode.broker_id_not_registered, "broker 9 is not registered")
+        await settled(lambda: len(served.service.calls) == 1)
+        served.service.calls[0].reject(ErrorCode.broker_id_not_registered, "broker 9 is not registered")
 
-        assert (await client.answer(UNREGISTER, 0))[1] == UnregisterBrokerResponse(
+        assert (await client.response(UNREGISTER, 0))[1] == UnregisterBrokerResponse(
             error_code=ErrorCode.broker_id_not_registered, error_message="broker 9 is not registered"
         )
 
@@ -322,8 +323,8 @@ async def test_relayed_response_is_sent_without_decoding() -> None:
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(9), 0, 3)
-        await settled(lambda: len(served.desk.calls) == 1)
-        served.desk.calls[0].relay_response(b"\0\0\0\3whatever")
+        await settled(lambda: len(served.service.calls) == 1)
+        served.service.calls[0].relay_response(b"\0\0\0\3whatever")
 
         assert await client.frame() == b"\0\0\0\3whatever"
 
@@ -343,7 +344,7 @@ async def test_excess_connections_are_closed_with_one_warning() -> None:
         await trio.testing.wait_all_tasks_blocked()
         replacement = served.connect()
         await replacement.send(unregister(1), 0, 1)
-        assert (await replacement.answer(UNREGISTER, 0))[0] == 1
+        assert (await replacement.response(UNREGISTER, 0))[0] == 1
 
 
 async def test_idle_connections_are_closed_and_busy_ones_are_kept(
@@ -355,7 +356,7 @@ async def test_idle_connections_are_closed_and_busy_ones_are_kept(
         for number in range(8):
             await trio.sleep(2)
             await busy.send(unregister(1), 0, number)
-            await busy.answer(UNREGISTER, 0)
+            await busy.response(UNREGISTER, 0)
 
         assert served.listener.connections == 1
         assert await silent.is_closed()
@@ -383,16 +384,16 @@ async def test_stop_sends_pending_responses_and_reads_no_more_requests() -> None
     async with serving() as served:
         client, idle = served.connect(), served.connect()
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
+        await settled(lambda: len(served.service.calls) == 1)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(served.listener.stop, 60_000)
             assert await idle.is_closed()
             await idle.stream.aclose()
             await client.send(unregister(2), 0, 2)
-            await settled(lambda: len(served.desk.calls) == 1)
-            answer(served.desk.calls[0])
-            assert (await client.answer(UNREGISTER, 0))[0] == 1
+            await settled(lambda: len(served.service.calls) == 1)
+            respond(served.service.calls[0])
+            assert (await client.response(UNREGISTER, 0))[0] == 1
             assert await client.is_closed()
             await client.stream.aclose()
 
@@ -404,7 +405,7 @@ async def test_stop_waits_no_longer_than_its_timeout(autojump_clock: trio.testin
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
+        await settled(lambda: len(served.service.calls) == 1)
         began = trio.current_time()
 
         with structlog.testing.capture_logs() as logs:
@@ -432,11 +433,11 @@ async def test_accepting_continues_after_running_out_of_descriptors(
             client = served.connect()
             await client.send(unregister(1), 0, 1)
 
-            assert (await client.answer(UNREGISTER, 0))[0] == 1
+            assert (await client.response(UNREGISTER, 0))[0] == 1
         assert [line["event"] for line in logs] == ["cannot accept connections"]
 
 
-class Doorkeeper:
+class NameSecurity:
     """A security step that reads a name from the stream, as SASL would."""
 
     async def authenticate(
@@ -452,16 +453,16 @@ class Doorkeeper:
 
 
 async def test_security_step_sets_the_principal_of_requests() -> None:
-    async with serving(security=Doorkeeper(), at_once=True) as served:
+    async with serving(security=NameSecurity(), at_once=True) as served:
         client = served.connect()
         await client.stream.send_all(framed(b"alice") + encode_request(unregister(1), 0, 1, None))
 
-        assert (await client.answer(UNREGISTER, 0))[0] == 1
-        assert served.desk.calls[0].principal == "User:alice"
+        assert (await client.response(UNREGISTER, 0))[0] == 1
+        assert served.service.calls[0].principal == "User:alice"
 
 
 async def test_failed_authentication_closes_the_connection_and_is_logged() -> None:
-    async with serving(security=Doorkeeper()) as served:
+    async with serving(security=NameSecurity()) as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
             await client.stream.send_all(framed(b"mallory"))
@@ -471,7 +472,7 @@ async def test_failed_authentication_closes_the_connection_and_is_logged() -> No
 
 
 async def test_unfinished_authentication_times_out(autojump_clock: trio.testing.MockClock) -> None:
-    async with serving(security=Doorkeeper(), authentication_ms=3_000) as served:
+    async with serving(security=NameSecurity(), authentication_ms=3_000) as served:
         client = served.connect()
         with structlog.testing.capture_logs() as logs:
             assert await client.is_closed()
@@ -481,7 +482,7 @@ async def test_unfinished_authentication_times_out(autojump_clock: trio.testing.
 
 
 async def test_disconnect_during_authentication_is_not_counted_as_an_error() -> None:
-    async with serving(security=Doorkeeper()) as served:
+    async with serving(security=NameSecurity()) as served:
         client = served.connect()
         await client.stream.aclose()
         await settled(lambda: served.listener.connections == 0)
@@ -491,7 +492,7 @@ async def test_disconnect_during_authentication_is_not_counted_as_an_error() -> 
 async def test_fatal_error_of_the_service_ends_the_listener() -> None:
     """A core that stepped halfway must not be asked again: failing is the only safe end."""
 
-    class Broken(Desk):
+    class Broken(RecordingService):
         def handle(self, call: Call) -> None:
             raise InvariantViolated("the disk is behind")
 
@@ -507,8 +508,8 @@ async def test_response_is_written_to_the_socket_in_the_turn_that_made_it() -> N
     async with serving() as served:
         client = served.source.connect_over_socket()
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        answer(served.desk.calls[0])
+        await settled(lambda: len(served.service.calls) == 1)
+        respond(served.service.calls[0])
 
         assert len(os.read(client.stream.socket.fileno(), 1_000)) > 4  # no task has run since
         await client.stream.aclose()
@@ -527,16 +528,16 @@ async def test_responses_on_a_full_socket_are_not_interleaved(pipelined: int) ->
                 for number in range(len(sizes)):
                     await client.send(unregister(number), 0, number)
 
-            async def answer_all() -> None:
+            async def respond_to_all() -> None:
                 for number, size in enumerate(sizes):
-                    while len(served.desk.calls) <= number:
+                    while len(served.service.calls) <= number:
                         await trio.lowlevel.checkpoint()
-                    served.desk.calls[number].respond(UnregisterBrokerResponse(error_message="e" * size))
+                    served.service.calls[number].respond(UnregisterBrokerResponse(error_message="e" * size))
 
             nursery.start_soon(ask)
-            nursery.start_soon(answer_all)
+            nursery.start_soon(respond_to_all)
             for _ in sizes:
-                _, found = await client.answer(UNREGISTER, 0)
+                _, found = await client.response(UNREGISTER, 0)
                 received.append(len(found.error_message))
         await client.stream.aclose()
 
@@ -550,8 +551,8 @@ async def test_reading_from_a_socket_resumes_below_the_pipelining_limit() -> Non
             await client.send(unregister(number), 0, number)
             await trio.testing.wait_all_tasks_blocked()
         for number in range(3):
-            await settled(lambda number=number: len(served.desk.calls) == number + 1)  # type: ignore[misc]
-            answer(served.desk.calls[number])
+            await settled(lambda number=number: len(served.service.calls) == number + 1)  # type: ignore[misc]
+            respond(served.service.calls[number])
         await client.stream.aclose()
 
 
@@ -564,25 +565,25 @@ async def test_responses_to_a_burst_are_written_to_the_socket_at_once(
     async with serving(at_once=True) as served:
         client = served.source.connect_over_socket()
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(20)))
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(20)] == list(range(20))
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(20)] == list(range(20))
         assert writes == []  # a burst is the writer's
         await client.send(unregister(1), 0, 20)
-        await client.answer(UNREGISTER, 0)
+        await client.response(UNREGISTER, 0)
         assert len(writes) == 1
         await client.stream.aclose()
 
 
 async def test_listener_serves_requests_over_tcp() -> None:
-    desk = Desk(at_once=True)
-    listener = Listener("CONTROLLER", desk)
+    service = RecordingService(at_once=True)
+    listener = Listener("CONTROLLER", service)
     sources = await trio.open_tcp_listeners(0, host="127.0.0.1")
     port = sources[0].socket.getsockname()[1]
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, sources)
         client = Client(await trio.open_tcp_stream("127.0.0.1", port))
         await client.send(unregister(1), 0, 1)
-        assert (await client.answer(UNREGISTER, 0))[0] == 1
-        assert desk.calls[0].client_host == "127.0.0.1"
+        assert (await client.response(UNREGISTER, 0))[0] == 1
+        assert service.calls[0].client_host == "127.0.0.1"
         nursery.start_soon(listener.stop, 10_000)
         assert await client.is_closed()
         await client.stream.aclose()

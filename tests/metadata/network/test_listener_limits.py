@@ -8,10 +8,10 @@ from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.brokers import UnregisterBrokerResponse
 from quorate.metadata.protocol.table import encode_request
 from tests.metadata.network.streams import settled
-from tests.metadata.network.test_listener import UNREGISTER, answer, serving, unregister
+from tests.metadata.network.test_listener import UNREGISTER, respond, serving, unregister
 
 
-def long_answer(call: Call, size: int = 10_000) -> None:
+def respond_at_length(call: Call, size: int = 10_000) -> None:
     call.respond(UnregisterBrokerResponse(error_message="x" * size))
 
 
@@ -30,7 +30,7 @@ async def test_connections_above_the_limit_of_one_address_are_refused() -> None:
         await settled(lambda: served.listener.connections == 1)
         again = served.connect()
         await again.send(unregister(1), 0, 1)
-        assert (await again.answer(UNREGISTER, 0))[0] == 1
+        assert (await again.response(UNREGISTER, 0))[0] == 1
 
 
 async def test_connections_beyond_the_rate_are_accepted_later(
@@ -41,7 +41,7 @@ async def test_connections_beyond_the_rate_are_accepted_later(
         clients = [served.connect() for _ in range(6)]
         for number, client in enumerate(clients):
             await client.send(unregister(number), 0, number)
-            assert (await client.answer(UNREGISTER, 0))[0] == number
+            assert (await client.response(UNREGISTER, 0))[0] == number
         assert 1.9 < trio.current_time() - began < 2.5
         assert served.listener.refused == 0
 
@@ -50,30 +50,30 @@ async def test_client_is_not_read_from_while_it_leaves_too_much_unread() -> None
     async with serving(unread_bytes=25_000) as served:
         client = served.connect_over_socket()
         await client.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(5)))
-        await settled(lambda: len(served.desk.calls) == 5)
-        for call in served.desk.calls[1:]:
-            long_answer(call)  # none may leave before the first
+        await settled(lambda: len(served.service.calls) == 5)
+        for call in served.service.calls[1:]:
+            respond_at_length(call)  # none may leave before the first
         await client.send(unregister(5), 0, 5)
-        await settled(lambda: len(served.desk.calls) == 5)
+        await settled(lambda: len(served.service.calls) == 5)
 
-        long_answer(served.desk.calls[0])
-        assert [(await client.answer(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
-        await settled(lambda: len(served.desk.calls) == 6)
+        respond_at_length(served.service.calls[0])
+        assert [(await client.response(UNREGISTER, 0))[0] for _ in range(5)] == list(range(5))
+        await settled(lambda: len(served.service.calls) == 6)
         assert served.limiter.unread_bytes == 0
         await client.stream.aclose()
 
 
 async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released() -> None:
-    """A replica or a client that asks and asks and never reads: the node's memory does not grow with it."""
+    """A replica or a client that keeps sending and never reads: the node's memory does not grow with it."""
     async with serving(unread_bytes_of_all=200_000) as served:
         slow = served.connect_over_socket(4_096)
         await slow.stream.send_all(b"".join(encode_request(unregister(n), 0, n, None) for n in range(50)))
         good = served.connect()
         await good.send(unregister(99), 0, 99)
-        await settled(lambda: len(served.desk.calls) == 51)
+        await settled(lambda: len(served.service.calls) == 51)
         with structlog.testing.capture_logs() as logs:
-            for call in served.desk.calls[:50]:
-                long_answer(call)
+            for call in served.service.calls[:50]:
+                respond_at_length(call)
                 assert served.limiter.unread_bytes <= 220_000
             await settled(lambda: served.listener.connections == 1)
 
@@ -81,8 +81,8 @@ async def test_client_with_most_unread_bytes_is_closed_and_its_memory_released()
         assert served.limiter.unread_bytes == 0
         (line,) = logs
         assert "bytes of unread responses" in line["why"]
-        answer(served.desk.calls[50])
-        assert (await good.answer(UNREGISTER, 0))[0] == 99
+        respond(served.service.calls[50])
+        assert (await good.response(UNREGISTER, 0))[0] == 99
         await slow.stream.aclose()
 
 

@@ -1,4 +1,4 @@
-"""Whoever was asked to be quiet is not listened to meanwhile, whether it knows how to be quiet or not (KIP-219)."""
+"""A throttled client is not read from for the throttle time, whether it backs off or not (KIP-219)."""
 
 from typing import Any
 
@@ -36,7 +36,7 @@ def as_value(call: Call, ms: int) -> None:
 
 
 def as_forwarded(call: Call, ms: int) -> None:
-    """What a broker passes on: the controller's answer, as bytes."""
+    """What a broker passes on: the controller's response, as bytes."""
     call.relay_response(
         encode_response(call.api_key, call.api_version, call.correlation_id, throttled(ms))[4:]
     )
@@ -49,23 +49,23 @@ async def test_requests_of_a_throttled_client_wait_for_the_throttle_time(
     async with serving() as served:
         client, other = served.connect(), served.connect()
         await client.send(CREATE, 7, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        answered(served.desk.calls[0], 5_000)
+        await settled(lambda: len(served.service.calls) == 1)
+        answered(served.service.calls[0], 5_000)
         began = trio.current_time()
-        assert (await client.answer(CREATE.api_key, 7))[1].throttle_time_ms == 5_000
+        assert (await client.response(CREATE.api_key, 7))[1].throttle_time_ms == 5_000
         assert trio.current_time() == began, "the answer itself does not wait"
 
         await client.send(unregister(1), 0, 2)
         await other.send(unregister(2), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 2)
-        assert served.desk.calls[1].request == unregister(2), "others are not meant"
+        await settled(lambda: len(served.service.calls) == 2)
+        assert served.service.calls[1].request == unregister(2), "others are not meant"
         assert trio.current_time() == began
         with trio.fail_after(60):
-            while len(served.desk.calls) < 3:  # noqa: ASYNC110  the clock jumps
+            while len(served.service.calls) < 3:  # noqa: ASYNC110  the clock jumps
                 await trio.sleep(0.1)
 
         assert trio.current_time() - began == pytest.approx(5, abs=0.2)
-        assert served.desk.calls[2].request == unregister(1)
+        assert served.service.calls[2].request == unregister(1)
 
 
 async def test_longest_throttle_time_applies_and_then_reading_resumes(
@@ -75,14 +75,14 @@ async def test_longest_throttle_time_applies_and_then_reading_resumes(
         client = served.connect()
         for number in (1, 2):
             await client.send(CREATE, 7, number)
-        await settled(lambda: len(served.desk.calls) == 2)
-        for call, ms in zip(served.desk.calls, (3_000, 1_000), strict=True):
+        await settled(lambda: len(served.service.calls) == 2)
+        for call, ms in zip(served.service.calls, (3_000, 1_000), strict=True):
             as_value(call, ms)
         began = trio.current_time()
         for number in (3, 4):
             await client.send(unregister(number), 0, number)
         with trio.fail_after(60):
-            while len(served.desk.calls) < 4:  # noqa: ASYNC110  the clock jumps
+            while len(served.service.calls) < 4:  # noqa: ASYNC110  the clock jumps
                 await trio.sleep(0.1)
 
         assert trio.current_time() - began == pytest.approx(3, abs=0.2)
@@ -92,11 +92,11 @@ async def test_response_without_a_throttle_time_does_not_mute(autojump_clock: tr
     async with serving() as served:
         client = served.connect()
         await client.send(CREATE, 7, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        as_value(served.desk.calls[0], 0)
+        await settled(lambda: len(served.service.calls) == 1)
+        as_value(served.service.calls[0], 0)
         began = trio.current_time()
         await client.send(unregister(1), 0, 2)
-        await settled(lambda: len(served.desk.calls) == 2)
+        await settled(lambda: len(served.service.calls) == 2)
         assert trio.current_time() == began
 
 
@@ -104,8 +104,8 @@ async def test_muted_connection_ends_when_the_node_stops(autojump_clock: trio.te
     async with serving() as served:
         client = served.connect()
         await client.send(CREATE, 7, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
-        as_value(served.desk.calls[0], 2**31 - 1)
+        await settled(lambda: len(served.service.calls) == 1)
+        as_value(served.service.calls[0], 2**31 - 1)
         await client.send(unregister(1), 0, 2)
         with trio.fail_after(60):
             await served.listener.stop(within_ms=1_000)

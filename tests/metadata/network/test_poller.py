@@ -20,7 +20,7 @@ _PATIENCE_S = 10.0
 _told: contextvars.ContextVar[str] = contextvars.ContextVar("told")
 
 
-class Rounds(trio.abc.Instrument):
+class LoopCounter(trio.abc.Instrument):
     """Of trio's loop, counted."""
 
     def __init__(self) -> None:
@@ -31,8 +31,8 @@ class Rounds(trio.abc.Instrument):
 
 
 @contextmanager
-def counted() -> Iterator[Rounds]:
-    rounds = Rounds()
+def counted() -> Iterator[LoopCounter]:
+    rounds = LoopCounter()
     trio.lowlevel.add_instrument(rounds)
     try:
         yield rounds
@@ -40,7 +40,7 @@ def counted() -> Iterator[Rounds]:
         trio.lowlevel.remove_instrument(rounds)
 
 
-class Pair:
+class SocketPair:
     """Two ends of a connection: the near one is fed from."""
 
     def __init__(self) -> None:
@@ -52,11 +52,11 @@ class Pair:
 
 
 @pytest.fixture
-def pairs() -> Iterator[Callable[[], Pair]]:
-    made: list[Pair] = []
+def pairs() -> Iterator[Callable[[], SocketPair]]:
+    made: list[SocketPair] = []
 
-    def make() -> Pair:
-        made.append(Pair())
+    def make() -> SocketPair:
+        made.append(SocketPair())
         return made[-1]
 
     yield make
@@ -71,10 +71,10 @@ def poller() -> Poller:
     return found
 
 
-Pairs = Callable[[], Pair]
+Pairs = Callable[[], SocketPair]
 
 
-async def fed(pair: Pair, take: Callable[[bytes], bool]) -> bool:
+async def fed(pair: SocketPair, take: Callable[[bytes], bool]) -> bool:
     with trio.fail_after(_PATIENCE_S):
         return await pair.direct.feed(take)
 
@@ -209,7 +209,7 @@ async def test_second_reader_of_one_socket_is_rejected(pairs: Pairs) -> None:
 async def test_callback_runs_in_the_context_of_the_waiting_task(pairs: Pairs) -> None:
     heard = dict[bytes, str]()
 
-    async def wait(pair: Pair, who: str) -> None:
+    async def wait(pair: SocketPair, who: str) -> None:
         _told.set(who)
         await fed(pair, lambda data: bool(heard.update({data: _told.get()})))
 

@@ -13,7 +13,7 @@ from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from tests.metadata.network.streams import settled
-from tests.metadata.network.test_listener import UNREGISTER, answer, serving, unregister
+from tests.metadata.network.test_listener import UNREGISTER, respond, serving, unregister
 from tests.unexpected_errors import unexpected_errors
 
 __all__ = ["unexpected_errors"]
@@ -64,19 +64,19 @@ async def test_handler_that_raises_costs_one_request_and_its_late_response_is_dr
     async with serving() as served:
 
         def handle(call):
-            served.desk.calls.append(call)
+            served.service.calls.append(call)
             if call.request.broker_id == 1:
                 raise KeyError("bug")
 
-        served.desk.handle = handle
+        served.service.handle = handle
         client = served.connect()
         for number in (1, 2):
             await client.send(unregister(number), 0, number)
-        await settled(lambda: len(served.desk.calls) == 2)
-        for call in served.desk.calls:
-            answer(call)
+        await settled(lambda: len(served.service.calls) == 2)
+        for call in served.service.calls:
+            respond(call)
 
-        responses = [await client.answer(UNREGISTER, 0) for _ in range(2)]
+        responses = [await client.response(UNREGISTER, 0) for _ in range(2)]
     assert [(number, response.error_code) for number, response in responses] == [
         (1, ErrorCode.unknown_server_error),
         (2, ErrorCode.none),
@@ -96,7 +96,7 @@ async def test_request_without_any_encodable_response_costs_its_connection(monke
             assert await unlucky.is_closed()
 
         await other.send(unregister(2), 0, 2)
-        assert (await other.answer(UNREGISTER, 0))[0] == 2
+        assert (await other.response(UNREGISTER, 0))[0] == 2
     assert taken(unexpected_errors) == [UnencodableValue] * 2
 
 
@@ -164,9 +164,9 @@ async def test_bug_in_the_encoding_worker_costs_its_connection(unexpected_errors
     async with serving() as served:
         client = served.connect()
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(served.desk.calls) == 1)
+        await settled(lambda: len(served.service.calls) == 1)
 
-        served.desk.calls[0].respond_from_worker(lambda: 1 / 0)
+        served.service.calls[0].respond_from_worker(lambda: 1 / 0)
 
         assert await client.is_closed()
     assert taken(unexpected_errors) == [ZeroDivisionError]

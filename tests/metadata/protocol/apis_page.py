@@ -26,7 +26,7 @@ PAGE: Final = ROOT / "docs" / "apis.md"
 BY_BROKERS: Final = frozenset({*AuthorizingBroker().server.serves, ApiVersionsRequest.api_key})
 BY_CONTROLLERS: Final = frozenset({*serving(FakeBackend()).serves, ApiVersionsRequest.api_key})
 
-_HEAD: Final = """# Kafka's APIs
+_HEADER: Final = """# Kafka's APIs
 
 The table lists the supported APIs of Kafka 4.4 with their versions and required ACLs.
 [The others](#unsupported-apis) follow. "Brokers" are Quorate's lightweight brokers.
@@ -124,7 +124,7 @@ def why_missing(key: int, name: str) -> str | None:
 def page() -> str:
     supported = [key for key in sorted(API_NAMES) if key in APIS and is_offered(APIS[key])]
     return (
-        _HEAD
+        _HEADER
         + "".join(_row(APIS[key]) for key in supported)
         + _UNSUPPORTED_HEAD
         + _by_reason(sorted(API_NAMES.keys() - supported))

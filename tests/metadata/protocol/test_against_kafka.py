@@ -1,4 +1,4 @@
-"""Requests and answers that real Kafka nodes sent, decoded by somebody else's code, have the same size from ours.
+"""Requests and responses that real Kafka nodes sent, decoded by somebody else's code, have the same size from ours.
 
 The traces give messages as JSON in Kafka's own field names, and the bytes that they had. A field that we lack,
 misname, tag or write in another width shows here.

@@ -8,7 +8,7 @@ import re
 import kio.schema
 import pytest
 
-from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES, api_called
+from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES, api_name
 from quorate.metadata.protocol.table import APIS, UnsupportedRequest, decode_request
 
 
@@ -41,9 +41,9 @@ def test_supported_apis_have_the_same_name_in_both_tables() -> None:
 
 
 def test_removed_apis_are_named_and_unknown_ones_numbered() -> None:
-    assert api_called(4) == "LeaderAndIsr (API 4)"
+    assert api_name(4) == "LeaderAndIsr (API 4)"
     assert len(API_NAMES) == 95
-    assert api_called(95) == "API 95"
+    assert api_name(95) == "API 95"
 
 
 @pytest.mark.parametrize(("key", "called"), [(0, "Produce (API 0)"), (95, "API 95")])

@@ -1,4 +1,4 @@
-"""What a version lacks, and what an old version says in another way."""
+"""Fields that a version lacks, or encodes in another form."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ from quorate.metadata.protocol.table import (
 )
 
 
-def resaid(request: Any, version: int) -> Any:
+def round_trip(request: Any, version: int) -> Any:
     return decode_request(encode_request(request, version, 1, None)[4:]).body
 
 
@@ -27,14 +27,14 @@ def test_request_is_not_encoded_in_a_version_that_lacks_a_required_field() -> No
 
     with pytest.raises(UnencodableValue, match="validate_only"):
         encode_request(trial, 0, 1, None)
-    assert resaid(trial, 1) == trial
+    assert round_trip(trial, 1) == trial
 
 
 def test_ignorable_field_of_a_request_is_dropped() -> None:
     request = cluster.ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
 
-    assert resaid(request, 0) == cluster.ApiVersionsRequest()
-    assert resaid(request, 3) == request
+    assert round_trip(request, 0) == cluster.ApiVersionsRequest()
+    assert round_trip(request, 3) == request
 
 
 def test_response_is_encoded_for_an_old_version_without_its_newer_fields() -> None:
@@ -48,7 +48,7 @@ def test_response_is_encoded_for_an_old_version_without_its_newer_fields() -> No
 def test_field_that_a_version_lacks_is_decoded_as_its_default() -> None:
     request = brokers.BrokerRegistrationRequest(broker_id=1, cluster_id="c", incarnation_id=ZERO_UUID)
 
-    assert resaid(request, 0).previous_broker_epoch == -1
+    assert round_trip(request, 0).previous_broker_epoch == -1
 
 
 def test_null_uuid_array_differs_from_an_empty_one() -> None:
@@ -56,8 +56,8 @@ def test_null_uuid_array_differs_from_an_empty_one() -> None:
     unknown = brokers.BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=7)
     none = brokers.BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=7, cordoned_log_dirs=())
 
-    assert resaid(unknown, 2).cordoned_log_dirs is None
-    assert resaid(none, 2).cordoned_log_dirs == ()
+    assert round_trip(unknown, 2).cordoned_log_dirs is None
+    assert round_trip(none, 2).cordoned_log_dirs == ()
     assert (
         len(encode_request(none, 2, 1, "1")) == len(encode_request(unknown, 2, 1, "1")) + 3
     )  # as in the traces
@@ -70,8 +70,8 @@ def test_delete_topics_by_name_round_trips_in_old_and_new_versions() -> None:
         topics=(topics.DeleteTopicState(name="a"), topics.DeleteTopicState(name="b")), timeout_ms=5
     )
 
-    assert resaid(request, 5) == request
-    assert resaid(request, 6) == request
+    assert round_trip(request, 5) == request
+    assert round_trip(request, 6) == request
 
 
 def test_delete_topics_by_id_needs_a_new_version() -> None:
@@ -87,7 +87,7 @@ def test_fetch_replica_id_is_one_field_in_all_versions() -> None:
     )
 
     for version in range(13, 19):
-        assert resaid(request, version).replica_state.replica_id == 3
+        assert round_trip(request, version).replica_state.replica_id == 3
 
 
 def test_isr_without_epochs_is_decoded_with_unknown_epochs() -> None:
@@ -103,8 +103,8 @@ def test_isr_without_epochs_is_decoded_with_unknown_epochs() -> None:
         topics=(brokers.AlterPartitionRequestTopicData(topic_id=ZERO_UUID, partitions=(partition,)),),
     )
 
-    assert resaid(request, 3) == request
-    assert resaid(request, 2).topics[0].partitions[0].new_isr_with_epochs == (
+    assert round_trip(request, 3) == request
+    assert round_trip(request, 2).topics[0].partitions[0].new_isr_with_epochs == (
         brokers.BrokerState(broker_id=2),
     )
 
@@ -118,7 +118,7 @@ def test_successors_keep_their_order_without_directory_ids() -> None:
         topics=(raft.EndQuorumEpochRequestTopicData(topic_name="t", partitions=(partition,)),)
     )
 
-    assert resaid(request, 0) == resaid(request, 1) == request
+    assert round_trip(request, 0) == round_trip(request, 1) == request
 
 
 @pytest.mark.parametrize(("upgrade_type", "after"), [(1, 1), (2, 2), (3, 2)])
@@ -126,16 +126,16 @@ def test_upgrade_type_is_reduced_to_allow_downgrade_in_version_0(upgrade_type: i
     update = features.FeatureUpdateKey(feature="f", max_version_level=1, upgrade_type=upgrade_type)
     request = features.UpdateFeaturesRequest(feature_updates=(update,))
 
-    assert resaid(request, 0).feature_updates[0].upgrade_type == after
-    assert resaid(request, 1) == request
+    assert round_trip(request, 0).feature_updates[0].upgrade_type == after
+    assert round_trip(request, 1) == request
 
 
 def test_metadata_distinguishes_all_topics_from_none_where_the_version_can() -> None:
     everything, nothing = cluster.MetadataRequest(), cluster.MetadataRequest(topics=())
 
-    assert resaid(everything, 0).topics is None
-    assert resaid(everything, 1).topics is None
-    assert resaid(nothing, 1).topics == ()
+    assert round_trip(everything, 0).topics is None
+    assert round_trip(everything, 1).topics is None
+    assert round_trip(nothing, 1).topics == ()
     with pytest.raises(UnencodableValue, match="no topics"):
         encode_request(nothing, 0, 1, None)
 
@@ -157,7 +157,7 @@ def test_value_of_the_wrong_type_is_unencodable(wrong: Any, version: int) -> Non
 
 
 def test_unknown_error_code_is_decoded_as_unknown_server_error() -> None:
-    """A newer node may answer with one."""
+    """A newer node may respond with one."""
     known = encode_response(64, 0, 1, brokers.UnregisterBrokerResponse(error_code=ErrorCode.not_controller))
     newer = known.replace(ErrorCode.not_controller.to_bytes(2, "big"), (30_000).to_bytes(2, "big"))
 
@@ -184,6 +184,6 @@ def test_conversion_tables_name_only_existing_fields() -> None:
     for class_name, field in IGNORABLE:
         assert field in {a.name for a in classes[class_name].__attrs_attrs__}
     for (class_name, _), form in OLD_FORMS.items():
-        assert form.says in {a.name for a in classes[class_name].__attrs_attrs__}
+        assert form.field in {a.name for a in classes[class_name].__attrs_attrs__}
     assert {name for name, _ in IGNORABLE} >= {"FetchPartition", "VoteRequest"}
     assert set(APIS) >= {1, 3, 18, 19, 52, 62}

@@ -1,4 +1,4 @@
-"""The laws of reading and writing, for every version of every message that we speak."""
+"""The laws of reading and writing, for every version of every supported message."""
 
 import dataclasses
 import datetime
@@ -24,7 +24,7 @@ from quorate.metadata.protocol.table import (
     decode_request,
     encode_request,
     encode_response,
-    holds_error,
+    has_error,
 )
 from quorate.metadata.protocol.writing import write_message
 from tests.metadata.protocol.messages import IDS, MESSAGES, values
@@ -142,7 +142,7 @@ def test_every_request_has_an_error_response_in_its_own_version(
     encode_response(api.key, version, 1, answer)
     items = [value for field in ("topics", "resources") for value in getattr(request, field, None) or ()]
     if hasattr(answer, "error_code") or items:
-        assert holds_error(answer, ErrorCode.not_controller)
+        assert has_error(answer, ErrorCode.not_controller)
 
 
 HOSTILE = (b"\0", b"\1", b"\2", b"\x7f\xff\xff\xff", b"\xff\xff\xff\xff\x0f", b"\xff\xff", b"ab")

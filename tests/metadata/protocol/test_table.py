@@ -20,7 +20,7 @@ from quorate.metadata.protocol.table import (
     decode_response,
     encode_request,
     encode_response,
-    holds_error,
+    has_error,
     offered,
     unsupported_api_versions,
 )
@@ -288,10 +288,10 @@ def test_has_error_finds_a_code_at_any_depth() -> None:
         )
     )
 
-    assert holds_error(deep, ErrorCode.not_controller)
-    assert not holds_error(deep, ErrorCode.invalid_request)
-    assert holds_error(raft.VoteResponse(error_code=ErrorCode.invalid_request), ErrorCode.invalid_request)
-    assert not holds_error(topics.DescribeTopicPartitionsResponse(next_cursor=None), ErrorCode.not_controller)
+    assert has_error(deep, ErrorCode.not_controller)
+    assert not has_error(deep, ErrorCode.invalid_request)
+    assert has_error(raft.VoteResponse(error_code=ErrorCode.invalid_request), ErrorCode.invalid_request)
+    assert not has_error(topics.DescribeTopicPartitionsResponse(next_cursor=None), ErrorCode.not_controller)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ import trio.testing
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, greet
+from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, negotiate
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, SupportedFeatureKey
 from quorate.metadata.protocol.raft import VoteResponse as WireVoteResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
@@ -63,7 +63,7 @@ class Remote:
         self._client = Client(stream)
         self._offers = offers
 
-    async def greet(self) -> None:
+    async def negotiate(self) -> None:
         asked = await self._request()
         await self._answer(asked, self._offers)
 
@@ -121,8 +121,8 @@ class MemoryLinks(PeerLinks):
         ours, theirs = trio.testing.memory_stream_pair()
         remote = Remote(theirs, self.offers)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(remote.greet)
-            connection = await greet(ours, Address(endpoint.host, endpoint.port))
+            nursery.start_soon(remote.negotiate)
+            connection = await negotiate(ours, Address(endpoint.host, endpoint.port))
         self.remotes.append(remote)
         return connection
 

@@ -1,6 +1,6 @@
-"""For each API whose rights are asked for thing by thing: requests, what lets them in, and what is said without.
+"""For each API with per-resource ACLs: requests, the rights that they need, and the response without those rights.
 
-In the cluster there is one topic named `secret`; every other name is the asker's own.
+In the cluster there is one topic named `secret`; every other name is chosen by the client.
 """
 
 from collections.abc import Callable
@@ -31,9 +31,9 @@ class Case:
     request: Callable[[UUID], Any]
     """From the secret topic's id."""
     rights: tuple[Right, ...]
-    """Enough to let it in, and to be told all of it."""
+    """The rights for a complete response."""
     code: ErrorCode | None
-    """What the asker is told without them; None: only what he may not see is missing."""
+    """The error without them; None: the response only omits what the client may not see."""
     changes: bool = False
 
     def __str__(self) -> str:
@@ -138,7 +138,7 @@ BROKER_READS: Final = (
         code=ErrorCode.transactional_id_authorization_failed,
     ),
 )
-"""Of what only brokers answer."""
+"""Reads that only brokers serve."""
 
 WRITES: Final = (
     Case(

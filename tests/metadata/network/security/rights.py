@@ -1,4 +1,4 @@
-"""ACLs for tests: the records of rights, and who has them."""
+"""ACLs for tests: their records and their principal."""
 
 import uuid
 from collections.abc import Iterable, Iterator
@@ -8,7 +8,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Pattern, 
 from quorate.metadata.records import AccessControlEntryRecord
 
 ALICE = "User:alice"
-"""Who has the rights that a test gives."""
+"""The principal of the rights that a test grants."""
 Right: TypeAlias = tuple[Operation, Resource, str]
 
 

@@ -1,4 +1,4 @@
-"""Whom a listener knows: from its configuration, and from the metadata as it is at that moment."""
+"""A listener's credentials, from its configuration and from the current metadata."""
 
 import base64
 import hashlib
@@ -14,7 +14,7 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256
-from tests.metadata.network.security.people import CREDENTIALS
+from tests.metadata.network.security.fake_credentials import CREDENTIALS
 
 
 def after(image: MetadataImage, *records: object) -> MetadataImage:

@@ -1,4 +1,4 @@
-"""Paths that are meant for this machine, and those that would become a directory of an odd name."""
+"""Valid local paths, and values that would become a directory with an unintended name."""
 
 import pathlib
 

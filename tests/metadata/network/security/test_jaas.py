@@ -1,4 +1,4 @@
-"""Login entries in Java's words."""
+"""Login entries in JAAS format."""
 
 import pytest
 

@@ -18,7 +18,7 @@ from quorate.metadata.network.security.sasl_mechanisms import (
     server_mechanism,
 )
 from quorate.metadata.records.mechanism_names import MECHANISMS, PLAIN, SCRAM, SCRAM_SHA_256
-from tests.metadata.network.security.people import People
+from tests.metadata.network.security.fake_credentials import FakeCredentials
 
 PASSWORDS = {PLAIN: "secret", **dict.fromkeys(SCRAM, "pencil")}
 
@@ -28,11 +28,11 @@ def nonces() -> "itertools.count[int]":
 
 
 def log_in(
-    name: str, user: str, password: str, *, by_token: bool = False, people: People | None = None
+    name: str, user: str, password: str, *, by_token: bool = False, credentials: FakeCredentials | None = None
 ) -> Identity | None:
-    """Both sides talk until the client is content."""
+    """Exchanges tokens until the client has finished."""
     numbers = nonces()
-    server = server_mechanism(name, people or People(), lambda: f"server{next(numbers)}")
+    server = server_mechanism(name, credentials or FakeCredentials(), lambda: f"server{next(numbers)}")
     client = client_mechanism(name, user, password, lambda: f"client{next(numbers)}", by_token=by_token)
     token: bytes | None = client.first()
     while token is not None:
@@ -57,8 +57,8 @@ def test_wrong_credentials_fail_authentication(name: str, user: str, password: s
 @pytest.mark.parametrize("salt", [b"s", b"8 bytes.", b"eleven byte"])
 def test_scram_accepts_a_short_salt_as_kafka_does(salt: bytes) -> None:
     salted = salted_password(SCRAM_SHA_256, "pencil", salt, 4096)
-    people = People()
-    people.scram = {
+    credentials = FakeCredentials()
+    credentials.scram = {
         SCRAM_SHA_256: ScramCredential(
             salt=salt,
             stored_key=hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest(),
@@ -67,9 +67,11 @@ def test_scram_accepts_a_short_salt_as_kafka_does(salt: bytes) -> None:
         )
     }
 
-    assert log_in("SCRAM-SHA-256", "alice", "pencil", people=people) == Identity(principal="User:alice")
+    assert log_in("SCRAM-SHA-256", "alice", "pencil", credentials=credentials) == Identity(
+        principal="User:alice"
+    )
     with pytest.raises(SaslAuthenticationError, match="invalid credentials"):
-        log_in("SCRAM-SHA-256", "alice", "wrong", people=people)
+        log_in("SCRAM-SHA-256", "alice", "wrong", credentials=credentials)
 
 
 @pytest.mark.parametrize("name", SCRAM)
@@ -101,7 +103,7 @@ def test_tokens_and_user_credentials_are_not_interchangeable(name: str) -> None:
     ],
 )
 def test_malformed_plain_messages_fail_authentication(token: bytes) -> None:
-    server = server_mechanism(PLAIN, People(), str)
+    server = server_mechanism(PLAIN, FakeCredentials(), str)
 
     with pytest.raises(SaslAuthenticationError):
         server.respond(token)
@@ -109,23 +111,23 @@ def test_malformed_plain_messages_fail_authentication(token: bytes) -> None:
 
 
 def test_empty_configured_password_authenticates_nobody() -> None:
-    people = People()
-    people.plain["alice"] = ""
+    credentials = FakeCredentials()
+    credentials.plain["alice"] = ""
 
     with pytest.raises(SaslAuthenticationError):
-        server_mechanism(PLAIN, people, str).respond(b"\0alice\0")
+        server_mechanism(PLAIN, credentials, str).respond(b"\0alice\0")
 
 
 def test_replayed_scram_exchange_fails() -> None:
     """A replay meets another nonce of the server."""
     client = client_mechanism("SCRAM-SHA-256", "alice", "pencil", lambda: "same")
-    honest = server_mechanism("SCRAM-SHA-256", People(), lambda: "one")
+    honest = server_mechanism("SCRAM-SHA-256", FakeCredentials(), lambda: "one")
     first = client.first()
     final = client.next(honest.respond(first))
     assert final is not None
     assert honest.respond(final)
 
-    replayed = server_mechanism("SCRAM-SHA-256", People(), lambda: "two")
+    replayed = server_mechanism("SCRAM-SHA-256", FakeCredentials(), lambda: "two")
     replayed.respond(first)
     with pytest.raises(SaslAuthenticationError):
         replayed.respond(final)
@@ -134,7 +136,7 @@ def test_replayed_scram_exchange_fails() -> None:
 
 def test_scram_client_rejects_a_server_without_the_password() -> None:
     client = client_mechanism("SCRAM-SHA-256", "alice", "other", lambda: "client")
-    server = server_mechanism("SCRAM-SHA-256", People(), lambda: "server")
+    server = server_mechanism("SCRAM-SHA-256", FakeCredentials(), lambda: "server")
     client.next(server.respond(client.first()))
 
     with pytest.raises(SaslAuthenticationError, match="server's SCRAM message"):
@@ -146,7 +148,7 @@ def test_scram_client_rejects_a_server_without_the_password() -> None:
     st.sampled_from(MECHANISMS),
 )
 def test_random_tokens_raise_only_authentication_errors(tokens: list[bytes], name: str) -> None:
-    server = server_mechanism(name, People(), lambda: "server")
+    server = server_mechanism(name, FakeCredentials(), lambda: "server")
     try:
         for token in tokens:
             server.respond(token)

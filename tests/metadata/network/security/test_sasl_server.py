@@ -1,4 +1,4 @@
-"""A login as the server sees it: the order of its steps, who may take a connection over, and for how long it holds."""
+"""The server's side of SASL: the order of its steps, reauthentication, and session lifetimes."""
 
 from collections.abc import Callable
 from functools import partial
@@ -7,15 +7,15 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.security.sasl_mechanisms import Identity, server_mechanism
-from quorate.metadata.network.security.sasl_server import Proven, SaslLogin
+from quorate.metadata.network.security.sasl_server import SaslServer, SaslSession
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.records.mechanism_names import PLAIN
-from tests.metadata.network.security.people import People
+from tests.metadata.network.security.fake_credentials import FakeCredentials
 
 GOOD = SaslAuthenticateRequest(auth_bytes=b"\0alice\0secret")
 BAD = SaslAuthenticateRequest(auth_bytes=b"\0alice\0wrong")
 BY_PLAIN = SaslHandshakeRequest(mechanism=PLAIN)
-ALICE = Proven(identity=Identity(principal="User:alice"), mechanism=PLAIN, lifetime_ms=1000)
+ALICE = SaslSession(identity=Identity(principal="User:alice"), mechanism=PLAIN, lifetime_ms=1000)
 
 
 def never_ends(mechanism: str, identity: Identity) -> int:
@@ -23,10 +23,13 @@ def never_ends(mechanism: str, identity: Identity) -> int:
 
 
 def login(
-    *names: str, before: Proven | None = None, lifetime_ms: Callable[[str, Identity], int] = never_ends
-) -> SaslLogin:
-    begin = {name: partial(server_mechanism, name, People(), lambda: "nonce") for name in names or (PLAIN,)}
-    return SaslLogin(begin, lifetime_ms=lifetime_ms, before=before)
+    *names: str, before: SaslSession | None = None, lifetime_ms: Callable[[str, Identity], int] = never_ends
+) -> SaslServer:
+    begin = {
+        name: partial(server_mechanism, name, FakeCredentials(), lambda: "nonce")
+        for name in names or (PLAIN,)
+    }
+    return SaslServer(begin, lifetime_ms=lifetime_ms, before=before)
 
 
 def test_handshake_and_token_authenticate_the_client() -> None:
@@ -34,7 +37,9 @@ def test_handshake_and_token_authenticate_the_client() -> None:
 
     assert one.handshake(BY_PLAIN, 1).mechanisms == ("SCRAM-SHA-256", PLAIN)
     assert one.authenticate(GOOD).error_code is ErrorCode.none
-    assert one.proven == Proven(identity=Identity(principal="User:alice"), mechanism=PLAIN, lifetime_ms=0)
+    assert one.session == SaslSession(
+        identity=Identity(principal="User:alice"), mechanism=PLAIN, lifetime_ms=0
+    )
     assert one.failure is None
 
 
@@ -52,10 +57,10 @@ def test_wrong_password_fails_the_login() -> None:
     answer = one.authenticate(BAD)
 
     assert answer.error_code is ErrorCode.sasl_authentication_failed
-    assert one.proven is None
+    assert one.session is None
     assert one.failure is not None
     assert one.authenticate(GOOD).error_code is ErrorCode.illegal_sasl_state
-    assert one.proven is None
+    assert one.session is None
 
 
 def test_disabled_mechanism_is_rejected_with_the_enabled_ones() -> None:
@@ -83,7 +88,7 @@ def test_handshake_v0_is_followed_by_bare_tokens() -> None:
 
     assert one.takes_bare_tokens
     assert one.bare_token(GOOD.auth_bytes) == b""
-    assert one.proven is not None
+    assert one.session is not None
 
 
 def test_wrong_bare_token_gets_no_response() -> None:
@@ -103,12 +108,12 @@ def test_sasl_authenticate_is_rejected_after_handshake_v0() -> None:
 
 def test_reauthentication_cannot_change_the_principal() -> None:
     """KIP-368: the principal must stay."""
-    bob = Proven(identity=Identity(principal="User:bob"), mechanism=PLAIN, lifetime_ms=1000)
+    bob = SaslSession(identity=Identity(principal="User:bob"), mechanism=PLAIN, lifetime_ms=1000)
     one = login(before=bob)
     one.handshake(BY_PLAIN, 1)
 
     assert one.authenticate(GOOD).error_code is ErrorCode.sasl_authentication_failed
-    assert one.proven is None
+    assert one.session is None
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""What configurations say of security: whose value counts, and what is refused in which words."""
+"""Security settings: the precedence of values, warnings, and errors."""
 
 import pathlib
 
@@ -89,7 +89,7 @@ def test_only_security_keys_without_effect_get_a_warning() -> None:
 
 
 def test_unused_certificates_and_logins_get_a_warning() -> None:
-    """Or an operator believes that a listener in the clear is secured."""
+    """Otherwise an operator may think that a plaintext listener is secured."""
     _, warnings = ControllerConfig.from_raw(
         RawSettings.of(BASE | TLS | {"sasl.enabled.mechanisms": "PLAIN", "sasl.jaas.config": ENTRY})
     )

@@ -12,12 +12,12 @@ import trio
 
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.server_login import ListenerSecurity
+from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings, Pem, TlsSettings, TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
-from tests.metadata.network.security.people import People
-from tests.metadata.network.test_listener import Desk
+from tests.metadata.network.security.fake_credentials import FakeCredentials
+from tests.metadata.network.test_listener import RecordingService
 from tests.pki import CLIENT, DAY, NOW, SERVER, authority, issue, presented_by
 
 CA, OTHER_CA = authority("ca"), authority("other")
@@ -278,7 +278,9 @@ async def peer(node, *, keystore=None, truststore=CA.pem, client_auth="required"
     )
     settings = ListenerSettings(name="CONTROLLER", protocol=SecurityProtocol.SSL, tls=tls)
     listener = Listener(
-        "CONTROLLER", Desk(), security=ListenerSecurity(settings, People(), wall_ms=lambda: 0)
+        "CONTROLLER",
+        RecordingService(),
+        security=ListenerSecurity(settings, FakeCredentials(), wall_ms=lambda: 0),
     )
     sources = await trio.open_tcp_listeners(0, host="127.0.0.1")
     node.contexts.reached(Address(*sources[0].socket.getsockname()))
@@ -289,7 +291,7 @@ async def peer(node, *, keystore=None, truststore=CA.pem, client_auth="required"
 
 
 @pytest.fixture(autouse=True)
-def patient_with_peers(monkeypatch):
+def long_peer_timeout(monkeypatch):
     monkeypatch.setattr("quorate.metadata.network.security.tls_checks._PEER_TIMEOUT_S", 60)
 
 

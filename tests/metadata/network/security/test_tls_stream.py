@@ -1,4 +1,4 @@
-"""TLS over a real socket: what is written without a task switch, what the socket takes in parts, how it ends."""
+"""TLS over a real socket: immediate writes, partial writes, and the end of the stream."""
 
 import pathlib
 import ssl
@@ -20,7 +20,7 @@ Contexts = tuple[ssl.SSLContext, ssl.SSLContext]
 
 @pytest.fixture(scope="module")
 def contexts(tmp_path_factory: pytest.TempPathFactory) -> Contexts:
-    """(of a server, of a client that believes it)"""
+    """(of a server, of a client that trusts it)"""
     certificates = Certificates(tmp_path_factory.mktemp("certificates"))
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(certificates.issue("node.pem", "localhost"))
@@ -107,7 +107,7 @@ async def test_feed_delivers_early_data_later_data_and_the_end(
     heard: list[bytes] = []
     async with connected(contexts) as (client, server):
         assert server.write(b"one") == 3
-        assert await client.receive_some(1) == b"o"  # the rest of the record is in OpenSSL's hands
+        assert await client.receive_some(1) == b"o"  # the rest of the record is buffered by OpenSSL
 
         def take(data: bytes) -> bool:
             heard.append(data)
@@ -207,7 +207,7 @@ async def test_untrusted_peer_receives_the_reason(contexts: Contexts, tmp_path: 
     server = TlsStream(theirs, stranger, server_side=True)
 
     async def begin(stream: TlsStream) -> None:
-        """With TLS 1.3 a server is done before the client has judged it, and hears of that when it reads."""
+        """With TLS 1.3 a server finishes before the client has verified it, and gets the alert when it reads."""
         await stream.do_handshake()
         await stream.receive_some()
 

@@ -15,7 +15,7 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
-from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, holds_error
+from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, has_error
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster
@@ -130,7 +130,7 @@ def test_an_unauthorized_request_is_denied_and_one_line_is_logged(api: Any, at_c
         "CLUSTER:kafka-cluster",
         api.name,
     )
-    names_nothing = not holds_error(one.answer, ErrorCode.cluster_authorization_failed)
+    names_nothing = not has_error(one.answer, ErrorCode.cluster_authorization_failed)
     assert not names_nothing or _has_no_code_of_its_own(one.answer), one.answer
 
 
@@ -169,7 +169,7 @@ def test_without_an_authorizer_only_the_acl_apis_are_rejected(api: Any) -> None:
 
     if "Acls" in api.name:
         assert not here.authorize(one.call)
-        assert holds_error(one.answer, ErrorCode.security_disabled) or _has_no_code_of_its_own(one.answer)
+        assert has_error(one.answer, ErrorCode.security_disabled) or _has_no_code_of_its_own(one.answer)
     else:
         assert here.authorize(one.call)
         assert here.permits(one.call) is permit_everything

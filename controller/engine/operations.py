@@ -122,7 +122,7 @@ class Operations(abc.ABC, Generic[U]):
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
         """The request's records were added."""
 
-    def _on_rejected(self, request: Any, refusal: RequestRejected, outcome: Outcome) -> None:
+    def _on_rejected(self, request: Any, error: RequestRejected, outcome: Outcome) -> None:
         """The request changed nothing."""
 
     def cost(self, pending: PendingRequest) -> int:
@@ -143,21 +143,21 @@ class Operations(abc.ABC, Generic[U]):
     ) -> OutboundResponse:
         try:
             result, deltas = handle(context, pending.request)
-        except RequestRejected as refusal:
+        except RequestRejected as error:
             self.counters.requests_rejected += 1
-            self._on_rejected(pending.request, refusal, outcome)
-            answer = pending.reject(refusal)
+            self._on_rejected(pending.request, error, outcome)
+            outbound = pending.reject(error)
         except Exception as error:  # noqa: BLE001  a bug in a handler must not end the leadership
             self.record_fault(Fault(str(pending), error), outcome)
-            answer = pending.reject_for(Situation.FAULT)
+            outbound = pending.reject_for(Situation.FAULT)
         else:
             self._follow(result, deltas, outcome)
             self._on_accepted(pending, result.response, outcome)
-            answer = OutboundResponse(pending.token, result.response)
+            outbound = OutboundResponse(pending.token, result.response)
         self._quotas.store(context.budget)
         outcome.operations += 1
         self.counters.operations_started += 1
-        return answer
+        return outbound
 
     def expire(self, pending: PendingRequest) -> OutboundResponse:
         """Rejects a request whose deadline passed in the queue."""

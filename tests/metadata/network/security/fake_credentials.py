@@ -1,4 +1,4 @@
-"""Somebody whom a listener knows, for tests of logins."""
+"""Users and a token for tests of authentication."""
 
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.network.security.sasl_mechanisms import TokenLogin, scram_credential
@@ -10,8 +10,8 @@ CREDENTIALS = {
 }
 
 
-class People:
-    """A `Known`: alice has a PLAIN password and a SCRAM one, a token is bob's until 60,000."""
+class FakeCredentials:
+    """alice has a PLAIN password and a SCRAM one; bob has a token that expires at 60,000."""
 
     def __init__(self) -> None:
         self.plain = {"alice": "secret"}

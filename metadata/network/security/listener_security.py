@@ -17,8 +17,8 @@ from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.principals import distinguished_name
-from quorate.metadata.network.security.sasl_mechanisms import Identity, Known, server_mechanism
-from quorate.metadata.network.security.sasl_server import SASL_KEYS, Proven, SaslLogin
+from quorate.metadata.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
+from quorate.metadata.network.security.sasl_server import SASL_KEYS, SaslServer, SaslSession
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
@@ -47,7 +47,7 @@ class ListenerSecurity:
     def __init__(
         self,
         settings: ListenerSettings,
-        known: Known,
+        credentials: Credentials,
         *,
         wall_ms: Callable[[], int],
         tls: TlsContexts | None = None,
@@ -58,7 +58,7 @@ class ListenerSecurity:
             TlsConfigError: its certificates are unusable.
         """
         self._settings = settings
-        self._known = known
+        self._credentials = credentials
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
@@ -100,13 +100,13 @@ class ListenerSecurity:
     ) -> AuthenticatedStream:
         login = self._login(settings, None)
         frames = FrameBuffer(settings.max_token_bytes)
-        while login.proven is None:
+        while login.session is None:
             frame = await _next_frame(stream, frames)
             if login.takes_bare_tokens:
-                answer = login.bare_token(frame)
-                data = b"" if answer is None else framed(answer)
+                response = login.bare_token(frame)
+                data = b"" if response is None else framed(response)
             else:
-                data = self._answer(frame, login, service)
+                data = self._respond(frame, login, service)
             if login.failure is not None:
                 await trio.sleep(self._settings.failure_delay_ms / 1000)
             if data:
@@ -116,17 +116,17 @@ class ListenerSecurity:
         buffer.feed(frames.rest())
         return AuthenticatedStream(
             stream,
-            login.proven.identity.principal,
-            _Renewals(partial(self._login, settings), login.proven),
-            by_token=login.proven.identity.by_token,
+            login.session.identity.principal,
+            _Renewals(partial(self._login, settings), login.session),
+            by_token=login.session.identity.by_token,
         )
 
-    def _login(self, settings: SaslServerSettings, before: Proven | None) -> SaslLogin:
+    def _login(self, settings: SaslServerSettings, before: SaslSession | None) -> SaslServer:
         begin = {
-            name: partial(server_mechanism, name, self._known, lambda: secrets.token_hex(16))
+            name: partial(server_mechanism, name, self._credentials, lambda: secrets.token_hex(16))
             for name in settings.mechanisms
         }
-        return SaslLogin(begin, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
+        return SaslServer(begin, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
 
     def _lifetime_ms(self, settings: SaslServerSettings, mechanism: str, identity: Identity) -> int:
         """The shorter of the listener's limit and the token's remaining lifetime; 0: no expiry."""
@@ -135,7 +135,7 @@ class ListenerSecurity:
             ends.append(max(1, identity.expires_ms - self._wall_ms()))
         return min((end for end in ends if end > 0), default=0)
 
-    def _answer(self, frame: bytes, login: SaslLogin, service: Service) -> bytes:
+    def _respond(self, frame: bytes, login: SaslServer, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""
         try:
             request = decode_request(frame, _MAX_ELEMENTS)
@@ -157,25 +157,25 @@ class ListenerSecurity:
 class _Renewals:
     """Reauthentication on an open connection (KIP-368). The old session lasts until its own expiry."""
 
-    def __init__(self, begin: Callable[[Proven], SaslLogin], proven: Proven) -> None:
+    def __init__(self, begin: Callable[[SaslSession], SaslServer], session: SaslSession) -> None:
         self._begin = begin
-        self._proven = proven
-        self._login: SaslLogin | None = None
+        self._session = session
+        self._login: SaslServer | None = None
         self.keys = SASL_KEYS
-        self.ends_ms = self._end_of(proven)
+        self.ends_ms = self._end_of(session)
 
-    def _end_of(self, proven: Proven) -> float:
-        return float("inf") if proven.lifetime_ms == 0 else trio.current_time() * 1000 + proven.lifetime_ms
+    def _end_of(self, session: SaslSession) -> float:
+        return float("inf") if session.lifetime_ms == 0 else trio.current_time() * 1000 + session.lifetime_ms
 
-    def extend(self, answer: ApiVersionsResponse) -> ApiVersionsResponse:
-        return offering_sasl(answer)
+    def extend(self, response: ApiVersionsResponse) -> ApiVersionsResponse:
+        return offering_sasl(response)
 
     def step(self, call: Call) -> str | None:
         if self._login is None:
-            if self._proven.lifetime_ms == 0:
+            if self._session.lifetime_ms == 0:
                 call.reject(ErrorCode.illegal_sasl_state)
                 return "the client reauthenticated, but its session has no expiry"
-            self._login = self._begin(self._proven)
+            self._login = self._begin(self._session)
         request = call.request
         if isinstance(request, sasl.SaslHandshakeRequest) and call.api_version == 0:
             raise RemoteProtocolError(
@@ -184,25 +184,25 @@ class _Renewals:
         response = _step(self._login, call)
         call.respond(response)
         failure = self._login.failure
-        if self._login.proven is not None:
-            self._proven, self._login = self._login.proven, None
-            self.ends_ms = self._end_of(self._proven)
+        if self._login.session is not None:
+            self._session, self._login = self._login.session, None
+            self.ends_ms = self._end_of(self._session)
         return failure
 
 
-def _step(login: SaslLogin, request: RequestFrame | Call) -> Any:
+def _step(login: SaslServer, request: RequestFrame | Call) -> Any:
     body = request.request if isinstance(request, Call) else request.body
     if isinstance(body, sasl.SaslHandshakeRequest):
         return login.handshake(body, request.api_version)
     return login.authenticate(body)
 
 
-def offering_sasl(answer: ApiVersionsResponse) -> ApiVersionsResponse:
+def offering_sasl(response: ApiVersionsResponse) -> ApiVersionsResponse:
     """The advertised APIs of a listener with authentication; an error response lists none."""
-    if answer.error_code is not ErrorCode.none:
-        return answer
-    keys = {one.api_key: one for one in (*answer.api_keys, *offered(SASL_KEYS))}
-    return attrs.evolve(answer, api_keys=tuple(keys[key] for key in sorted(keys)))
+    if response.error_code is not ErrorCode.none:
+        return response
+    keys = {one.api_key: one for one in (*response.api_keys, *offered(SASL_KEYS))}
+    return attrs.evolve(response, api_keys=tuple(keys[key] for key in sorted(keys)))
 
 
 async def _next_frame(stream: trio.abc.Stream, frames: FrameBuffer) -> bytes:

@@ -1,5 +1,4 @@
-"""Letting clients in, through a real listener over memory streams and real TLS: who gets in, who does not, what it
-costs whoever tries."""
+"""Authentication through a real listener, over memory streams and real TLS."""
 
 import os
 import pathlib
@@ -17,13 +16,13 @@ from hypothesis import strategies as st
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, SecurityProtocol
-from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, greet
+from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import LoginEntry
+from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.principals import parse_rules
-from quorate.metadata.network.security.server_login import ListenerSecurity
 from quorate.metadata.network.security.settings import (
     ClientSettings,
     ListenerSettings,
@@ -36,9 +35,9 @@ from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import API_VERSIONS
-from tests.metadata.network.security.people import People
+from tests.metadata.network.security.fake_credentials import FakeCredentials
 from tests.metadata.network.streams import Client, MemorySource, settled
-from tests.metadata.network.test_listener import Desk, unregister
+from tests.metadata.network.test_listener import RecordingService, unregister
 from tests.secured import Certificates
 
 ALICE = LoginEntry(PLAIN_MODULE, {"username": "alice", "password": "secret"})
@@ -68,45 +67,51 @@ def sasl(protocol: SecurityProtocol = SecurityProtocol.SASL_PLAINTEXT, **own: An
 PLAINTEXT = ListenerSettings(name="EXTERNAL", protocol=SecurityProtocol.PLAINTEXT)
 
 
-class Served:
-    def __init__(self, desk: Desk, source: MemorySource, listener: Listener, people: People) -> None:
-        self.desk = desk
+class RunningListener:
+    def __init__(
+        self,
+        service: RecordingService,
+        source: MemorySource,
+        listener: Listener,
+        credentials: FakeCredentials,
+    ) -> None:
+        self.service = service
         self.source = source
         self.listener = listener
-        self.people = people
+        self.credentials = credentials
 
     def connect(self) -> Client:
         return self.source.connect()
 
     async def principal(self, client: Client) -> str:
-        """Who the service is told that this client is."""
-        before = len(self.desk.calls)
+        """The principal that the service gets for this client."""
+        before = len(self.service.calls)
         await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(self.desk.calls) > before)
-        return self.desk.calls[-1].principal
+        await settled(lambda: len(self.service.calls) > before)
+        return self.service.calls[-1].principal
 
 
 @asynccontextmanager
-async def serving(asks: ListenerSettings) -> AsyncIterator[Served]:
-    desk, source, people = Desk(at_once=True), MemorySource(), People()
-    security = ListenerSecurity(asks, people, wall_ms=lambda: int(trio.current_time() * 1000))
-    listener = Listener("EXTERNAL", desk, security=security)
+async def serving(asks: ListenerSettings) -> AsyncIterator[RunningListener]:
+    service, source, credentials = RecordingService(at_once=True), MemorySource(), FakeCredentials()
+    security = ListenerSecurity(asks, credentials, wall_ms=lambda: int(trio.current_time() * 1000))
+    listener = Listener("EXTERNAL", service, security=security)
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, [source])
-        yield Served(desk, source, listener, people)
+        yield RunningListener(service, source, listener, credentials)
         nursery.cancel_scope.cancel()
 
 
 async def handshake(client: Client, mechanism: str = "PLAIN", version: int = 1) -> ErrorCode:
     await client.send(SaslHandshakeRequest(mechanism=mechanism), version, 1)
-    _, answer = await client.answer(SaslHandshakeRequest.api_key, version)
+    _, answer = await client.response(SaslHandshakeRequest.api_key, version)
     code: ErrorCode = answer.error_code
     return code
 
 
 async def authenticate(client: Client, token: bytes = b"\0alice\0secret") -> Any:
     await client.send(SaslAuthenticateRequest(auth_bytes=token), 2, 2)
-    return (await client.answer(SaslAuthenticateRequest.api_key, 2))[1]
+    return (await client.response(SaslAuthenticateRequest.api_key, 2))[1]
 
 
 # ---- SASL
@@ -145,12 +150,12 @@ async def test_only_api_versions_and_sasl_are_served_before_authentication(
     async with serving(sasl()) as served:
         client = served.connect()
         await client.send(ApiVersionsRequest(), 3, 5)
-        _, offered = await client.answer(API_VERSIONS, 3)
+        _, offered = await client.response(API_VERSIONS, 3)
         await client.send(unregister(1), 0, 6)
 
         assert {17, 36} <= {one.api_key for one in offered.api_keys}
         assert await client.is_closed()
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 @pytest.mark.parametrize("asks", [sasl(), sasl(max_session_ms={"PLAIN": 60_000}), None])
@@ -158,7 +163,7 @@ async def test_only_api_versions_and_sasl_are_served_before_authentication(
 async def test_cluster_id_without_node_id_is_rejected_before_and_after_authentication(
     autojump_clock: trio.testing.MockClock, asks: ListenerSettings | None, half: dict[str, Any]
 ) -> None:
-    """`ApiVersionsRequest.isValid` of Kafka 4.4, which both of its layers ask (KIP-1242)."""
+    """`ApiVersionsRequest.isValid` of Kafka 4.4, which both of its layers call (KIP-1242)."""
     request = ApiVersionsRequest(client_software_name="a", client_software_version="1", **half)
     async with serving(asks or PLAINTEXT) as served:
         client = served.connect()
@@ -168,7 +173,7 @@ async def test_cluster_id_without_node_id_is_rejected_before_and_after_authentic
                 await authenticate(client)
             await client.send(request, 5, 5)
 
-            _, answer = await client.answer(API_VERSIONS, 5)
+            _, answer = await client.response(API_VERSIONS, 5)
 
             assert answer == ApiVersionsResponse(error_code=ErrorCode.invalid_request)
 
@@ -179,7 +184,7 @@ async def test_unknown_version_of_api_versions_gets_the_supported_range_before_a
     async with serving(sasl()) as served:
         client = served.connect()
         await client.stream.send_all(b"\x00\x00\x00\x0a\x00\x12\x00\x63\x00\x00\x00\x07\xff\xff")
-        _, answer = await client.answer(API_VERSIONS, 0)
+        _, answer = await client.response(API_VERSIONS, 0)
 
         assert answer.error_code is ErrorCode.unsupported_version
 
@@ -203,9 +208,9 @@ async def test_request_pipelined_behind_authentication_is_served(
         await handshake(client)
         await client.send(SaslAuthenticateRequest(auth_bytes=b"\0alice\0secret"), 2, 2)
         await client.send(unregister(4), 0, 3)
-        await settled(lambda: len(served.desk.calls) == 1)
+        await settled(lambda: len(served.service.calls) == 1)
 
-        assert served.desk.calls[0].principal == "User:alice"
+        assert served.service.calls[0].principal == "User:alice"
 
 
 async def test_token_over_the_size_limit_is_not_read(autojump_clock: trio.testing.MockClock) -> None:
@@ -246,7 +251,7 @@ async def test_garbage_closes_only_the_connection_of_its_sender(
         assert await served.principal(good) == "User:alice"
 
 
-# ---- a login that ends (KIP-368)
+# ---- expiring sessions (KIP-368)
 
 
 async def test_session_expires_without_reauthentication(autojump_clock: trio.testing.MockClock) -> None:
@@ -255,12 +260,12 @@ async def test_session_expires_without_reauthentication(autojump_clock: trio.tes
         await handshake(client)
         assert (await authenticate(client)).session_lifetime_ms == 5_000
         assert await served.principal(client) == "User:alice"
-        await client.answer(UnregisterBrokerRequest.api_key, 0)
+        await client.response(UnregisterBrokerRequest.api_key, 0)
         await trio.sleep(5.1)
         await client.send(unregister(2), 0, 9)
 
         assert await client.is_closed()
-        assert len(served.desk.calls) == 1
+        assert len(served.service.calls) == 1
 
 
 async def test_client_reauthenticates_on_the_open_connection(autojump_clock: trio.testing.MockClock) -> None:
@@ -286,11 +291,11 @@ async def test_failed_reauthentication_closes_the_connection_and_drops_later_req
         await handshake(client)
         await client.send(SaslAuthenticateRequest(auth_bytes=b"\0alice\0wrong"), 2, 2)
         await client.send(unregister(3), 0, 3)
-        _, answer = await client.answer(SaslAuthenticateRequest.api_key, 2)
+        _, answer = await client.response(SaslAuthenticateRequest.api_key, 2)
 
         assert answer.error_code is ErrorCode.sasl_authentication_failed
         assert await client.is_closed()
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 async def test_reauthentication_is_rejected_if_the_session_has_no_expiry(
@@ -307,17 +312,17 @@ async def test_reauthentication_is_rejected_if_the_session_has_no_expiry(
 
 async def test_session_of_a_token_expires_with_the_token(autojump_clock: trio.testing.MockClock) -> None:
     async with serving(sasl(max_session_ms={"SCRAM-SHA-256": 100_000})) as served:
-        served.people.token_expires_ms = int(trio.current_time() * 1000) + 3_000
+        served.credentials.token_expires_ms = int(trio.current_time() * 1000) + 3_000
         entry = LoginEntry("scram", {"username": "token-1", "password": "pencil", "tokenauth": "true"})
         async with connected(
             served, login=SaslClientSettings(mechanism="SCRAM-SHA-256", login=entry)
         ) as connection:
             await trio.sleep(2)
-            served.people.token_expires_ms = 0  # so it cannot be renewed
+            served.credentials.token_expires_ms = 0  # so it cannot be renewed
             await trio.sleep(2)
             with pytest.raises(CallFailed, match=r"rejected the user token-1|closed"):
                 await connection.call(unregister(1), 1_000)
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 # ---- our own client
@@ -325,11 +330,11 @@ async def test_session_of_a_token_expires_with_the_token(autojump_clock: trio.te
 
 @asynccontextmanager
 async def connected(
-    served: Served, *, tls: TlsSettings | None = None, login: SaslClientSettings | None = None
+    served: RunningListener, *, tls: TlsSettings | None = None, login: SaslClientSettings | None = None
 ) -> AsyncIterator[Connection]:
     security = ClientLogin(ClientSettings(tls=tls, sasl=login))
     stream = served.connect().stream
-    connection = await greet(stream, HERE, security=security)
+    connection = await negotiate(stream, HERE, security=security)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
         yield connection
@@ -346,7 +351,7 @@ async def test_own_client_authenticates(autojump_clock: trio.testing.MockClock, 
     ):
         await connection.call(unregister(7), 1_000)
 
-        assert served.desk.calls[0].principal == "User:alice"
+        assert served.service.calls[0].principal == "User:alice"
 
 
 async def test_own_client_reauthenticates_repeatedly(autojump_clock: trio.testing.MockClock) -> None:
@@ -358,7 +363,7 @@ async def test_own_client_reauthenticates_repeatedly(autojump_clock: trio.testin
             await trio.sleep(1)
             await connection.call(unregister(number), 1_000)
 
-        assert len(served.desk.calls) == 20
+        assert len(served.service.calls) == 20
 
 
 @pytest.mark.parametrize(
@@ -384,7 +389,7 @@ async def test_own_client_reports_why_authentication_failed(
 async def test_unauthenticated_client_gets_a_hint_about_sasl(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """ApiVersions is answered to everybody, so that a client only learns it from its first request."""
+    """ApiVersions needs no authentication, so a client notices only at its first other request."""
     async with serving(sasl()) as served, connected(served) as connection:
         with pytest.raises(CallFailed, match="may require SASL"):
             await connection.call(unregister(1), 1_000)
@@ -409,7 +414,7 @@ async def test_tls_client_without_a_certificate_is_anonymous(
     async with serving(tls_listener(node)) as served, connected(served, tls=trusted) as connection:
         await connection.call(unregister(1), 1_000)
 
-        assert served.desk.calls[0].principal == "User:ANONYMOUS"
+        assert served.service.calls[0].principal == "User:ANONYMOUS"
 
 
 async def test_client_certificate_gives_the_principal(
@@ -424,7 +429,7 @@ async def test_client_certificate_gives_the_principal(
     ):
         await connection.call(unregister(1), 1_000)
 
-        assert served.desk.calls[0].principal == "User:alice"
+        assert served.service.calls[0].principal == "User:alice"
 
 
 async def test_certificate_without_a_matching_rule_is_refused(
@@ -459,7 +464,7 @@ async def test_client_without_a_trusted_certificate_is_refused(
             async with connected(served, tls=mine) as connection:
                 await connection.call(unregister(1), 1_000)
         assert failed.value.failure.kind in (FailureKind.AUTHENTICATION_FAILED, FailureKind.RESET)
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 @pytest.mark.parametrize(
@@ -478,7 +483,7 @@ async def test_client_checks_the_host_name_of_the_server_certificate(
     way = TlsSettings(trusted=Pem(path=certificates.authority), check_host=check_host)
     async with serving(tls_listener(node)) as served:
         stream = served.connect().stream
-        greeting = greet(stream, Address(address, 1), security=ClientLogin(ClientSettings(tls=way)))
+        greeting = negotiate(stream, Address(address, 1), security=ClientLogin(ClientSettings(tls=way)))
         if why is None:
             await greeting
         else:
@@ -495,7 +500,7 @@ async def test_client_refuses_an_expired_server_certificate(
             async with connected(served, tls=TlsSettings(trusted=Pem(path=certificates.authority))):
                 pass
         assert failed.value.failure.kind is FailureKind.AUTHENTICATION_FAILED
-        assert served.desk.calls == []
+        assert served.service.calls == []
 
 
 async def test_plaintext_client_fails_at_a_tls_listener(
@@ -518,7 +523,7 @@ async def test_tls_client_fails_at_a_plaintext_listener(
     way = ClientLogin(ClientSettings(tls=TlsSettings(trusted=Pem(path=certificates.authority))))
     async with serving(sasl()) as served:
         with pytest.raises(ConnectFailed, match="over TLS") as failed:
-            await greet(served.connect().stream, HERE, security=way)
+            await negotiate(served.connect().stream, HERE, security=way)
         assert failed.value.failure.kind is FailureKind.DISCONNECTED
 
 
@@ -557,7 +562,7 @@ async def test_client_authenticates_with_sasl_over_tls(
     ):
         await connection.call(unregister(1), 1_000)
 
-        assert served.desk.calls[0].principal == "User:alice"
+        assert served.service.calls[0].principal == "User:alice"
 
 
 @settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture])
@@ -573,6 +578,6 @@ def test_random_bytes_never_reach_the_service_without_authentication(data: list[
                 await client.frame()
             except trio.BrokenResourceError:
                 pass
-            assert served.desk.calls == []
+            assert served.service.calls == []
 
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
