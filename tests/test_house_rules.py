@@ -2,6 +2,7 @@
 
 import ast
 import functools
+import graphlib
 import pathlib
 import re
 import subprocess
@@ -40,6 +41,31 @@ SHELL_MODULES: Final = (
     "quorate.metadata.network.listener",
     "quorate.metadata.raft.node",
 )
+
+CYCLES_ALLOWED: Final = ("quorate.lab.sim",)
+"""The parts of the simulator refer to the `World` that holds them. This list only shrinks."""
+
+PAPER_WORDS: Final = {"term": "epoch", "terms": "epochs", "commit_index": "high watermark"}
+RETIRED_WORDS: Final = PAPER_WORDS | {
+    "allowance": "budget",
+    "doubts": "warnings",
+    "foresight": "dry run",
+    "habits": "aliases",
+    "is_meant": "matches",
+    "lean_on": "depend on",
+    "let_go": "delete or release",
+    "let_in": "authenticated",
+    "letting_go": "deleting",
+    "says_moved": "has a new address",
+    "somebody": "the node, client or user",
+    "standstill": "downtime",
+    "tally": "counters",
+    "twin": "duplicate replica",
+    "twins": "duplicate replicas",
+    "unheeded": "ignored",
+}
+"""Each with its replacement; see GLOSSARY.md."""
+_RETIRED: Final = re.compile(rf"(?:^|_)({'|'.join(RETIRED_WORDS)})(?:_|$)")
 
 _MACHINE: Final = (
     re.compile(r"(?<![\w.{}])/(?:work|opt/venv|home/\w+|root|Users)/"),
@@ -190,17 +216,61 @@ def _identifiers(tree: ast.Module) -> Iterator[str]:
                 pass
 
 
-def test_words_are_krafts() -> None:
-    """GLOSSARY.md: it is the epoch and the high watermark here, except where the Raft paper speaks."""
-    foreign = re.compile(r"(?:^|_)(?:terms?|commit_index)(?:_|$)")
+@functools.cache
+def _retired_word(name: str) -> str | None:
+    words = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
+    found = _RETIRED.search(words)
+    return found[1] if found else None
 
-    modules = [path for path in ALL if "paper" not in path.parts]
+
+def test_words_are_krafts() -> None:
+    """No module or identifier has a retired word. Only the tests of the Raft paper use the paper's terms."""
+    found = {
+        f"{_name(path)} {name}: use {RETIRED_WORDS[word]}"
+        for path in ALL
+        for name in {path.stem, *_identifiers(_tree(path))}
+        if (word := _retired_word(name)) and not (word in PAPER_WORDS and "paper" in path.parts)
+    }
+
+    assert sorted(found) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "word"),
+    [("NotLetIn", "let_in"), ("_current_term", "term"), ("HABITS", "habits"), ("terminal", None)],
+)
+def test_retired_words_are_found_as_whole_words_in_any_case(name: str, word: str | None) -> None:
+    assert _retired_word(name) == word
+
+
+def test_test_names_begin_with_an_operation_or_a_subject() -> None:
+    vague = re.compile(r"test_(?:what|whatever|who|whoever|to)_")
+
+    names = [(path, function.name) for path in ALL for function in _functions(_tree(path))]
+    assert [f"{_name(path)} {name}" for path, name in names if vague.match(name)] == []
+
+
+def test_rigs_are_named_for_their_content() -> None:
     assert [
-        f"{_name(path)} {name}"
-        for path in modules
-        for name in _identifiers(_tree(path))
-        if foreign.search(name)
+        f"{_name(path)} {node.name}"
+        for path in ALL
+        if path.is_relative_to(ROOT / "tests")
+        for node in _tree(path).body
+        if isinstance(node, ast.ClassDef) and node.name.lstrip("_") in ("Bench", "Desk", "World")
     ] == []
+
+
+def test_no_import_for_type_checking_hides_a_cycle() -> None:
+    paths = {_module(path): path for path in OURS if not _is_within(_module(path), CYCLES_ALLOWED)}
+    graph = {}
+    for module, path in paths.items():
+        statements = [
+            node for node in _tree(path).body if isinstance(node, ast.Import | ast.ImportFrom | ast.If)
+        ]
+        names = [name for node in statements for name in _imports(node)]
+        graph[module] = {name if name in paths else name.rpartition(".")[0] for name in names} - {module}
+
+    graphlib.TopologicalSorter(graph).prepare()  # CycleError names the modules
 
 
 def test_no_file_names_a_local_path_or_a_package_index() -> None:
@@ -281,3 +351,10 @@ def test_setuptools_and_every_checker_cover_every_package() -> None:
     assert sorted(tool["mypy"]["packages"]) == sorted(names)
     assert sorted(tool["pyright"]["include"]) == sorted(f"tools/{name.replace('.', '/')}" for name in names)
     assert sorted(tool["importlinter"]["root_packages"]) == sorted(names)
+
+
+def test_the_tests_readme_names_every_folder() -> None:
+    text = (ROOT / "tests/README.md").read_text()
+    folders = {path.relative_to(ROOT / "tests").parts[0] for path in (ROOT / "tests").glob("*/**/*.py")}
+
+    assert [folder for folder in sorted(folders) if not re.search(rf"[` ]{folder}/[` ]", text)] == []
