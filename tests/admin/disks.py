@@ -50,7 +50,7 @@ class Disk:
             self.write(records)
 
     @classmethod
-    def twin(cls, other, path):
+    def copy_of(cls, other, path):
         """A copy of the directory, which can then diverge."""
         made = cls.__new__(cls)
         shutil.copytree(other.path, path)

@@ -66,10 +66,10 @@ class ThroughKazoo:
 
 
 def _close_session(hosts: str, session: tuple[int, bytes]) -> None:
-    twin = KazooClient(hosts=hosts, client_id=session, timeout=4)
-    twin.start()
-    twin.stop()
-    twin.close()
+    second = KazooClient(hosts=hosts, client_id=session, timeout=4)
+    second.start()
+    second.stop()
+    second.close()
 
 
 @contextlib.contextmanager

@@ -95,9 +95,9 @@ async def test_a_second_controller_cannot_open_a_directory_in_use(formatted: Con
         async with trio.open_nursery() as nursery:
             await nursery.start(partial(run_controller, formatted, stop=stop))
             (listener,) = formatted.listeners
-            twin = attrs.evolve(formatted, listeners=(attrs.evolve(listener, port=free_port()),))
+            duplicate = attrs.evolve(formatted, listeners=(attrs.evolve(listener, port=free_port()),))
             with pytest.raises(StorageRefused, match="Another process is using this directory"):
-                await run_controller(twin, stop=trio.Event())
+                await run_controller(duplicate, stop=trio.Event())
             stop.set()
 
 

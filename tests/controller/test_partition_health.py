@@ -73,7 +73,7 @@ def test_incremental_counts_equal_a_recount(cluster: ClusterState) -> None:
     rng = random.Random(5)
     for number in range(8):
         cluster.add_topic(f"t{number}", *[[1, 2, 3]] * (1 + number * 20))
-    tally = count(cluster.image.topics)
+    counted = count(cluster.image.topics)
     for step in range(60):
         number = rng.randrange(8)
         name = f"t{number}"
@@ -83,8 +83,8 @@ def test_incremental_counts_equal_a_recount(cluster: ClusterState) -> None:
         else:
             lead(cluster, name, rng.randrange(1 + number * 20), rng.choice([-1, 1, 2]))
         if step % 3 == 0:
-            tally = count(cluster.image.topics, tally)
-            assert (tally.offline, tally.not_preferred) == by_walking(cluster.image.topics)
+            counted = count(cluster.image.topics, counted)
+            assert (counted.offline, counted.not_preferred) == by_walking(cluster.image.topics)
 
 
 def test_an_unchanged_topic_is_not_counted_again(cluster: ClusterState) -> None:

@@ -85,7 +85,7 @@ def picture(state: State) -> object:
     return nodes, sessions, {owner: set(mine) for owner, mine in state.tree.owned.items()}, state.last_zxid
 
 
-def twin(state: State) -> State:
+def copy_of_state(state: State) -> State:
     other: State = ServerState(copy_of(state.tree), last_zxid=state.last_zxid)
     for one in state.sessions.sessions.values():
         other.sessions.add(one.id, one.timeout_ms, one.password, 0)
@@ -139,7 +139,7 @@ def test_a_multi_applies_all_operations_in_order_or_none(
 ) -> None:
     state = begun()
     play(state, script)
-    one_by_one = twin(state)
+    one_by_one = copy_of_state(state)
     failure = None
     for index, op in enumerate(asked):
         try:

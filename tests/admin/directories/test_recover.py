@@ -46,7 +46,7 @@ _CLOSED_PORT = 9  # discard: nobody listens on it here
 def disks(tmp_path):
     """One log, and another that agrees with it up to offset 6 and then diverges: longer, but in a lower epoch."""
     one = Disk(tmp_path / "one", port=_CLOSED_PORT)
-    other = Disk.twin(one, tmp_path / "other")
+    other = Disk.copy_of(one, tmp_path / "other")
     one.lead(3)
     one.write([topic("kept")])
     other.lead(2)
@@ -57,7 +57,7 @@ def disks(tmp_path):
 
 def _broker(disk, path):
     """The same log as a broker would hold it."""
-    made = Disk.twin(disk, path)
+    made = Disk.copy_of(disk, path)
     (path / BOOTSTRAP).unlink()
     return made
 
@@ -75,7 +75,7 @@ def test_logs_diverge_at_the_first_different_batch(disks):
 
 def test_a_log_that_merely_ends_earlier_does_not_diverge(disks, tmp_path):
     one, _ = disks
-    more = Disk.twin(one, tmp_path / "more")
+    more = Disk.copy_of(one, tmp_path / "more")
     more.write([topic("new")])
     found = compare(one.path, more.path)
 

@@ -206,21 +206,21 @@ def test_closed_connection_marks_a_broker_as_disconnected() -> None:
     assert made.is_disconnected(1, same_address=False)
 
 
-@pytest.mark.parametrize("twin", [True, False])
-def test_live_duplicate_of_a_broker_is_recognized_by_its_address(twin: bool) -> None:
+@pytest.mark.parametrize("same_address", [True, False])
+def test_live_duplicate_of_a_broker_is_recognized_by_its_address(same_address: bool) -> None:
     """A duplicate at the same address cannot be distinguished from a restart."""
     made = sessions(broker(1))
     for beats, proven in [(0, False), (1, False), (2, True), (3, True)]:
         if beats:
             made.touch(1, 1, 0, 0, connected=lambda: False)
-        made.note_duplicate(1, same_address=twin)
-        assert made.has_duplicate(1, same_address=twin) == proven
-        assert not made.has_duplicate(1, same_address=not twin)
+        made.note_duplicate(1, same_address=same_address)
+        assert made.has_duplicate(1, same_address=same_address) == proven
+        assert not made.has_duplicate(1, same_address=not same_address)
         assert made.is_disconnected(1, same_address=False) == (beats > 0 and not proven)
-        assert made.is_disconnected(1, same_address=True) == (beats > 0 and not (proven and twin))
+        assert made.is_disconnected(1, same_address=True) == (beats > 0 and not (proven and same_address))
 
     made.follow(1, broker(1, epoch=2), 0)
-    assert not made.has_duplicate(1, same_address=twin), "another registration"
+    assert not made.has_duplicate(1, same_address=same_address), "another registration"
 
 
 class SessionsAgainstAModel(RuleBasedStateMachine):

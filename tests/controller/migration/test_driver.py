@@ -317,11 +317,11 @@ async def test_blocker_written_just_before_the_claim_makes_the_driver_release_it
     """/controller is released again: otherwise the brokers would have no controller."""
     made = migration()
     path, data = f"/config/topics/{some_topic()}", b"{"
-    somebody = made.server.connect().session_id
+    other_session = made.server.connect().session_id
 
     def write_first(call: Call) -> None:
         if call.name == "multi" and made.znodes()[path].data != data:
-            made.server.write(somebody, SetData(path, data))
+            made.server.write(other_session, SetData(path, data))
 
     made.server.fault = write_first
     made.quorum.order(MigrationOrder.RUN)
