@@ -1,4 +1,4 @@
-"""Retention of log and snapshots (metadata.max.retention.bytes and .ms).
+"""Retention of log and snapshots (pure; metadata.max.retention.bytes and .ms).
 
 As in Kafka the oldest snapshots go first, and the log then starts at the end of the oldest remaining one. The newest
 snapshot and the records after it are always kept, whatever the limits. This module only proposes; the core knows which
