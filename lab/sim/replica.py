@@ -38,7 +38,6 @@ DISK_CALL_STALL_MS: Final = (1, 4_000)
 MAX_TURNS_PER_MS: Final = 2_000
 """More turns than this in one millisecond count as a busy loop."""
 FLOOR_BYTES: Final = 1_000_000
-_SLOW_START_STEP_MS: Final = 50
 
 
 class Process(Protocol):
@@ -164,6 +163,10 @@ class SimReplica(Replica):
         self._in_turn = True
         super().start()
         self._in_turn = False
+        if self._process.replay_ms:
+            self.after(
+                self._process.when(self._slow_until_ms) - self._process.schedule.now_ms, self.turn_soon
+            )
         self.turn_soon()
 
     def turn_soon(self) -> None:
@@ -202,7 +205,9 @@ class SimReplica(Replica):
             process.marks["controller becomes active"] += 1
         if is_busy:
             process.marks["turn leaves work for the next"] += 1
-        if (is_busy or self._again) and not self.is_suspended:
+        if self.now_ms() < self._slow_until_ms and not (self._again or self._inbox):
+            self._set_timer()  # it only waits for its slow start
+        elif (is_busy or self._again) and not self.is_suspended:
             self._plan_turn(self._pause_ms() if is_busy else 0)
         else:
             self._set_timer()
@@ -210,8 +215,6 @@ class SimReplica(Replica):
 
     def _pause_ms(self) -> int:
         """Between two turns of a replica that has work left."""
-        if self.now_ms() < self._slow_until_ms:
-            return _SLOW_START_STEP_MS
         longest = self._process.options.slice_pause_ms
         return self._rng.choice([0, 0, 0, self._rng.randint(0, longest)]) if longest else 0
 
@@ -248,7 +251,8 @@ class SimReplica(Replica):
     # ---- what the process observes -----------------------------------------------------------------------
 
     def step(self, event: Event) -> None:
-        self._process.marks["batch proposed"] += isinstance(event, Proposed)
+        if isinstance(event, Proposed):
+            self._process.marks["batch proposed"] += 1
         super().step(event)
         if not self.is_suspended:
             self._process.on_stepped()

@@ -244,6 +244,24 @@ CLASSES: Final = (
             "clones_take_part",
         ),
     ),
+    BugClass(
+        26,
+        "the state machine skips records, or becomes active before it is current",
+        "etcd#13766",
+        (
+            "applier_drops_a_batch",
+            "applier_continues_a_replaced_log",
+            "commit_in_the_midst_of_a_batch",
+            "active_before_the_log_is_applied",
+            "active_before_the_first_commit",
+        ),
+    ),
+    BugClass(
+        27,
+        "writing a snapshot or deleting the log fails at a limit",
+        "our own",
+        ("snapshot_cut_by_count_only", "snapshot_loses_its_last_batch", "retention_under_a_parked_fetch"),
+    ),
 )
 
 _HEAD: Final = """# Bug classes

@@ -83,7 +83,9 @@ def busy_without_snapshots(seed: int) -> options.WorldOptions:
 
 
 def bare_snapshots(seed: int) -> options.WorldOptions:
-    return attrs.evolve(one_leader_with_snapshots(seed), crash_every_ms=1000, down_ms=(500, 1500))
+    return attrs.evolve(
+        one_leader_with_snapshots(seed), snapshot_every_ms=100, crash_every_ms=1000, down_ms=(500, 1500)
+    )
 
 
 # ---- elections on record -----------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ EXPECTED = (
 
 def test_simulations_cover_committed_rejected_and_undone_voter_changes() -> None:
     marks: Counter[str] = Counter()
-    for seed in (2, 17, 34):
+    for seed in (2, 14, 17, 397):
         options = attrs.evolve(KINDS["changing"](seed), wipe_every_ms=500, restore_every_ms=500)
         outcome = World(seed, options).run(1000)
         assert outcome.violation is None, seed

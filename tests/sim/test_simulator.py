@@ -164,7 +164,7 @@ def test_the_gap_without_a_leader_is_short(
 @pytest.mark.slow
 def test_whole_cluster_seeds_cover_client_broker_and_disk_events() -> None:
     marks: Counter[str] = Counter()
-    for seed in (145, 229, *range(100, 130)):  # the first ones show what is seldom seen
+    for seed in (131, 135, *range(100, 130)):  # the first ones show what is seldom seen
         options = KINDS["whole"](seed)
         worse = attrs.evolve(
             options,
@@ -193,3 +193,18 @@ def test_the_seeds_cover_every_kind_of_fault() -> None:
             break
 
     assert set(EXPECTED_MARKS) <= set(marks)
+
+
+def test_default_seeds_meet_the_edges_of_slices_snapshots_and_disk_calls() -> None:
+    edges = {
+        "turn leaves work for the next",
+        "request runs in a worker",
+        "suspended by its disk",
+        "snapshot fails",
+    }
+    for seed in range(1, 61):
+        edges -= set(World(seed).run().marks)
+        if not edges:
+            break
+
+    assert edges == set()

@@ -6,7 +6,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The node does not answer. Check its process and its log.
+          summary: The node does not respond. Check its process and its log.
 
       # With discovery by DNS, a pod without an address has no `up` series. One cluster of several is missed for a day.
       - alert: QuorateNoTargets
@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: No node of the cluster is a target any more. Check its pods and their discovery.
 
-      # A target that does not answer may be a voter, and raises QuorateNodeDown.
+      # A target that does not respond may be a voter, and raises QuorateNodeDown.
       - alert: QuorateVoterWithoutTarget
         expr: |
           max by (job) (quorate_quorum_voters and on (job, instance) quorate_controller_active == 1)
