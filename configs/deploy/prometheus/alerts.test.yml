@@ -59,7 +59,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: The node does not answer. Check its process and its log.
+              summary: The node does not respond. Check its process and its log.
 
   - interval: 1m
     input_series:
