@@ -17,7 +17,7 @@ from quorate.lab.sim.network import CLUSTER_ID
 from quorate.lab.sim.node import Exit, SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
-from quorate.lab.sim.wires import Connected, NoResponse, Reply, Wires
+from quorate.lab.sim.wires import Connected, NoResponse, Respond, Wires
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
@@ -55,7 +55,7 @@ class SimBroker(BrokerMachine):
         )
         self._forwarder = Forwarding()
         self._controller: Endpoint | None = None
-        self._waiting: dict[Ticket, tuple[Any, Reply]] = {}
+        self._waiting: dict[Ticket, tuple[Any, Respond]] = {}
         self._events: list[lifecycle.Event] = [lifecycle.Started()]
         self._stepping = False
         self._recovered = False
@@ -178,13 +178,13 @@ class SimBroker(BrokerMachine):
         )
 
     def _ask(self, attempt: int, request: Any) -> None:
-        def on_response(reply: Any) -> None:
-            if isinstance(reply, NoResponse):
-                self._step_lifecycle(lifecycle.RequestFailed(attempt, reply.value))
-            elif reply.error_code is not ErrorCode.none:
-                self._step_lifecycle(lifecycle.RequestFailed(attempt, "refused", reply.error_code))
+        def on_response(response: Any) -> None:
+            if isinstance(response, NoResponse):
+                self._step_lifecycle(lifecycle.RequestFailed(attempt, response.value))
+            elif response.error_code is not ErrorCode.none:
+                self._step_lifecycle(lifecycle.RequestFailed(attempt, "refused", response.error_code))
             else:
-                self._step_lifecycle(_accepted(attempt, reply))
+                self._step_lifecycle(_accepted(attempt, response))
 
         if self._controller is None:
             self._step_lifecycle(lifecycle.RequestFailed(attempt, "no active controller is known"))
@@ -193,14 +193,14 @@ class SimBroker(BrokerMachine):
 
     # ---- client requests ---------------------------------------------------------------------------------
 
-    def serve(self, request: Any, reply: Reply, connected: Connected) -> None:
+    def serve(self, request: Any, respond: Respond, connected: Connected) -> None:
         """Serves reads from the published image and forwards writes to the active controller."""
         if isinstance(request, ReadTopic):
-            reply(read_topic(self.image, request))
+            respond(read_topic(self.image, request))
             return
         self._tickets += 1
         ticket = Ticket(self._tickets)
-        self._waiting[ticket] = (request, reply)
+        self._waiting[ticket] = (request, respond)
         now_ms = self._node.clock_ms
         wrapped = envelope.EnvelopeRequest(request_data=self._parcels.wrap(request), client_host_address=b"")
         unsent_timeout_ms = forwarding.unsent_timeout_ms(getattr(request, "timeout_ms", None))
@@ -221,34 +221,34 @@ class SimBroker(BrokerMachine):
                     target = self._node.network.nodes[effect.controller.endpoint.port]
                     self._wires.ask(self._node, target, effect.envelope, self._outcome_of(effect.attempt))
                 case forwarding.Deliver():
-                    request, reply = self._waiting.pop(effect.ticket)
+                    request, respond = self._waiting.pop(effect.ticket)
                     response = self._parcels.open(effect.response_data)
                     if code_of(response) is ErrorCode.none:
                         self._images.on_acknowledged(self._node.name, self.image, request)
-                    reply(response)
+                    respond(response)
                 case forwarding.Reject():
-                    request, reply = self._waiting.pop(effect.ticket)
-                    reply(error_response(request, effect.code, effect.message))
+                    request, respond = self._waiting.pop(effect.ticket)
+                    respond(error_response(request, effect.code, effect.message))
 
     def _outcome_of(self, attempt: forwarding.Attempt) -> Callable[[Any], None]:
-        def on_response(reply: Any) -> None:
-            match reply:
+        def on_response(response: Any) -> None:
+            match response:
                 case NoResponse.NOT_WRITTEN:
                     self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.NOT_WRITTEN))
                 case NoResponse.LOST:
                     self._forward(forwarding.Failed(attempt, forwarding.ForwardFailure.LOST))
                 case _:
-                    self._forward(forwarding.ResponseReceived(attempt, reply))
+                    self._forward(forwarding.ResponseReceived(attempt, response))
 
         return on_response
 
 
-def _accepted(attempt: int, reply: Any) -> lifecycle.Event:
-    if isinstance(reply, brokers.BrokerRegistrationResponse):
-        return lifecycle.Registered(attempt, reply.broker_epoch)
+def _accepted(attempt: int, response: Any) -> lifecycle.Event:
+    if isinstance(response, brokers.BrokerRegistrationResponse):
+        return lifecycle.Registered(attempt, response.broker_epoch)
     return lifecycle.HeartbeatAccepted(
         attempt=attempt,
-        is_caught_up=reply.is_caught_up,
-        is_fenced=reply.is_fenced,
-        should_shut_down=reply.should_shut_down,
+        is_caught_up=response.is_caught_up,
+        is_fenced=response.is_fenced,
+        should_shut_down=response.should_shut_down,
     )

@@ -1,7 +1,7 @@
 """The clients of a bare quorum: they propose records to a leader and track the results.
 
 A proposal is acknowledged if it commits and rejected if it is overwritten. Its result stays unknown if the
-node crashes or loads a snapshot over it. `laws` checks each commit before a client is answered.
+node crashes or loads a snapshot over it. `laws` checks each commit before a client gets its response.
 """
 
 import random
@@ -65,12 +65,12 @@ class Clients:
             if proposal.incarnation != node.incarnation or batch.base_offset < node.disk.log.start:
                 self._marks["client never learns"] += 1
             elif batch.end_offset <= high_watermark:
-                self._answer(node, batch)
+                self._complete(node, batch)
             else:
                 left.append(proposal)
         self._waiting[node] = left
 
-    def _answer(self, node: SimNode, batch: RecordBatch) -> None:
+    def _complete(self, node: SimNode, batch: RecordBatch) -> None:
         own = node.disk.log.at(batch.base_offset)
         if own is not None and own.data == batch.data:
             self.acknowledged.append(batch)

@@ -21,7 +21,7 @@ from quorate.lab.sim.network import CLUSTER_ID
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, read_topic
-from quorate.lab.sim.wires import Connected, Reply
+from quorate.lab.sim.wires import Connected, Respond
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -51,7 +51,7 @@ def controller_config(node_id: NodeId, options: WorldOptions) -> ControllerConfi
 class _Call:
     """The token of a request."""
 
-    respond: Reply
+    respond: Respond
 
 
 @attrs.frozen
@@ -120,43 +120,47 @@ class SimController(ControllerMachine):
 
     # ---- requests ----------------------------------------------------------------------------------------
 
-    def serve(self, request: Any, reply: Reply, connected: Connected) -> None:
+    def serve(self, request: Any, respond: Respond, connected: Connected) -> None:
         if isinstance(request, envelope.EnvelopeRequest):
-            self.serve(self._parcels.open(request.request_data), self._into_envelope(reply), connected)
+            self.serve(self._parcels.open(request.request_data), self._into_envelope(respond), connected)
         elif isinstance(request, ReadTopic):
-            self._read(request, reply)
+            self._read(request, respond)
         elif type(request) in HANDLERS:
-            self._submit(request, reply, connected)
+            self._submit(request, respond, connected)
         else:
             raise InvariantViolated(f"{self._node.name} was asked {request}")
 
-    def _read(self, request: ReadTopic, reply: Reply) -> None:
-        """A leader confirms its leadership first. Other nodes answer from a possibly stale image."""
+    def _read(self, request: ReadTopic, respond: Respond) -> None:
+        """A leader confirms its leadership first. Other nodes respond from a possibly stale image."""
         if self._node.replica.leads:
-            self.node.confirm_read(lambda leads: reply(read_topic(self.image, request, confirmed=leads)))
+            self.node.confirm_read(lambda leads: respond(read_topic(self.image, request, confirmed=leads)))
         else:
-            reply(read_topic(self.image, request))
+            respond(read_topic(self.image, request))
 
-    def _submit(self, request: Any, reply: Reply, connected: Connected) -> None:
+    def _submit(self, request: Any, respond: Respond, connected: Connected) -> None:
         is_heartbeat = isinstance(request, brokers.BrokerHeartbeatRequest)
         if self._node.replica.disk_low and not is_heartbeat:
-            reply(error_response(request, ErrorCode.kafka_storage_error, "no room"))
+            respond(error_response(request, ErrorCode.kafka_storage_error, "no room"))
             return
         timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else getattr(request, "timeout_ms", TIMEOUT_MS)
         deadline_ms = self._node.clock_ms + timeout_ms
         pending = PendingRequest(
-            request=request, token=_Call(reply), deadline_ms=deadline_ms, api_version=99, connected=connected
+            request=request,
+            token=_Call(respond),
+            deadline_ms=deadline_ms,
+            api_version=99,
+            connected=connected,
         )
         self.submit(pending)
 
-    def _into_envelope(self, reply: Reply) -> Reply:
+    def _into_envelope(self, respond: Respond) -> Respond:
         """Wraps the response. NOT_CONTROLLER goes on the envelope, so that the broker retries."""
 
         def put(response: Any) -> None:
             if has_error(response, ErrorCode.not_controller):
-                reply(envelope.EnvelopeResponse(error_code=ErrorCode.not_controller))
+                respond(envelope.EnvelopeResponse(error_code=ErrorCode.not_controller))
             else:
-                reply(
+                respond(
                     envelope.EnvelopeResponse(
                         response_data=self._parcels.wrap(response), required_offset=self.image.offset
                     )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 SERVED_WITHIN_MS: Final = 40_000
 """Allows for several session timeouts and a snapshot fetched in small chunks."""
-LAST_ANSWERS_WITHIN_MS: Final = 40_000
+LAST_RESPONSES_WITHIN_MS: Final = 40_000
 
 
 class LivenessPhase:
@@ -39,7 +39,7 @@ class LivenessPhase:
         sessions.active = False
         if world.options.broker_dies:
             self._lose_a_broker()
-        world.run_while(lambda: not sessions.idle, LAST_ANSWERS_WITHIN_MS, "end of the last requests")
+        world.run_while(lambda: not sessions.idle, LAST_RESPONSES_WITHIN_MS, "end of the last requests")
 
     def _fencing_is_correct(self) -> bool:
         """Whether the committed image shows exactly the live brokers as unfenced."""

@@ -40,7 +40,7 @@ class Ending(enum.Enum):
     """The result that the client observed."""
 
     DONE = "done"
-    REFUSED = "refused"
+    REJECTED = "refused"
     """Rejected because of the topic's state, so the response is an observation of that state."""
     NOTHING_DONE = "nothing was done"
     UNKNOWN = "unknown"
@@ -113,15 +113,15 @@ def allows(operation: Operation, state: TopicState) -> bool:
     match operation.kind, operation.ending:
         case Kind.READ, _:
             return _shows(operation, state)
-        case Kind.CREATE | Kind.PROBE, Ending.REFUSED:
+        case Kind.CREATE | Kind.PROBE, Ending.REJECTED:
             return state is not None
         case Kind.CREATE | Kind.PROBE, _:
             return state is None
-        case Kind.GROW, Ending.REFUSED:
+        case Kind.GROW, Ending.REJECTED:
             return state is None or state[0] >= operation.count
         case Kind.GROW, _:
             return state is not None and state[0] < operation.count
-        case _, Ending.REFUSED:
+        case _, Ending.REJECTED:
             return state is None
         case _:
             return state is not None

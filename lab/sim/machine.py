@@ -34,7 +34,7 @@ class SimMachine(StateMachine, Protocol):
         """Begins a graceful shutdown."""
         ...
 
-    def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None: ...
+    def serve(self, request: Any, respond: Callable[[Any], None], connected: Callable[[], bool]) -> None: ...
 
 
 Proposal = Callable[[Offset, Epoch], Sequence[RecordBatch]]
@@ -135,7 +135,7 @@ class Machine:
     def stop(self) -> None:
         """Needs no shutdown work."""
 
-    def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None:
+    def serve(self, request: Any, respond: Callable[[Any], None], connected: Callable[[], bool]) -> None:
         raise AssertionError(f"a bare quorum serves no requests: {request}")
 
 

@@ -28,7 +28,7 @@ Voters = frozenset[ReplicaKey]
 
 @attrs.frozen
 class VoterChange:
-    """An unanswered request to one incarnation of a node to add or remove a voter."""
+    """A pending request to one incarnation of a node to add or remove a voter."""
 
     key: ReplicaKey
     joins: bool

@@ -48,7 +48,7 @@ class Call:
     target: "SimNode"
     correlation: Correlation
     request: Request
-    answered: bool = False
+    has_response: bool = False
     over: bool = False
     peer: Peer | None = None
     """The intended recipient."""
@@ -136,8 +136,8 @@ class Network:
             if callback is not None and response is not None:
                 callback(response)
             return  # the connection broke meanwhile
-        check(not call.answered, f"{call.target.name} answers request {token} a second time")
-        call.answered = True
+        check(not call.has_response, f"{call.target.name} responds to request {token} a second time")
+        call.has_response = True
         source, target = call.target.id, call.source.id
         label = "refused" if response is None else response
         if self._lost(source, target):

@@ -277,8 +277,8 @@ class SimNode:
 
         self.when_running(act)
 
-    def serve(self, request: Any, reply: Callable[[Any], None], connected: Callable[[], bool]) -> None:
-        self.machine.serve(request, reply, connected)
+    def serve(self, request: Any, respond: Callable[[Any], None], connected: Callable[[], bool]) -> None:
+        self.machine.serve(request, respond, connected)
 
     def confirm_read(self, done: Callable[[bool], None]) -> None:
         self.when_running(partial(self.replica.confirm_read, done))

@@ -67,4 +67,4 @@ def code_of(response: Any) -> ErrorCode:
         ):
             return items[0].error_code
         case _:
-            raise InvariantViolated(f"a client was answered {response}")
+            raise InvariantViolated(f"a client got {response}")

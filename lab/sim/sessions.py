@@ -36,7 +36,7 @@ _NOTHING_DONE: Final = frozenset(
         ErrorCode.policy_violation,
     }
 )
-_REFUSED: Final = frozenset(
+_REJECTED: Final = frozenset(
     {
         ErrorCode.topic_already_exists,
         ErrorCode.unknown_topic_or_partition,
@@ -88,8 +88,8 @@ def ending_of(response: Any) -> Ending:
         return Ending.UNKNOWN
     if code in _NOTHING_DONE:
         return Ending.NOTHING_DONE
-    check(code in _REFUSED, f"a client was answered {code.name}: {response}")
-    return Ending.REFUSED
+    check(code in _REJECTED, f"a client got {code.name}: {response}")
+    return Ending.REJECTED
 
 
 class Client:
@@ -192,18 +192,21 @@ class Sessions:
 
         self._schedule.after(self._rng.randint(*self._options.patience_ms), give_up)
         self._wires.ask(
-            client, target, request_of(operation), lambda reply: self._on_reply(client, operation, reply)
+            client,
+            target,
+            request_of(operation),
+            lambda response: self._on_response(client, operation, response),
         )
 
-    def _on_reply(self, client: Client, operation: Operation, reply: Any) -> None:
+    def _on_response(self, client: Client, operation: Operation, response: Any) -> None:
         if client.asking is not operation:
-            self._marks["answer comes too late"] += 1
+            self._marks["response comes too late"] += 1
             return
-        if isinstance(reply, TopicRead):
-            operation.seen, operation.stale = reply.state, not reply.confirmed
+        if isinstance(response, TopicRead):
+            operation.seen, operation.stale = response.state, not response.confirmed
             self._conclude(client, operation, Ending.DONE)
         else:
-            self._conclude(client, operation, ending_of(reply))
+            self._conclude(client, operation, ending_of(response))
 
     def _conclude(self, client: Client, operation: Operation, ending: Ending) -> None:
         operation.ending = ending
@@ -233,7 +236,7 @@ class Sessions:
         for operation in self.acknowledged:
             self.check_acknowledged(operation)
         for operation in self.history.operations:
-            if operation.ending in (Ending.NOTHING_DONE, Ending.REFUSED):
+            if operation.ending in (Ending.NOTHING_DONE, Ending.REJECTED):
                 check(
                     self._images.changes.written[operation.value] == 0,
                     f"{operation}: rejected, but in the committed log",

@@ -100,5 +100,6 @@ class VoterChanges:
             done = response.error is ErrorCode.none
             self._marks[f"change of voters {'granted' if done else 'refused'}"] += 1
             self._trace.line(
-                requested.node.name, f"answers for {requested.key}: {response.message or response.error.name}"
+                requested.node.name,
+                f"responds for {requested.key}: {response.message or response.error.name}",
             )

@@ -28,7 +28,7 @@ class NoResponse(enum.Enum):
     LOST = "the connection broke"
 
 
-Reply = Callable[[Any], None]
+Respond = Callable[[Any], None]
 """Takes a response, or `NoResponse`."""
 Connected = Callable[[], bool]
 """Reports whether a request's connection is still open."""
@@ -54,7 +54,7 @@ class Server(Party, Protocol):
     @property
     def up(self) -> bool: ...
 
-    def serve(self, request: Any, reply: Reply, connected: Connected) -> None: ...
+    def serve(self, request: Any, respond: Respond, connected: Connected) -> None: ...
 
 
 @attrs.define(eq=False)
@@ -66,7 +66,7 @@ class Exchange:
     source_incarnation: int
     target: Server
     request: Any
-    reply: Reply
+    respond: Respond
     arrived: bool = False
     over: bool = False
 
@@ -82,10 +82,10 @@ class Wires:
         network.on_reset = self.reset
         network.on_node_exit = self.died
 
-    def ask(self, source: Party, target: Server, request: Any, reply: Reply) -> None:
-        """Sends a request. The source runs `reply` at most once, and not after a restart."""
+    def ask(self, source: Party, target: Server, request: Any, respond: Respond) -> None:
+        """Sends a request. The source runs `respond` at most once, and not after a restart."""
         self._last += 1
-        exchange = Exchange(self._last, source, source.incarnation, target, request, reply)
+        exchange = Exchange(self._last, source, source.incarnation, target, request, respond)
         self._exchanges[exchange.number] = exchange
         label = _request_name(request)
         self._travel(exchange, (source.id, target.id), label, lambda: self._arrive(exchange))
@@ -124,7 +124,7 @@ class Wires:
         target.act(
             lambda: target.serve(
                 exchange.request,
-                lambda response: self._answer(exchange, response),
+                lambda response: self._send_response(exchange, response),
                 self._connection(exchange),
             ),
             f"{name} of {exchange.source.id}",
@@ -135,7 +135,7 @@ class Wires:
         resets = self._resets[way]
         return lambda: source.incarnation == exchange.source_incarnation and self._resets[way] == resets
 
-    def _answer(self, exchange: Exchange, response: Any) -> None:
+    def _send_response(self, exchange: Exchange, response: Any) -> None:
         if not exchange.over:
             way = (exchange.target.id, exchange.source.id)
             self._travel(exchange, way, _response_name(response), lambda: self._finish(exchange, response))
@@ -147,7 +147,7 @@ class Wires:
         self._exchanges.pop(exchange.number, None)
         if exchange.source.incarnation == exchange.source_incarnation:
             exchange.source.act(
-                lambda: exchange.reply(response), f"{_response_name(response)} from {exchange.target.id}"
+                lambda: exchange.respond(response), f"{_response_name(response)} from {exchange.target.id}"
             )
 
     # ---- failures ----------------------------------------------------------------------------------------

@@ -411,7 +411,7 @@ class World:
     def _write_once(self) -> None:
         before = len(self.clients.acknowledged)
 
-        def unanswered() -> bool:
+        def is_pending() -> bool:
             leader = self.leader()
             if leader is not None and leader.core.log.end.offset == (leader.core.high_watermark or 0):
                 if len(self.clients.acknowledged) > before:
@@ -419,7 +419,7 @@ class World:
                 self.clients.propose(leader)
             return True
 
-        self.run_while(unanswered, CONVERGED_WITHIN_MS, "acknowledged write", behind=True)
+        self.run_while(is_pending, CONVERGED_WITHIN_MS, "acknowledged write", behind=True)
 
     def _converged(self) -> bool:
         """Whether all live nodes have applied the whole committed log."""

@@ -73,25 +73,25 @@ class RequestReader:
         return decoded
 
 
-class AnswerWriter:
+class ResponseWriter:
     """Encodes the Fetch responses of a leader."""
 
     def __init__(self) -> None:
         self._template: _ResponseTemplate | None = None
 
-    def write(self, answer: FetchResponse, version: int, number: int) -> bytes | None:
+    def write(self, response: FetchResponse, version: int, number: int) -> bytes | None:
         """The frame with its length prefix; None: only the general codec can encode it."""
         template = self._template
-        if template is None or not template.matches(answer, version):
-            template = self._template = self._new_template(answer, version)
+        if template is None or not template.matches(response, version):
+            template = self._template = self._new_template(response, version)
             if template is None:
                 return None
-        return template.write(number, answer)
+        return template.write(number, response)
 
-    def _new_template(self, answer: FetchResponse, version: int) -> "_ResponseTemplate | None":
-        if answer.diverging is not None or answer.snapshot_id is not None:
+    def _new_template(self, response: FetchResponse, version: int) -> "_ResponseTemplate | None":
+        if response.diverging is not None or response.snapshot_id is not None:
             return None
-        like = attrs.evolve(answer, batches=())
+        like = attrs.evolve(response, batches=())
         value = response_to_wire(like)
         if not isinstance(value, wire.FetchResponse):
             return None
@@ -110,7 +110,7 @@ class FetchCodec:
         self._client_id = client_id
         self._listener = listener
         self._request_template: _SentTemplate | None = None
-        self._answer_template: _ResponseTemplate | None = None
+        self._known_response: _ResponseTemplate | None = None
 
     def write(self, request: FetchRequest, version: int, number: int) -> bytes:
         """The frame with its length prefix.
@@ -133,17 +133,17 @@ class FetchCodec:
         Raises:
             RemoteProtocolError: as `table.decode_response`.
         """
-        template = self._answer_template
+        template = self._known_response
         if template is not None and template.version == version:
             known = template.read(frame)
             if known is not None:
                 return known
-        answer: wire.FetchResponse = decode_response(FETCH, version, frame)
+        response: wire.FetchResponse = decode_response(FETCH, version, frame)
         try:
-            self._answer_template = _response_template(version, frame, answer, self._listener)
+            self._known_response = _response_template(version, frame, response, self._listener)
         except _NotTemplatable:
-            self._answer_template = None
-        return answer
+            self._known_response = None
+        return response
 
     def _general(self, request: FetchRequest, version: int, number: int) -> bytes:
         return encode_request(request_to_wire(request, self._cluster_id), version, number, self._client_id)
@@ -368,14 +368,14 @@ class _ResponseLayout:
         return b"".join((before, self.head, packed, packed, self.between, size, records, self.behind))
 
 
-def _response_layout(version: int, answer: wire.FetchResponse) -> _ResponseLayout:
+def _response_layout(version: int, response: wire.FetchResponse) -> _ResponseLayout:
     """
     Raises:
         _NotTemplatable: this version lacks one of the fields, or cannot encode the response.
     """
     try:
-        empty = _written(version, answer, records=b"")
-        none = _written(version, answer, records=None)
+        empty = _written(version, response, records=b"")
+        none = _written(version, response, records=None)
     except UnencodableValue:
         raise _NotTemplatable from None
     watermark_at = _place(empty, _LONG.pack(_MARK_WATERMARK))
@@ -389,14 +389,14 @@ def _response_layout(version: int, answer: wire.FetchResponse) -> _ResponseLayou
     )
 
 
-def _written(version: int, answer: wire.FetchResponse, *, records: bytes | None) -> bytes:
+def _written(version: int, response: wire.FetchResponse, *, records: bytes | None) -> bytes:
     """The response with a marker as high watermark, and these records; without length prefix."""
-    topic = answer.responses[0]
+    topic = response.responses[0]
     partition = attrs.evolve(
         topic.partitions[0], high_watermark=_MARK_WATERMARK, last_stable_offset=0, records=records
     )
     topic = attrs.evolve(topic, partitions=(partition,))
-    return encode_response(FETCH, version, 0, attrs.evolve(answer, responses=(topic,)))[_SIZE_BYTES:]
+    return encode_response(FETCH, version, 0, attrs.evolve(response, responses=(topic,)))[_SIZE_BYTES:]
 
 
 def _first_difference(one: bytes, other: bytes) -> int:
@@ -411,16 +411,16 @@ class _ResponseTemplate:
     like: FetchResponse
     layout: _ResponseLayout
 
-    def matches(self, answer: FetchResponse, version: int) -> bool:
+    def matches(self, response: FetchResponse, version: int) -> bool:
         like = self.like
         return (
-            answer.leader is like.leader
-            and answer.log_start == like.log_start
-            and answer.error is like.error
-            and answer.diverging is None
-            and answer.snapshot_id is None
-            and answer.recovery_id == like.recovery_id
-            and answer.history_id == like.history_id
+            response.leader is like.leader
+            and response.log_start == like.log_start
+            and response.error is like.error
+            and response.diverging is None
+            and response.snapshot_id is None
+            and response.recovery_id == like.recovery_id
+            and response.history_id == like.history_id
             and version == self.version
         )
 
@@ -443,25 +443,25 @@ class _ResponseTemplate:
             history_id=self.like.history_id,
         )
 
-    def write(self, number: int, answer: FetchResponse) -> bytes:
-        watermark = answer.high_watermark
-        return self.layout.write(number, -1 if watermark is None else watermark, answer.batches)
+    def write(self, number: int, response: FetchResponse) -> bytes:
+        watermark = response.high_watermark
+        return self.layout.write(number, -1 if watermark is None else watermark, response.batches)
 
 
 def _response_template(
-    version: int, frame: bytes, answer: wire.FetchResponse, listener: str
+    version: int, frame: bytes, response: wire.FetchResponse, listener: str
 ) -> _ResponseTemplate:
     """
     Raises:
         _NotTemplatable: not a leader's successful response, or another encoding than this program's.
     """
     try:
-        like = response_from_wire(answer, listener)
+        like = response_from_wire(response, listener)
     except RemoteProtocolError:
         raise _NotTemplatable from None
     if not isinstance(like, FetchResponse):
         raise _NotTemplatable
-    template = _ResponseTemplate(version, attrs.evolve(like, batches=()), _response_layout(version, answer))
+    template = _ResponseTemplate(version, attrs.evolve(like, batches=()), _response_layout(version, response))
     if template.read(frame) != like:  # an error, a diverging epoch, a snapshot; or another encoding
         raise _NotTemplatable
     return template

@@ -257,7 +257,7 @@ def _fetch_from_wire(request: wire.FetchRequest) -> raft.FetchRequest:
     if topic.topic_id != QUORATE_TOPIC_ID:
         raise RequestRejected(
             ErrorCode.unknown_topic_id,
-            f"no topic {topic.topic_id} here: this node serves the metadata log only",
+            f"topic {topic.topic_id} is unknown: this node serves the metadata log only",
         )
     partition = _only(topic.partitions)
     _check_index(partition.partition)
@@ -330,7 +330,7 @@ def _update_voter_from_wire(request: wire.UpdateRaftVoterRequest) -> raft.Update
     )
 
 
-# ---- answers -----------------------------------------------------------------------------------------
+# ---- responses ----------------------------------------------------------------------------------------
 
 
 def response_to_wire(response: raft.Response) -> WireResponse:
@@ -438,17 +438,17 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
     ):
         return _change_from_wire(response, listener)
     if response.error_code is not ErrorCode.none:
-        raise RemoteProtocolError(f"the peer answered {response.error_code.name}")
+        raise RemoteProtocolError(f"the peer responded with {response.error_code.name}")
     match response:
         case wire.VoteResponse():
-            vote = _answered(_answered(response.topics).partitions)
+            vote = _only_response(_only_response(response.topics).partitions)
             return raft.VoteResponse(
                 leader=_leader(vote.leader_id, vote.leader_epoch, response.node_endpoints, listener),
                 granted=vote.vote_granted,
                 error=vote.error_code,
             )
         case wire.BeginQuorumEpochResponse():
-            begun = _answered(_answered(response.topics).partitions)
+            begun = _only_response(_only_response(response.topics).partitions)
             leader = _leader(begun.leader_id, begun.leader_epoch, response.node_endpoints, listener)
             return raft.BeginQuorumEpochResponse(
                 leader=leader,
@@ -457,7 +457,7 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
                 replaying=response.replaying,
             )
         case wire.EndQuorumEpochResponse():
-            ended = _answered(_answered(response.topics).partitions)
+            ended = _only_response(_only_response(response.topics).partitions)
             leader = _leader(ended.leader_id, ended.leader_epoch, response.node_endpoints, listener)
             return raft.EndQuorumEpochResponse(leader=leader, error=ended.error_code)
         case wire.FetchResponse():
@@ -469,13 +469,13 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
 
 
 def _fetched_from_wire(response: wire.FetchResponse, listener: str) -> raft.FetchResponse:
-    topic = _answered(response.responses)
-    data = _answered(topic.partitions)
+    topic = _only_response(response.responses)
+    data = _only_response(topic.partitions)
     current, diverging, snapshot = data.current_leader, data.diverging_epoch, data.snapshot_id
     try:
         batches = tuple(decode_batches(data.records or b""))
     except CorruptBatch as problem:
-        raise RemoteProtocolError(f"a Fetch was answered with damaged batches: {problem}") from None
+        raise RemoteProtocolError(f"a Fetch response has damaged batches: {problem}") from None
     return raft.FetchResponse(
         leader=_leader(current.leader_id, current.leader_epoch, response.node_endpoints, listener),
         error=data.error_code,
@@ -494,7 +494,7 @@ def _fetched_from_wire(response: wire.FetchResponse, listener: str) -> raft.Fetc
 
 
 def _snapshot_from_wire(response: wire.FetchSnapshotResponse, listener: str) -> raft.FetchSnapshotResponse:
-    data = _answered(_answered(response.topics).partitions)
+    data = _only_response(_only_response(response.topics).partitions)
     current, snapshot = data.current_leader, data.snapshot_id
     return raft.FetchSnapshotResponse(
         leader=_leader(current.leader_id, current.leader_epoch, response.node_endpoints, listener),
@@ -608,9 +608,11 @@ def _only(items: Sequence[_One]) -> _One:
     return items[0]
 
 
-def _answered(items: Sequence[_One]) -> _One:
+def _only_response(items: Sequence[_One]) -> _One:
     if len(items) != 1:
-        raise RemoteProtocolError(f"asked about one topic and partition, was answered about {len(items)}")
+        raise RemoteProtocolError(
+            f"the request named one topic and partition, but the response has {len(items)}"
+        )
     return items[0]
 
 

@@ -164,16 +164,18 @@ class PeerLinks:
             self._tell(ResponseReceived(request.correlation, response))
             return
 
-        def on_response(reply: Any) -> None:
-            if isinstance(reply, Failure):
-                self.fail(request, reply)
+        def on_response(received: Any) -> None:
+            if isinstance(received, Failure):
+                self.fail(request, received)
                 return
             try:
                 response = (
-                    reply if isinstance(reply, FetchResponse) else response_from_wire(reply, self._listener)
+                    received
+                    if isinstance(received, FetchResponse)
+                    else response_from_wire(received, self._listener)
                 )
             except RemoteProtocolError as error:
-                why = self._warn_unusable(endpoint, reply, error)
+                why = self._warn_unusable(endpoint, received, error)
                 self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why))
                 return
             except Exception as error:  # noqa: BLE001  the core needs a result for each request
@@ -208,16 +210,16 @@ class PeerLinks:
             for where, outcome in self._outcomes.items()
         }
 
-    def _warn_unusable(self, peer: Endpoint, reply: Any, error: RemoteProtocolError) -> str:
+    def _warn_unusable(self, peer: Endpoint, received: Any, error: RemoteProtocolError) -> str:
         """Logs the reason once. To the core this peer does not respond."""
         why = str(error)
-        if reply.error_code is ErrorCode.inconsistent_cluster_id:
+        if received.error_code is ErrorCode.inconsistent_cluster_id:
             why = (
                 f"it belongs to another cluster than this node, whose directory is of cluster {self._cluster_id}; "
                 "controller.quorum.bootstrap.servers or metadata.log.dir is wrong, or the quorum was recovered without "
                 "this directory, which then has to be formatted again (docs/recovery.md)"
             )
-        elif reply.error_code is ErrorCode.cluster_authorization_failed:
+        elif received.error_code is ErrorCode.cluster_authorization_failed:
             why = (
                 "it does not accept this node as one of the cluster: super.users of all nodes must name the principal "
                 "as which this node authenticates there (its log has it, as denied)"

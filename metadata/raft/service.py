@@ -13,7 +13,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsRes
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import FetchResponse, Response
-from quorate.metadata.raft.fetch_codec import AnswerWriter
+from quorate.metadata.raft.fetch_codec import ResponseWriter
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -81,7 +81,7 @@ class _FetchResponses:
     """Encodes equal Fetch responses once: followers with the same log end offset get the same one."""
 
     def __init__(self) -> None:
-        self._writer = AnswerWriter()
+        self._writer = ResponseWriter()
         self._last: tuple[FetchResponse, int, bytes] | None = None
 
     def send(self, call: Call, response: FetchResponse) -> None:

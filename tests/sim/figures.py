@@ -45,7 +45,7 @@ WHOLE = (
     "controller becomes active",
     "batch proposed",
     "client gives up",
-    "answer comes too late",
+    "response comes too late",
     "read confirmed",
 )
 

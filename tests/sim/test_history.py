@@ -44,7 +44,7 @@ def test_the_checker_accepts_a_sequential_history() -> None:
     built.read(1, change.value)
     built.do(Kind.GROW, count=3)
     built.do(Kind.DELETE)
-    built.do(Kind.SET, Ending.REFUSED)
+    built.do(Kind.SET, Ending.REJECTED)
     built.read()
 
     assert built.is_linearizable(*created(create), change.value, "partition", "partition", "deleted")
@@ -87,7 +87,7 @@ def test_two_deletes_cannot_both_have_deleted_one_topic() -> None:
 def test_only_concurrent_operations_may_be_reordered() -> None:
     at_once, in_turn = HistoryBuilder(), HistoryBuilder()
     first, second = at_once.begin(Kind.CREATE), at_once.begin(Kind.SET)
-    at_once.end(second, Ending.REFUSED)
+    at_once.end(second, Ending.REJECTED)
     at_once.end(first)
     third = at_once.do(Kind.SET)
     assert at_once.is_linearizable(*created(first), third.value)
@@ -119,7 +119,7 @@ def test_the_checker_rejects_a_read_of_a_future_write() -> None:
 def test_the_checker_rejects_unknown_topic_for_a_topic_that_existed() -> None:
     built = HistoryBuilder()
     create = built.do(Kind.CREATE)
-    built.do(Kind.SET, Ending.REFUSED)
+    built.do(Kind.SET, Ending.REJECTED)
 
     assert not built.is_linearizable(*created(create))
 
@@ -127,9 +127,9 @@ def test_the_checker_rejects_unknown_topic_for_a_topic_that_existed() -> None:
 def test_the_checker_compares_partition_counts() -> None:
     built = HistoryBuilder()
     create = built.do(Kind.CREATE, count=2)
-    built.do(Kind.GROW, Ending.REFUSED, count=2)
+    built.do(Kind.GROW, Ending.REJECTED, count=2)
     built.do(Kind.GROW, count=3)
-    late = built.do(Kind.GROW, Ending.REFUSED, count=5)
+    late = built.do(Kind.GROW, Ending.REJECTED, count=5)
 
     assert not built.is_linearizable(*created(create), "partition")
     built.history.operations.remove(late)
@@ -152,7 +152,7 @@ def test_a_partial_read_is_checked_on_the_fields_that_it_shows() -> None:
 
 
 def test_a_probe_is_checked_as_a_read_of_the_topics_existence() -> None:
-    for ending, fine in ((Ending.REFUSED, True), (Ending.DONE, False)):
+    for ending, fine in ((Ending.REJECTED, True), (Ending.DONE, False)):
         built = HistoryBuilder()
         assert built.do(Kind.PROBE).ending is Ending.DONE
         create = built.do(Kind.CREATE)

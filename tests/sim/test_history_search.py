@@ -122,7 +122,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
         elif rng.random() < 0.1:
             one.ending, one.ended = Ending.UNKNOWN, FOR_EVER  # it did not happen
         elif one.kind is Kind.PROBE:
-            one.ending = Ending.DONE if allows(one, state) else Ending.REFUSED
+            one.ending = Ending.DONE if allows(one, state) else Ending.REJECTED
         elif allows(one, state):
             effects += made_by(one, state)
             state = after(one, state)
@@ -130,7 +130,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
             if rng.random() < 0.25:
                 one.ending, one.ended = Ending.UNKNOWN, FOR_EVER
         else:
-            one.ending = Ending.REFUSED
+            one.ending = Ending.REJECTED
     return effects
 
 
@@ -145,7 +145,7 @@ def _spoil(operations: Sequence[Operation], effects: list[Effect], rng: random.R
         case 2 if len(effects) > 1:
             rng.shuffle(effects)
         case 3:
-            one.ending = rng.choice([Ending.DONE, Ending.REFUSED, Ending.NOTHING_DONE])
+            one.ending = rng.choice([Ending.DONE, Ending.REJECTED, Ending.NOTHING_DONE])
         case 4:
             one.seen = rng.choice([None, *((other.count, other.value) for other in operations)])
         case _ if one.kind is Kind.READ:  # nothing else may ever be old
@@ -241,7 +241,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
     "refusals say nothing": (
         subject,
         "allows",
-        lambda operation, state: operation.ending is Ending.REFUSED or allows(operation, state),
+        lambda operation, state: operation.ending is Ending.REJECTED or allows(operation, state),
     ),
     "probes say nothing": (
         subject,

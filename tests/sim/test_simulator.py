@@ -41,7 +41,7 @@ EXPECTED_MARKS = (
 
 CHANGES = (Kind.CREATE, Kind.DELETE, Kind.GROW, Kind.SET)
 EXPECTED_OF_WHOLE_CLUSTERS = (
-    "answer comes too late",
+    "response comes too late",
     "broker dies for good",
     "client gives up",
     "connection given up",

@@ -212,7 +212,7 @@ def _maybe_stand(core: CoreState, role: Prospective, now_ms: int) -> None:
         core.note("still replays its log: waits for another candidate")
     if role.granted_equal and role.stand_at_ms is None:
         role.stand_at_ms = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
-        core.note("granted an equal peer: waits once more before it stands")
+        core.note("granted a pre-vote to a peer with an equal log: waits before it stands for election")
     if role.stand_at_ms is None or role.stand_at_ms <= now_ms:
         _stand(core, Why.PRE_VOTES_WON, now_ms)
 

@@ -71,7 +71,7 @@ def poll(core: CoreState, now_ms: int) -> None:
         where = core.voters.endpoint(core.id, core.config.listener)
         _note_once(
             core,
-            f"does not ask to vote: {known} votes at {where}, and may be alive. If it is not, and for good: "
+            f"does not ask to vote: {known} votes at {where}, and may be alive. If it is permanently down: "
             f"`quorate quorum replace-controller {core.id}`",
         )
         return

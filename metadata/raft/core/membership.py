@@ -259,7 +259,7 @@ def _cannot_add(core: CoreState, request: AddVoterRequest) -> Rejection | None:
 
 
 def _no_endpoint(core: CoreState, voter: ReplicaKey) -> Rejection:
-    why = f"No address of {voter} on the listener {core.config.listener}, on which controllers talk to each other."
+    why = f"{voter} has no address on the listener {core.config.listener}, which the controllers use among themselves."
     return ErrorCode.invalid_request, why
 
 

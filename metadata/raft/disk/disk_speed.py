@@ -62,7 +62,7 @@ class DiskSpeed:
         self._reported_slow, self._report_at_ms = slow, now_ms + _REPORT_EVERY_MS
         if slow:
             return f"the disk is slow: {verdict(taken, self.slow_ms)}"
-        return f"the disk is quick again: a flush takes {taken} ms"
+        return f"the disk is fast again: a flush takes {taken} ms"
 
     def observed(self, overdue_ms: int | None = None) -> dict[str, str]:
         values = {OBSERVED_FLUSH: self.median_ms, OBSERVED_OVERDUE: overdue_ms}

@@ -16,7 +16,7 @@ from quorate.metadata.protocol.framing import FrameBuffer, framed
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
 from quorate.metadata.raft import messages_codec as codec
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.fetch_codec import FETCH, AnswerWriter, FetchCodec, RequestReader
+from quorate.metadata.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
 from quorate.metadata.records import NoOpRecord
 from tests.fuzz.target import SEPARATOR, Parser, Target, outcome
 from tests.fuzz.targets.samples import sealed
@@ -84,7 +84,7 @@ def fetch_requests(data: bytes, _: Path) -> None:
 
 def fetch_responses(data: bytes, _: Path) -> None:
     reader = FetchCodec(cluster_id="cluster", client_id="client", listener=_LISTENER)
-    writer, frames = AnswerWriter(), data.split(SEPARATOR)
+    writer, frames = ResponseWriter(), data.split(SEPARATOR)
     table.decode_response(FETCH, _NEWEST_FETCH, frames[0])
     for frame in frames:
         fast = _fetched(reader.read, _NEWEST_FETCH, frame)

@@ -21,7 +21,7 @@ from quorate.metadata.protocol.table import (
 )
 from quorate.metadata.raft import fetch_codec
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
-from quorate.metadata.raft.fetch_codec import FETCH, AnswerWriter, FetchCodec, RequestReader
+from quorate.metadata.raft.fetch_codec import FETCH, FetchCodec, RequestReader, ResponseWriter
 from quorate.metadata.raft.messages_codec import (
     request_from_wire,
     request_to_wire,
@@ -163,7 +163,7 @@ def test_a_sequence_of_responses_decodes_like_the_general_codec(
 def test_a_sequence_of_responses_encodes_like_the_general_codec(
     answered: list[tuple[FetchResponse, int, int]],
 ) -> None:
-    writer = AnswerWriter()
+    writer = ResponseWriter()
     for answer, version, number in answered:
         frame = writer.write(answer, version, number)
         plain = answer.diverging is None and answer.snapshot_id is None
@@ -200,7 +200,7 @@ def test_the_fast_path_starts_at_the_second_response_and_the_third_fetch(
 
     for name in ("decode_request", "decode_response", "request_to_wire", "response_to_wire"):
         counted(name)
-    follower, leader, writer = form(), RequestReader(), AnswerWriter()
+    follower, leader, writer = form(), RequestReader(), ResponseWriter()
     for number in range(20):
         request = FetchRequest(
             replica=KEYS[2],

@@ -39,7 +39,7 @@ def test_a_slow_disk_is_reported_at_once_then_every_minute_and_on_recovery() -> 
     assert speed.status_change(61_000) == text
     for _ in range(LOOKS_AT):
         speed.add(0.002)
-    assert speed.status_change(61_001) == "the disk is quick again: a flush takes 2 ms"
+    assert speed.status_change(61_001) == "the disk is fast again: a flush takes 2 ms"
     assert speed.status_change(200_000) is None
 
 
