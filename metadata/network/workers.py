@@ -20,7 +20,8 @@ import trio
 T = TypeVar("T")
 
 _SWITCH_INTERVAL_S: Final = 0.0005
-_NEVER: Final = 2**31 - 1
+_DEFERRED_COLLECTIONS: Final = 200
+"""A full collection waits for this many of the middle generation at most: overlapping work must not leak garbage."""
 
 
 class Worker(enum.Enum):
@@ -75,7 +76,7 @@ _LIMITERS: Final[trio.lowlevel.RunVar[dict[Worker, trio.CapacityLimiter]]] = tri
 class _SharedSetting:
     """A setting of the interpreter that is changed while anybody holds it. Any thread may use it."""
 
-    def __init__(self, get: Callable[[], Any], set_: Callable[[Any], None], value: Any) -> None:
+    def __init__(self, get: Callable[[], Any], set_: Callable[[Any], None], value: Callable[[], Any]) -> None:
         self._get, self._set, self._value = get, set_, value
         self._lock = threading.Lock()
         self._holders = 0
@@ -85,7 +86,7 @@ class _SharedSetting:
         with self._lock:
             if not self._holders:
                 self._usual = self._get()
-                self._set(self._value)
+                self._set(self._value())
             self._holders += 1
 
     def release(self) -> None:
@@ -95,9 +96,13 @@ class _SharedSetting:
                 self._set(self._usual)
 
 
-_FREQUENT_SWITCHES: Final = _SharedSetting(sys.getswitchinterval, sys.setswitchinterval, _SWITCH_INTERVAL_S)
+_FREQUENT_SWITCHES: Final = _SharedSetting(
+    sys.getswitchinterval, sys.setswitchinterval, lambda: _SWITCH_INTERVAL_S
+)
 NO_FULL_COLLECTIONS: Final = _SharedSetting(
-    lambda: gc.get_threshold()[2], lambda count: gc.set_threshold(*gc.get_threshold()[:2], count), _NEVER
+    lambda: gc.get_threshold()[2],
+    lambda count: gc.set_threshold(*gc.get_threshold()[:2], count),
+    lambda: gc.get_count()[2] + _DEFERRED_COLLECTIONS,
 )
 
 

@@ -206,7 +206,7 @@ async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress
     async with serving() as served:
         await served.connect().send(creating(30_000), 7, 1)
         await until(lambda: len(served.service.calls) == 1)
-        assert gc.get_threshold()[2] > 10**9
+        assert 100 < gc.get_threshold()[2] - gc.get_count()[2] < 1_000
 
         served.service.calls[0].respond(created(1))
 

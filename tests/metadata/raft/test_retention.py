@@ -131,6 +131,19 @@ def test_retention_keeps_a_snapshot_while_a_replica_fetches_it() -> None:
     assert rig.core.log.snapshots == (made[2],)
 
 
+def test_retention_keeps_a_snapshot_from_its_offer_on() -> None:
+    rig, made = leading()
+    rig.fetch(4, offset=0, last_epoch=0)
+    assert rig.answered(FetchResponse).snapshot_id == made[2]
+    rig.propose()
+    rig.flushed()
+    rig.fetch(2)
+    newer = OffsetAndEpoch(Offset(14), rig.epoch)
+    rig.step(SnapshotCreated(newer))
+
+    assert starts_after(rig, newer) == 13
+
+
 def test_retention_waits_a_limited_time_for_a_replica_that_keeps_fetching() -> None:
     rig, made = leading()
     read_part(rig, made[0])
