@@ -138,7 +138,7 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
         await sees(at_broker, [])
         assert has_error(await at_broker.call_any(_GROW, _TIMEOUT_MS), _DENIED[0])
     logs = "".join(node.log.read_text() for node in files.nodes)
-    denials = [line for line in logs.splitlines() if "denied" in line]
+    denials = [line for line in logs.splitlines() if "] denied " in line]
     assert denials
     assert all(_ALICE in line for line in denials)
 

@@ -13,7 +13,8 @@ import pytest
 
 from quorate.lab.sim.history import Ending, Kind
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import KINDS
+from quorate.lab.sim.options import KINDS, WorldOptions
+from quorate.lab.sim.replica import FLOOR_BYTES
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName
 from tests.sim.flapping import flap
@@ -195,12 +196,11 @@ def test_the_seeds_cover_every_kind_of_fault() -> None:
     assert set(EXPECTED_MARKS) <= set(marks)
 
 
-def test_default_seeds_meet_the_edges_of_slices_snapshots_and_disk_calls() -> None:
+def test_default_seeds_meet_the_edges_of_slices_workers_and_disk_calls() -> None:
     edges = {
         "turn leaves work for the next",
         "request runs in a worker",
         "suspended by its disk",
-        "snapshot fails",
     }
     for seed in range(1, 61):
         edges -= set(World(seed).run().marks)
@@ -208,3 +208,20 @@ def test_default_seeds_meet_the_edges_of_slices_snapshots_and_disk_calls() -> No
             break
 
     assert edges == set()
+
+
+def test_a_snapshot_that_fails_on_a_full_disk_is_written_later() -> None:
+    world = World(1, WorldOptions(snapshot_bytes=300, propose_every_ms=None))
+    world.run_until(1_000)
+    node = world.leader()
+    node.disk.log.room = FLOOR_BYTES + 10
+    for _ in range(10):
+        world.clients.propose(node)
+    world.run_until(2_000)
+    assert node.replica.snapshots.failures > 0
+    before = node.replica.snapshot_end
+
+    node.set_disk_low(is_low=False)
+    world.run_until(8_000)
+
+    assert node.replica.snapshot_end == node.replica.applied > before

@@ -22,6 +22,8 @@ from quorate.metadata.raft.log.files import RealFile, RealFiles
 from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.raft.log.recovery import survey
 from quorate.metadata.raft.log.segments import SegmentedLog
+from quorate.metadata.raft.node import write_in_slices
+from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import CorruptBatch
 from tests.metadata.raft.log.building import fetch_snapshot, point, snapshot_batches, snapshot_bytes
@@ -67,12 +69,9 @@ async def test_a_local_snapshot_is_flushed_in_parts_by_a_thread(
     monkeypatch.setattr(snapshot_writer, "MAX_UNFLUSHED_BYTES", 1500)
     monkeypatch.setattr(RealFile, "fdatasync", lambda _: threads.append(threading.current_thread()))
 
-    await snapshot_writer.write_snapshot(
-        core,
-        log,
-        snapshot_writer.SnapshotSource(ID, 0, iter([NoOpRecord()] * 1920)),
-        FreeSpace(log.free_bytes, 0),
-    )
+    source = SnapshotSource(ID, 0, iter([NoOpRecord()] * 1920))
+    batches = snapshot_writer.snapshot_batches(core.log.voters, source)
+    await write_in_slices(snapshot_writer.SnapshotWrite(source, batches, log, FreeSpace(log.free_bytes, 0)))
 
     assert len(threads) == 3
     assert threading.current_thread() not in threads
