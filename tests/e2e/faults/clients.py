@@ -298,7 +298,7 @@ class LongWriter(Client):
         endings = await self._endings(client, request, operations, int(self._pace.patient_s * 1000))
         for operation, ending in zip(operations, endings, strict=True):
             self._record.end(operation, ending, "create with long values", whom)
-            if ending in (Ending.DONE, Ending.REFUSED):
+            if ending in (Ending.DONE, Ending.REJECTED):
                 self._missing.remove(operation.topic)
         more = self._at_once + 1 if Ending.DONE in endings else self._at_once // 2
         self._at_once = max(1, min(more, _MOST_LONG_TOPICS))

@@ -83,7 +83,7 @@ def judge_history(record: Record, changes: ClientChanges) -> list[str]:
         written = changes.written[one.value]
         if one.changes and one.ending is Ending.DONE and one.kind in VALUED and not written:
             problems.append(f"acknowledged, and not in the log: {one}")
-        if one.ending in (Ending.NOTHING_DONE, Ending.REFUSED) and written:
+        if one.ending in (Ending.NOTHING_DONE, Ending.REJECTED) and written:
             problems.append(f"the client was told that nothing was done, and it is in the log: {one}")
     found = record.history.problem(changes.effects)
     return problems if found is None else [*problems, f"the history is not linearizable: {found}"]
