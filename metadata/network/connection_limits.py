@@ -20,6 +20,8 @@ _FEW_PIPELINES: Final = 8
 _REQUESTS_OF_MANY_PIPELINES: Final = 96
 """Enough for large batches, and served within a tenth of a second."""
 _MEBIBYTE: Final = 1024 * 1024
+UNREAD_BYTES_OF_PEERS: Final = 64 * _MEBIBYTE
+"""One Fetch response may exceed the lowest limit of unread bytes; its replica would then never catch up."""
 _FIRST_REQUEST_MS: Final = 3_000
 """After this time a connection without a request loses its place on a full node."""
 _FULL_PAUSE_MS: Final = 2
@@ -264,14 +266,26 @@ class ConnectionLimiter:
             self._pipelines -= connection.in_progress == 1
 
     def add_unread(self, connection: LimitedConnection, count: int) -> None:
-        """A response waits to be read. Above the limit of all connections, the one with most is closed."""
+        """A response waits to be read."""
         connection.unread_bytes += count
         self.unread_bytes += count
         if self.unread_bytes > self.limits.unread_bytes_of_all:
-            worst = max(self._connections, key=lambda one: one.unread_bytes)
+            self._close_slowest()
+
+    def _close_slowest(self) -> None:
+        """Closes the connection with most unread bytes. Replicas have a reserve beyond the limit of the clients."""
+        limit = self.limits.unread_bytes_of_all
+        candidates = list(self._connections)
+        if self.unread_bytes > limit + UNREAD_BYTES_OF_PEERS:
+            limit += UNREAD_BYTES_OF_PEERS
+        else:
+            candidates = [one for one in candidates if self._admitted.get(one) is not ConnectionKind.PEER]
+        total = sum([one.unread_bytes for one in candidates])
+        if total > limit:
+            worst = max(candidates, key=lambda one: one.unread_bytes)
             worst.cut(
                 f"the client has {worst.unread_bytes} bytes of unread responses, the most of all clients; "
-                f"together they have {self.unread_bytes}, and the limit is {self.limits.unread_bytes_of_all}"
+                f"together they have {total}, and the limit is {limit}"
             )
 
     def release_unread(self, connection: LimitedConnection, count: int) -> None:

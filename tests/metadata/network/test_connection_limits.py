@@ -6,6 +6,7 @@ from quorate.metadata.network.connection_limits import (
     DISPLACED,
     TOO_MANY,
     TOO_MANY_FROM_ADDRESS,
+    UNREAD_BYTES_OF_PEERS,
     ConnectionKind,
     ConnectionLimiter,
     Limits,
@@ -215,3 +216,20 @@ def test_client_of_a_full_address_is_refused_and_delays_no_other_address() -> No
     waiting = entering(limiter, "a")
     limiter.remove(kept)
     assert limiter.identify(waiting, ConnectionKind.CLIENT, 0)
+
+
+def test_replicas_have_a_limited_reserve_of_unread_bytes_beyond_that_of_clients() -> None:
+    limiter = ConnectionLimiter(Limits(unread_bytes_of_all=100))
+    peer, client = Client(), Client()
+    for one, kind in ((peer, ConnectionKind.PEER), (client, ConnectionKind.CLIENT)):
+        limiter.add(one, "host")
+        limiter.identify(one, kind, 0)
+
+    limiter.add_unread(peer, UNREAD_BYTES_OF_PEERS)
+    limiter.add_unread(client, 100)
+    assert not peer.why
+    assert not client.why
+
+    limiter.add_unread(peer, 1)
+    assert peer.why
+    assert not client.why

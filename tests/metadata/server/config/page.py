@@ -247,7 +247,10 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "quorate.max.parked.requests": "Requests that wait for their commit; further ones are rejected as busy.",
     "quorate.max.queued.requests": "Requests that wait for their turn; further ones are rejected as busy.",
     "quorate.max.records.per.operation": "Changes in one request; a larger request is rejected.",
-    "quorate.max.unread.bytes": "Responses that clients have not read; beyond it the slowest client is disconnected.",
+    "quorate.max.unread.bytes": (
+        "Responses that clients have not read; beyond it the slowest client is disconnected. "
+        "Replicas have 64 MiB more."
+    ),
     "quorate.metrics.listener": "`host:port` of /metrics, /livez and /readyz; empty: none.",
     "quorate.migration.max.deleted.percent": (
         "Largest share of the topics in ZooKeeper that a migration deletes at once."
