@@ -74,8 +74,10 @@ class _Signals:
 
     def _report_stacks(self) -> None:
         names = {thread.ident: thread.name for thread in threading.enumerate()}
-        for ident, frame in sys._current_frames().items():
-            stack = "".join(traceback.format_stack(frame))
+        # All frames first: logging lets other threads run, and a coroutine that pauses loses its callers.
+        stacks = {ident: list(traceback.walk_stack(frame)) for ident, frame in sys._current_frames().items()}
+        for ident, frames in stacks.items():
+            stack = "".join(traceback.StackSummary.extract(reversed(frames)).format())
             self.report(
                 "stack of a thread", signal="SIGQUIT", thread=names.get(ident, str(ident)), stack=stack
             )
