@@ -9,7 +9,7 @@ from scramp.utils import saslprep  # type: ignore[import-untyped]
 
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
 
-_HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha512"}
+HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha512"}
 
 
 def saslprep_warning(password: str) -> str | None:
@@ -35,4 +35,4 @@ def salted_password(mechanism: int, password: str, salt: bytes, iterations: int)
         prepared = str(saslprep(password)).encode()
     except ScramException as error:
         raise ValueError(str(error)) from None
-    return hashlib.pbkdf2_hmac(_HASHES[mechanism], prepared, salt, iterations)
+    return hashlib.pbkdf2_hmac(HASHES[mechanism], prepared, salt, iterations)

@@ -1,12 +1,15 @@
 """The SASL mechanisms, for clients and servers: they exchange tokens and authenticate the client (pure).
 
-PLAIN is RFC 4616; SCRAM is RFC 5802 by scramp, in Kafka's two variants (KIP-84). A client authenticates with a
-delegation token by SCRAM: its id is the name, its HMAC the password, and the extension `tokenauth=true` marks it
-(KIP-48). scramp rejects salts under 12 bytes, and Kafka accepts any: both sides replace the salt for scramp. The caller
+PLAIN is RFC 4616; SCRAM is RFC 5802, in Kafka's two variants (KIP-84). A client authenticates with a delegation token
+by SCRAM: its id is the name, its HMAC the password, and the extension `tokenauth=true` marks it (KIP-48). The caller
 supplies nonces.
+
+SCRAM's client is scramp's. Its server rejects messages that Kafka accepts (an authorization id, long names of
+extensions, short salts), so the server here follows Kafka's ScramSaslServer.
 """
 
 import base64
+import hashlib
 import hmac
 import re
 from collections.abc import Callable
@@ -14,18 +17,38 @@ from typing import Final, Protocol
 
 import attrs
 from scramp import ScramClient, ScramException, ScramMechanism  # type: ignore[import-untyped]
+from scramp.utils import saslprep  # type: ignore[import-untyped]
 
 from quorate.metadata.image.security import ScramCredential
+from quorate.metadata.network.security.salted import HASHES
 from quorate.metadata.records.mechanism_names import PLAIN, SCRAM, SCRAM_MECHANISMS
 
 _TOKEN_EXTENSION: Final = "tokenauth=true"
 _OTHER_SALT: Final = bytes(12)
+"""scramp's client rejects salts under 12 bytes, and Kafka accepts any: scramp parses this one instead."""
 _SALT: Final = re.compile(r"(?<=,s=)[^,]*")
 """In the server's first message."""
+_NAME: Final = r"(?:[^\0=,]|=2C|=3D)++"
+_NONCE: Final = r"[\x21-\x2b\x2d-\x7e]++"
+_EXTENSION: Final = r",[A-Za-z]++=[^\0,]++"
+_BASE64: Final = r"[A-Za-z0-9+/]*+={0,2}"
+_CLIENT_FIRST: Final = re.compile(
+    rf"[ny],(?:a=(?P<authorization_id>{_NAME}))?,"
+    rf"(?P<signed>(?:m=[^\0,]++,)?n=(?P<name>{_NAME}),r=(?P<nonce>{_NONCE})(?P<extensions>(?:{_EXTENSION})*))"
+)
+_CLIENT_FINAL: Final = re.compile(
+    rf"(?P<signed>c={_BASE64},r=(?P<nonce>{_NONCE})(?:{_EXTENSION})*),p=(?P<proof>{_BASE64})"
+)
+"""As in Kafka, `c=` is not compared with the first message: no channel is bound, and an authorization id can only name
+the user."""
+_OLD_LIBRDKAFKA: Final = (
+    "Authentication failed: the client repeated its nonce in the final SCRAM message, as librdkafka before 2.6.1 does "
+    "(also in kcat and Confluent's clients). Upgrade to librdkafka 2.6.1 or newer, or use PLAIN over TLS"
+)
 
 
 class SaslAuthenticationError(Exception):
-    """Authentication failed. The text may be sent to the client: it does not reveal what was wrong."""
+    """Authentication failed. The text may be sent to the client: it reveals nothing about the credentials."""
 
 
 @attrs.frozen(kw_only=True)
@@ -106,70 +129,102 @@ class PlainServer:
 
 
 class ScramServer:
-    """Two messages from the client, two responses."""
+    """Two messages from the client, two responses. Unknown extensions are ignored, but the proof covers them."""
 
     def __init__(self, name: str, credentials: Credentials, nonce: str) -> None:
         self._name = name
+        self._hash = HASHES[SCRAM[name]]
         self._credentials = credentials
-        self._candidate: Identity | None = None
-        self._by_token = False
-        self._begun = False
-        self._salt = b""
-        self._scram = ScramMechanism(name).make_server(self._credential, s_nonce=nonce)
+        self._nonce = nonce
+        self._challenge: _Challenge | None = None
         self.identity: Identity | None = None
 
     def respond(self, token: bytes) -> bytes:
         try:
             text = token.decode()
-            response = self._last(text) if self._begun else self._first(text)
+            response = self._first(text) if self._challenge is None else self._final(text, self._challenge)
         except (ScramException, ValueError):
-            raise SaslAuthenticationError(
-                "Authentication failed during authentication due to invalid credentials with SASL mechanism "
-                f"{self._name}"
-            ) from None
+            raise self._invalid() from None
         return response.encode()
 
     def _first(self, text: str) -> str:
-        self._begun = True
-        message, self._by_token = _without_token_extension(text)
-        self._scram.set_client_first(message)
-        if self._by_token:  # the signature covers the original message
-            self._scram.client_first_bare = text.split(",", 2)[2]
-        response = _with_salt(str(self._scram.get_server_first()), self._salt)
-        self._scram.server_first = response  # the signature covers it
+        message = _CLIENT_FIRST.fullmatch(text)
+        if message is None:
+            raise self._invalid()
+        extensions = dict(one.split("=", 1) for one in message["extensions"].split(",")[1:])
+        by_token = extensions.get("tokenauth", "").lower() == "true"
+        identity, credential = self._look_up(_unescaped(message["name"]), by_token=by_token)
+        salt = base64.b64encode(credential.salt).decode()
+        response = f"r={message['nonce']}{self._nonce},s={salt},i={credential.iterations}"
+        self._challenge = _Challenge(
+            identity=identity,
+            credential=credential,
+            authorization_id=message["authorization_id"] and _unescaped(message["authorization_id"]),
+            client_nonce=message["nonce"],
+            signed=f"{message['signed']},{response}",
+        )
         return response
 
-    def _last(self, text: str) -> str:
-        self._scram.set_client_final(text)
-        response = str(self._scram.get_server_final())
-        self.identity = self._candidate
-        return response
-
-    def _credential(self, user: str) -> tuple[bytes, bytes, bytes, int] | None:
+    def _look_up(self, name: str, *, by_token: bool) -> tuple[Identity, ScramCredential]:
         mechanism = SCRAM[self._name]
-        if self._by_token:
-            login = self._credentials.token(user, mechanism)
-            if login is None:
-                return None
-            self._candidate = Identity(principal=login.owner, by_token=True, expires_ms=login.expires_ms)
-            return self._fields(login.credential)
-        credential = self._credentials.credential_of(user, mechanism)
-        self._candidate = Identity(principal=f"User:{user}")
-        return None if credential is None else self._fields(credential)
+        if by_token:
+            if (login := self._credentials.token(name, mechanism)) is not None:
+                return Identity(
+                    principal=login.owner, by_token=True, expires_ms=login.expires_ms
+                ), login.credential
+        elif (credential := self._credentials.credential_of(name, mechanism)) is not None:
+            return Identity(principal=f"User:{name}"), credential
+        raise self._invalid()
 
-    def _fields(self, credential: ScramCredential) -> tuple[bytes, bytes, bytes, int]:
-        self._salt = credential.salt
-        return _OTHER_SALT, credential.stored_key, credential.server_key, credential.iterations
+    def _final(self, text: str, challenge: "_Challenge") -> str:
+        message = _CLIENT_FINAL.fullmatch(text)
+        if message is None:
+            raise self._invalid()
+        nonce = challenge.client_nonce + self._nonce
+        if message["nonce"] == challenge.client_nonce + nonce:  # Kafka 3.9 accepts this, Kafka 4 does not
+            raise SaslAuthenticationError(_OLD_LIBRDKAFKA)
+        signed = f"{challenge.signed},{message['signed']}".encode()
+        proof = base64.b64decode(message["proof"], validate=True)
+        if message["nonce"] != nonce or not self._is_proven(challenge.credential, signed, proof):
+            raise self._invalid()
+        # Checked after the proof: the error would tell a stranger who owns a token.
+        if challenge.authorization_id not in (None, challenge.identity.principal.partition(":")[2]):
+            raise SaslAuthenticationError(
+                "Authentication failed: Client requested an authorization id that is different from username"
+            )
+        self.identity = challenge.identity
+        return (
+            "v=" + base64.b64encode(hmac.digest(challenge.credential.server_key, signed, self._hash)).decode()
+        )
+
+    def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
+        """RFC 5802, section 3. Raises ValueError for a proof of the wrong length."""
+        signature = hmac.digest(credential.stored_key, signed, self._hash)
+        client_key = bytes(one ^ other for one, other in zip(proof, signature, strict=True))
+        return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
+
+    def _invalid(self) -> SaslAuthenticationError:
+        return SaslAuthenticationError(
+            f"Authentication failed during authentication due to invalid credentials with SASL mechanism {self._name}"
+        )
 
 
-def _with_salt(server_first: str, salt: bytes) -> str:
-    return _SALT.sub(base64.b64encode(salt).decode(), server_first, count=1)
+@attrs.frozen(kw_only=True)
+class _Challenge:
+    """What a SCRAM server knows after the client's first message."""
+
+    identity: Identity
+    """Not yet proven."""
+    credential: ScramCredential
+    authorization_id: str | None
+    client_nonce: str
+    signed: str
+    """The first two messages, as the proof covers them."""
 
 
-def _without_token_extension(text: str) -> tuple[str, bool]:
-    """The first message without the extension that scramp does not support, and whether it had it."""
-    suffix = "," + _TOKEN_EXTENSION
-    return (text.removesuffix(suffix), True) if text.endswith(suffix) else (text, False)
+def _unescaped(name: str) -> str:
+    """Raises ScramException for characters that SASLprep forbids."""
+    return str(saslprep(name.replace("=2C", ",").replace("=3D", "=")))
 
 
 def scram_credential(mechanism: int, password: str, salt: bytes, iterations: int) -> ScramCredential:
@@ -262,5 +317,5 @@ class ScramClientSide:
         if not salt:
             self._scram.set_server_first(text)  # which says what is wrong
             return
-        self._scram.set_server_first(_with_salt(text, _OTHER_SALT))
+        self._scram.set_server_first(_SALT.sub(base64.b64encode(_OTHER_SALT).decode(), text, count=1))
         self._scram.server_first, self._scram.salt = text, salt

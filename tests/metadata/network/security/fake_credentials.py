@@ -16,13 +16,14 @@ class FakeCredentials:
     def __init__(self) -> None:
         self.plain = {"alice": "secret"}
         self.scram = CREDENTIALS
+        self.scram_user = "alice"
         self.token_expires_ms = 60_000
 
     def password_of(self, user: str) -> str | None:
         return self.plain.get(user)
 
     def credential_of(self, user: str, mechanism: int) -> ScramCredential | None:
-        return self.scram[mechanism] if user == "alice" else None
+        return self.scram[mechanism] if user == self.scram_user else None
 
     def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
         if token_id != "token-1":

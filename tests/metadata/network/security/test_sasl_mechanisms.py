@@ -1,5 +1,6 @@
 """PLAIN and SCRAM, server against client, and against messages that no client of ours would send."""
 
+import base64
 import hashlib
 import hmac
 import itertools
@@ -132,6 +133,106 @@ def test_replayed_scram_exchange_fails() -> None:
     with pytest.raises(SaslAuthenticationError):
         replayed.respond(final)
     assert replayed.identity is None
+
+
+def scram_by_hand(
+    name="SCRAM-SHA-256",
+    *,
+    header="n,,",
+    first="n=alice,r=client",
+    final="c={header},r={nonce}",
+    password="pencil",
+    sent_first=None,
+    user="alice",
+):
+    """Logs in as RFC 5802 describes it. `sent_first`: what arrives in place of the signed first message."""
+    algorithm = "sha" + name[-3:]
+    credentials = FakeCredentials()
+    credentials.scram_user = user
+    server = server_mechanism(name, credentials, lambda: "server")
+    challenge = server.respond((header + (sent_first or first)).encode()).decode()
+    fields = dict(part.split("=", 1) for part in challenge.split(","))
+    salted = hashlib.pbkdf2_hmac(
+        algorithm, password.encode(), base64.b64decode(fields["s"]), int(fields["i"])
+    )
+    final = final.format(header=base64.b64encode(header.encode()).decode(), nonce=fields["r"])
+    signed = f"{first},{challenge},{final}".encode()
+    key = hmac.digest(salted, b"Client Key", algorithm)
+    signature = hmac.digest(hashlib.new(algorithm, key).digest(), signed, algorithm)
+    proof = base64.b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True))).decode()
+    verifier = hmac.digest(hmac.digest(salted, b"Server Key", algorithm), signed, algorithm)
+    assert server.respond(f"{final},p={proof}".encode()) == b"v=" + base64.b64encode(verifier)
+    return server.identity
+
+
+ALICE = Identity(principal="User:alice")
+BOB_BY_TOKEN = Identity(principal="User:bob", by_token=True, expires_ms=60_000)
+ACCEPTED_SCRAM = {
+    "no options": ({}, ALICE),
+    "own authorization id": ({"header": "n,a=alice,"}, ALICE),
+    "authorization id missing from c=": ({"header": "n,a=alice,", "final": "c=biws,r={nonce}"}, ALICE),
+    "client that could bind channels": ({"header": "y,,"}, ALICE),
+    "escaped names": (
+        {"user": "a,=2C", "header": "n,a=a=2C=3D2C,", "first": "n=a=2C=3D2C,r=client"},
+        Identity(principal="User:a,=2C"),
+    ),
+    "tokenauth=false": ({"first": "n=alice,r=client,tokenauth=false"}, ALICE),
+    "unknown extensions": ({"first": "n=alice,r=client,logicalCluster=lkc-1,x=a=b"}, ALICE),
+    "extension named like the user field": ({"first": "n=alice,r=client,n=mallory"}, ALICE),
+    "reserved extension": ({"first": "m=x,n=alice,r=client"}, ALICE),
+    "extensions in the final message": ({"final": "c={header},r={nonce},trace=1,p=x"}, ALICE),
+    "tokenauth among others": ({"first": "n=token-1,r=client,a=1,tokenauth=true,b=2"}, BOB_BY_TOKEN),
+    "tokenauth=TRUE": ({"first": "n=token-1,r=client,tokenauth=TRUE"}, BOB_BY_TOKEN),
+    "token with its owner's id": (
+        {"header": "n,a=bob,", "first": "n=token-1,r=client,tokenauth=true"},
+        BOB_BY_TOKEN,
+    ),
+}
+REJECTED_SCRAM = {
+    "another authorization id": ({"header": "n,a=admin,"}, "authorization id that is different"),
+    "token with another authorization id": (
+        {"header": "n,a=alice,", "first": "n=token-1,r=client,tokenauth=true"},
+        "authorization id that is different",
+    ),
+    "authorization id and wrong password": ({"header": "n,a=alice,", "password": "x"}, "invalid credentials"),
+    "owner guessed without the token": (
+        {"header": "n,a=alice,", "first": "n=token-1,r=client,tokenauth=true", "password": "x"},
+        "invalid credentials",
+    ),
+    "token with tokenauth=false": ({"first": "n=token-1,r=client,tokenauth=false"}, "invalid credentials"),
+    "extension outside the proof": ({"sent_first": "n=alice,r=client,x=1"}, "invalid credentials"),
+    "extension without a value": ({"first": "n=alice,r=client,x"}, "invalid credentials"),
+    "channel binding": ({"header": "p=tls-unique,,"}, "invalid credentials"),
+    "bad escape": ({"user": "a=b", "first": "n=a=b,r=client"}, "invalid credentials"),
+    "another nonce": ({"final": "c={header},r=other{nonce}"}, "invalid credentials"),
+    "nonce of old librdkafka": ({"final": "c={header},r=client{nonce}"}, "librdkafka 2.6.1 or newer"),
+}
+
+
+@pytest.mark.parametrize("name", SCRAM)
+@pytest.mark.parametrize("case", ACCEPTED_SCRAM)
+def test_scram_accepts_what_kafka_accepts(name, case):
+    options, identity = ACCEPTED_SCRAM[case]
+
+    assert scram_by_hand(name, **options) == identity
+
+
+@pytest.mark.parametrize("case", REJECTED_SCRAM)
+def test_scram_rejects_with_the_cause(case):
+    options, cause = REJECTED_SCRAM[case]
+
+    with pytest.raises(SaslAuthenticationError, match=cause):
+        scram_by_hand(**options)
+
+
+@pytest.mark.parametrize("proof", ["", "AAAA", "A" * 43 + "=", "A" * 44, "A"])
+def test_scram_rejects_a_wrong_proof_of_any_length(proof):
+    server = server_mechanism("SCRAM-SHA-256", FakeCredentials(), lambda: "server")
+    server.respond(b"n,,n=alice,r=client")
+
+    with pytest.raises(SaslAuthenticationError, match="invalid credentials"):
+        server.respond(f"c=biws,r=clientserver,p={proof}".encode())
+    assert server.identity is None
 
 
 def test_scram_client_rejects_a_server_without_the_password() -> None:
