@@ -18,9 +18,10 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, MetadataRequest
+from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID, SOFTWARE_NAME
 
-CLIENT_ID: Final = "quorate-admin"
-API_VERSIONS: Final = ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
+CLIENT_ID: Final = COMMAND_CLIENT_ID
+API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
 ACCEPTED_CONNECTION: Final = frozenset(
     {
         FailureKind.RESET,

@@ -13,7 +13,7 @@ import typer
 
 from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
@@ -32,7 +32,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
+from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
@@ -225,11 +225,10 @@ async def _unfenced(session: Session) -> set[int]:
 
 async def _feature_warnings(session: Session, broker: KafkaBrokerFiles) -> list[str]:
     """The features that clients will miss; empty if the broker requires authentication, as its user configured."""
-    request = ApiVersionsRequest(client_software_name="quorate", client_software_version="1")
     address, request_options = Address(LOOPBACK, broker.port), RequestOptions(timeout_ms=session.timeout_ms)
     with trio.move_on_after(_LISTENS_WITHIN_S):
         while True:
-            response = await call_node(address, request, request_options)
+            response = await call_node(address, API_VERSIONS, request_options)
             if isinstance(response, ApiVersionsResponse):
                 return missing_groups(response, broker.address)
             if response.kind in ACCEPTED_CONNECTION:

@@ -24,6 +24,7 @@ from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.framing import framed, with_correlation_id
+from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
 from quorate.metadata.protocol.sizes import (
     LARGE_REQUEST_BYTES,
@@ -36,8 +37,10 @@ from quorate.metadata.protocol.table import (
     RequestFrame,
     check_elements,
     decode_request,
+    decode_response,
     encode_response,
     reports_not_controller,
+    response_has_own_tags,
 )
 from quorate.metadata.protocol.writing import TooLongToWrite
 
@@ -91,6 +94,7 @@ class Call:
         "frame",
         "listener_name",
         "on_gone",
+        "own_tags",
         "principal",
         "raft_message",
         "received_ms",
@@ -115,6 +119,7 @@ class Call:
         decode: Decode = decode_request,
         connected: Callable[[], bool] = lambda: True,
         uses_workers: bool = False,
+        own_tags: bool = True,
     ) -> None:
         """Decodes the frame. `uses_workers`: whether large responses are encoded in a thread, and so sent later.
 
@@ -133,6 +138,8 @@ class Call:
         self.elements: int = decoded.elements
         """The size of the request in list elements (`protocol.sizes`)."""
         self.uses_workers: bool = uses_workers
+        self.own_tags: bool = own_tags
+        """Whether the response may have Quorate's own tagged fields (`protocol.own_tags`)."""
         self.frame: bytes = frame
         """The received request, header and body, without its length prefix: a broker forwards it."""
         self.principal: str = principal
@@ -167,7 +174,9 @@ class Call:
             return None
         limit = LARGE_RESPONSE_BYTES if self.uses_workers else MAX_RESPONSE_BYTES
         try:
-            data = encode_response(self.api_key, self.api_version, self.correlation_id, response, limit)
+            data = encode_response(
+                self.api_key, self.api_version, self.correlation_id, response, limit, self.own_tags
+            )
         except UnencodableValue as error:
             return self._respond_after(error, response)
         except Exception as error:  # noqa: BLE001  `fail` decides
@@ -211,13 +220,19 @@ class Call:
     def encode(self, response: Any) -> tuple[Any, bytes]:
         """The response and its frame, or an error response in its place. Callable in any thread."""
         try:
-            return response, encode_response(self.api_key, self.api_version, self.correlation_id, response)
+            return response, self.response_frame(response)
         except UnencodableValue as error:
             return self._encode_error(error)
 
     def _encode_error(self, error: UnencodableValue) -> tuple[Any, bytes]:
         response = self.too_large(error) if isinstance(error, TooLongToWrite) else self._unencodable(error)
-        return response, encode_response(self.api_key, self.api_version, self.correlation_id, response)
+        return response, self.response_frame(response)
+
+    def response_frame(self, response: Any) -> bytes:
+        """Callable in any thread. Raises what `encode_response` raises."""
+        return encode_response(
+            self.api_key, self.api_version, self.correlation_id, response, MAX_RESPONSE_BYTES, self.own_tags
+        )
 
     def too_large(self, error: TooLongToWrite) -> Any:
         """The error response in place of one that exceeds the limit."""
@@ -272,7 +287,7 @@ class Call:
     def _reject_for_bug(self, message: str) -> None:
         try:
             response = self.error_response(ErrorCode.unknown_server_error, message)
-            data = encode_response(self.api_key, self.api_version, self.correlation_id, response)
+            data = self.response_frame(response)
         except Exception as error:  # noqa: BLE001  an error response repeats parts of the request
             survive(f"rejecting {self!r}", error)
             self.responded = True
@@ -281,7 +296,7 @@ class Call:
             self._deliver(response, data)
 
     def respond_with_copy(self, response: Any, frame: bytes) -> None:
-        """Sends the response of another call with the same API and version: this value, in this frame."""
+        """Sends the response of another call with the same API, version and `own_tags`: this value, in this frame."""
         self._deliver(response, with_correlation_id(frame, self.correlation_id))
 
     def respond_with_frame(self, response: Any, frame: bytes) -> None:
@@ -297,7 +312,15 @@ class Call:
 
     def relay_response(self, data: bytes) -> None:
         """Sends a response from another node: header and body, without length prefix."""
-        self._deliver(None, framed(data))
+        if self.own_tags or not response_has_own_tags(self.api_key, self.api_version):
+            self._deliver(None, framed(data))
+            return
+        try:
+            response = decode_response(self.api_key, self.api_version, data)
+        except RemoteProtocolError as error:
+            self.reject(ErrorCode.unknown_server_error, f"The controller's response is invalid: {error}")
+        else:
+            self.respond(response)
 
     def gone(self) -> None:
         """For the sink: the client's connection was closed before the response."""
@@ -485,6 +508,7 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
         )
     except RemoteProtocolError as error:
         raise RequestRejected(ErrorCode.unsupported_version, str(error)) from None
+    inner.own_tags = outer.own_tags or inner.client_id == COMMAND_CLIENT_ID
     api = APIS[inner.api_key]
     if not api.forwardable and not (api.reads and inner.forwarded_by is not None):
         raise RequestRejected(ErrorCode.invalid_request, f"{APIS[inner.api_key].name} is never forwarded")

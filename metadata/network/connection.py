@@ -32,6 +32,7 @@ from quorate.metadata.network.poller import READ_BYTES
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import FrameBuffer
+from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.protocol.table import (
     API_VERSIONS,
@@ -585,9 +586,7 @@ async def _learn_versions(
     """Sends ApiVersions in the newest version; an older node returns error 35 as v0, with its range (KIP-511)."""
     version = APIS[API_VERSIONS].last
     while True:
-        request = ApiVersionsRequest(
-            client_software_name="quorate", client_software_version=_software_version()
-        )
+        request = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
         await stream.send_all(encode_request(request, version, 0, client_id))
         frame = await _next_frame(stream, buffer)
         if correlation_id_of(frame) != 0:
@@ -614,7 +613,7 @@ async def _next_frame(stream: trio.abc.Stream, buffer: FrameBuffer) -> bytes:
 
 
 @cache
-def _software_version() -> str:
+def _version() -> str:
     return importlib.metadata.version("quorate")
 
 

@@ -36,7 +36,6 @@ from quorate.metadata.network.poller import READ_BYTES
 from quorate.metadata.network.supervision import survive, surviving
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol import brokers, raft
-from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
@@ -234,6 +233,7 @@ class _Connection:
         self._stream = stream
         self._principal = ANONYMOUS
         self._by_token = False
+        self._own_tags = False  # until the client says that it is Quorate
         self._renewals: Renewals | None = None
         self._listener_name = listener_name
         self._service = service
@@ -478,6 +478,7 @@ class _Connection:
                 decode=decode,
                 connected=self.is_open,
                 uses_workers=True,
+                own_tags=self._own_tags,
             )
         except UnsupportedRequest as error:
             if error.header.api_key != API_VERSIONS:
@@ -493,7 +494,7 @@ class _Connection:
             return call
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
-            call.respond(self._advertised(call))
+            self._respond_to_api_versions(call)
         elif call.api_key not in self._serves:
             raise RemoteProtocolError(f"{call} uses an API that this listener does not offer")
         elif call.api_key in self._identified_for or self._identify(call):
@@ -528,14 +529,12 @@ class _Connection:
             raise RemoteProtocolError(
                 "the client's session has expired, and it did not reauthenticate in time"
             )
-        if call.api_key == API_VERSIONS:
-            self._pending.append(call)
-            call.respond(renewals.extend(self._advertised(call)))
-            return True
         return False
 
-    def _advertised(self, call: Call) -> ApiVersionsResponse:
-        return advertised(self._service, self._listener_name, call.request, authenticated=True)
+    def _respond_to_api_versions(self, call: Call) -> None:
+        call.own_tags = self._own_tags = self._own_tags or call.request.is_from_quorate
+        response = advertised(self._service, self._listener_name, call.request, authenticated=True)
+        call.respond(response if self._renewals is None else self._renewals.extend(response))
 
     def _now_ms(self) -> int:
         """As `clock.now_ms`, but faster."""

@@ -11,7 +11,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.protocol.own_tags import own_tag
+from quorate.metadata.protocol.own_tags import SOFTWARE_NAME, own_tag
 
 NOT_ASKED: Final = -(2**31)
 """Authorized operations that were not requested."""
@@ -26,6 +26,11 @@ class ApiVersionsRequest:
     cluster_id: str | None = None
     """The cluster and the node that the client means to ask; it names both, or neither (KIP-1242)."""
     node_id: int = -1
+
+    @property
+    def is_from_quorate(self) -> bool:
+        """Whether a node or a command of any release sent it. Only they get Quorate's own tagged fields."""
+        return self.client_software_name == SOFTWARE_NAME
 
 
 @attrs.frozen(kw_only=True)

@@ -164,6 +164,24 @@ def message_plan(value_class: type, version: int, *, is_request: bool) -> Struct
     return _struct_plan(value_class, schema, version, strict=is_request)
 
 
+@cache
+def without_own_tags(plan: StructPlan) -> StructPlan:
+    """The plan with Kafka's fields only, at every depth; the same object if it has no others."""
+    known = attrs.fields_dict(plan.value_class)
+
+    def kafkas(fields: tuple[WireField, ...]) -> tuple[WireField, ...]:
+        return tuple(
+            field if field.nested is None else attrs.evolve(field, nested=without_own_tags(field.nested))
+            for field in fields
+            if OWN_TAG not in known[field.name].metadata
+        )
+
+    fields, tagged = kafkas(plan.fields), kafkas(plan.tagged)
+    if (fields, tagged) == (plan.fields, plan.tagged):
+        return plan
+    return attrs.evolve(plan, fields=fields, tagged=tagged)
+
+
 def data_plan(value_class: type, schema: Any) -> StructPlan:
     """The plan of a standalone structure, from kio's class for one version."""
     return _struct_plan(value_class, schema, schema.__version__, strict=True)

@@ -22,9 +22,9 @@ import attrs
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.protocol import cluster, sizes
 from quorate.metadata.protocol.api_names import api_name
-from quorate.metadata.protocol.convert import message_plan
+from quorate.metadata.protocol.convert import message_plan, without_own_tags
 from quorate.metadata.protocol.reading import Read, message_reader, read_message, read_whole, skip_tags
-from quorate.metadata.protocol.writing import Write, message_writer, write_message, write_whole
+from quorate.metadata.protocol.writing import Write, message_writer, plan_writer, write_message, write_whole
 from quorate.metadata.values import value_class
 
 API_VERSIONS: Final = cluster.ApiVersionsRequest.api_key
@@ -325,9 +325,14 @@ def encode_request(value: Any, version: int, correlation_id: int, client_id: str
 
 
 def encode_response(
-    api_key: int, version: int, correlation_id: int, value: Any, max_bytes: int = sizes.MAX_RESPONSE_BYTES
+    api_key: int,
+    version: int,
+    correlation_id: int,
+    value: Any,
+    max_bytes: int = sizes.MAX_RESPONSE_BYTES,
+    own_tags: bool = True,
 ) -> bytes:
-    """A whole response with its length in front.
+    """A whole response with its length in front. `own_tags`: whether its receiver gets Quorate's own tagged fields.
 
     Raises:
         UnencodableValue: a value of the wrong shape. A field that the version lacks is left out.
@@ -336,7 +341,7 @@ def encode_response(
     if api_key == API_VERSIONS:
         value = _readable_by(version, value)
     value_class: type = type(value)
-    header_bytes, write = _response_writer(api_key, version, value_class)
+    header_bytes, write = _response_writer(api_key, version, value_class, own_tags)
     out = bytearray(header_bytes)
     write_whole(write, out, version, value, max_bytes)
     _SIZE_AND_ID.pack_into(out, 0, len(out) - _SIZE.size, correlation_id)
@@ -344,10 +349,18 @@ def encode_response(
 
 
 @cache
-def _response_writer(api_key: int, version: int, value_class: type) -> tuple[int, Write]:
+def _response_writer(api_key: int, version: int, value_class: type, own_tags: bool) -> tuple[int, Write]:
     """The size of the length and the header, whose tagged fields are one zero byte; and the writer of the body."""
     has_tags = api_key != API_VERSIONS and _is_flexible(APIS[api_key].response, version, is_request=False)
-    return _SIZE_AND_ID.size + has_tags, message_writer(value_class, version, False)
+    plan = message_plan(value_class, version, is_request=False)
+    return _SIZE_AND_ID.size + has_tags, plan_writer(plan if own_tags else without_own_tags(plan))
+
+
+@cache
+def response_has_own_tags(api_key: int, version: int) -> bool:
+    """Whether this version of the response can have Quorate's own tagged fields."""
+    plan = message_plan(APIS[api_key].response, version, is_request=False)
+    return without_own_tags(plan) is not plan
 
 
 _SIZE: Final = struct.Struct(">i")

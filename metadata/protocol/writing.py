@@ -40,7 +40,7 @@ def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
     Raises:
         UnencodableValue: a field is not of its type.
     """
-    write_whole(_data_writer(plan), out, 0, value, _MAX_LENGTH)
+    write_whole(plan_writer(plan), out, 0, value, _MAX_LENGTH)
 
 
 def write_whole(write: Write, out: bytearray, version: int, value: Any, max_bytes: int) -> None:
@@ -53,11 +53,11 @@ def write_whole(write: Write, out: bytearray, version: int, value: Any, max_byte
 
 @cache
 def message_writer(value_class: type, version: int, is_request: bool) -> Write:
-    return _struct_writer(message_plan(value_class, version, is_request=is_request))
+    return plan_writer(message_plan(value_class, version, is_request=is_request))
 
 
 @cache
-def _data_writer(plan: StructPlan) -> Write:
+def plan_writer(plan: StructPlan) -> Write:
     return _struct_writer(plan)
 
 

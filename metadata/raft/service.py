@@ -62,7 +62,7 @@ class RaftService:
                     call.reject(
                         ErrorCode.inconsistent_cluster_id, f"this is cluster {self._config.cluster_id}"
                     )
-                elif isinstance(response, FetchResponse):
+                elif isinstance(response, FetchResponse) and call.own_tags:
                     self._fetch_responses.send(call, response)
                 else:
                     call.respond(response_to_wire(response))
@@ -78,7 +78,10 @@ class RaftService:
 
 
 class _FetchResponses:
-    """Encodes equal Fetch responses once: followers with the same log end offset get the same one."""
+    """Encodes equal Fetch responses once: followers with the same log end offset get the same one.
+
+    The frames have Quorate's own tagged fields.
+    """
 
     def __init__(self) -> None:
         self._writer = ResponseWriter()

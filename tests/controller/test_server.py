@@ -190,6 +190,19 @@ def test_raft_requests_go_to_the_node(server: ControllerServer, backend: FakeBac
     )
 
 
+def test_equal_fetch_responses_have_own_tags_only_for_quorate(server, backend):
+    response = attrs.evolve(fetched(), history_id=77)
+    found = []
+    for own_tags in (True, False, True, False):
+        sent = Sent(fetch())
+        sent.call.own_tags = own_tags
+        server.handle(sent.call)
+        backend.received[-1][2](response)
+        found.append(sent.response.history_id)
+
+    assert found == [77, -1, 77, -1]
+
+
 def test_a_raft_request_of_another_cluster_is_rejected(
     server: ControllerServer, backend: FakeBackend
 ) -> None:

@@ -143,6 +143,7 @@ class ListenerSecurity:
             if error.header.api_key != API_VERSIONS:
                 raise
             return encode_response(API_VERSIONS, 0, error.header.correlation_id, unsupported_api_versions())
+        own_tags = request.api_key == API_VERSIONS and request.body.is_from_quorate
         if request.api_key == API_VERSIONS:
             response: Any = offering_sasl(
                 advertised(service, self._settings.name, request.body, authenticated=False)
@@ -151,7 +152,9 @@ class ListenerSecurity:
             response = _step(login, request)
         else:
             raise RemoteProtocolError(f"the client sent {APIS[request.api_key].name} before it authenticated")
-        return encode_response(request.api_key, request.api_version, request.correlation_id, response)
+        return encode_response(
+            request.api_key, request.api_version, request.correlation_id, response, own_tags=own_tags
+        )
 
 
 class _Renewals:

@@ -32,7 +32,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, ListConfigResourcesRequest
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import with_correlation_id
-from quorate.metadata.protocol.table import decode_header, encode_response
+from quorate.metadata.protocol.table import decode_header
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 from quorate.metadata.protocol.writing import TooLongToWrite
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS
@@ -82,13 +82,16 @@ class _Key:
 
     api_key: int
     api_version: int
+    own_tags: bool
     body_digest: bytes
     asked_from: Hashable
 
     @classmethod
     def of(cls, call: Call, sources: Sources) -> "_Key":
         body = memoryview(call.frame)[decode_header(call.frame)[1] :]
-        return cls(call.api_key, call.api_version, hashlib.sha256(body).digest(), sources.asked_from)
+        return cls(
+            call.api_key, call.api_version, call.own_tags, hashlib.sha256(body).digest(), sources.asked_from
+        )
 
 
 @attrs.frozen
@@ -256,7 +259,7 @@ class _Result:
 def _build_response(call: Call, work: Callable[[], Any]) -> _Result:
     """Runs in the thread."""
     try:
-        frame = encode_response(call.api_key, call.api_version, call.correlation_id, work())
+        frame = call.response_frame(work())
     except RequestRejected as error:
         return _Result(call.encode(call.error_response(error.code, error.message))[1])
     except TooLongToWrite as error:

@@ -69,6 +69,9 @@ _CONTROLLERS_HEAD: Final = """
 _OWN_HEAD: Final = """
 ## Quorate's own APIs
 
+Some of Kafka's responses have tagged fields of Quorate's own, numbered from 10,000. They go only to clients that sent
+`client_software_name=quorate` in ApiVersions, as the nodes and commands of every release do.
+
 Requests that Kafka does not have. Clients skip the keys that they do not know.
 
 | key | API | versions | where | needs |
