@@ -22,6 +22,7 @@ from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
+from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
@@ -64,7 +65,6 @@ _FAILOVER_REQUESTS: Final = (
     brokers.BrokerHeartbeatRequest,
 )
 _WITH_FETCH_CODEC: Final = partial(Listener, decoder=lambda: RequestReader().decode)
-_WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")
 
 _log = structlog.get_logger("controller")
 
@@ -247,7 +247,7 @@ def _voter_endpoints(config: ControllerConfig, bound: list[BoundListener]) -> tu
     """This controller's endpoints for the other controllers; none if the configuration has no host for them."""
     by_name = {one.name: one.advertised for one in bound}
     endpoints = tuple(by_name[name] for name in config.controller_listener_names if name in by_name)
-    return endpoints if all(one.host not in _WILDCARD_HOSTS for one in endpoints) else ()
+    return endpoints if not any(is_wildcard(one.host) for one in endpoints) else ()
 
 
 def _registration(

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from quorate.admin.cli.errors import WrongUsage
-from quorate.metadata.network.addresses import parse_servers
+from quorate.metadata.network.addresses import parse_server
 
 _PORT: Final = 2181
 """The default port."""
@@ -28,7 +28,8 @@ def check_hosts(hosts: str) -> None:
     """
     servers, slash, chroot = hosts.partition("/")
     try:
-        parse_servers(one if ":" in one else f"{one}:{_PORT}" for one in servers.split(","))
+        for one in servers.split(","):
+            parse_server(one if ":" in one else f"{one}:{_PORT}")
     except ValueError as error:
         raise WrongUsage("Invalid --zookeeper.", where=hosts, why=str(error)) from None
     if slash and (not chroot or chroot.endswith("/") or "//" in chroot):

@@ -5,8 +5,8 @@
     listener.security.protocol.map  CONTROLLER:PLAINTEXT, EXTERNAL:SSL
 
 Each parser validates one key and raises ValueError with a sentence for operators; `server.config.node` checks keys
-against each other. Listener names are upper-cased, as in Kafka. An empty host means every interface. Stricter than
-Kafka: an IPv6 address needs brackets, and a port must be valid.
+against each other. As in Kafka, listener names and protocols are upper-cased, the last colon begins the port, and
+brackets around a host are optional. An empty host means every interface.
 """
 
 import enum
@@ -28,8 +28,14 @@ class SecurityProtocol(enum.IntEnum):
     SASL_PLAINTEXT = 2
     SASL_SSL = 3
 
+    @classmethod
+    def named(cls, word: str) -> "SecurityProtocol | None":
+        """The protocol of this name, in any letter case."""
+        return cls.__members__.get(word.strip().upper())
+
 
 _LISTENER = re.compile(r"([A-Za-z0-9_.-]+)://(.*)", re.DOTALL)
+_SCHEME = re.compile(r"^[A-Za-z0-9_.%-]*://(?=[^/]*$)")
 _HOST_NAME = re.compile(
     r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?"
 )
@@ -77,17 +83,23 @@ def parse_named_bind_address(text: str) -> Address:
 
 
 def parse_servers(texts: str | Iterable[str]) -> tuple[Address, ...]:
-    """`host:port` of servers to connect to: a list, or one text with commas. Blanks and a trailing comma are ignored.
+    """Bootstrap servers: a list of `host:port`, or one text with commas.
+
+    As in Kafka, a `NAME://` before an address is ignored, and a wildcard address means this machine. Blanks, repeated
+    addresses and a trailing comma are ignored too.
 
     Raises:
         ValueError: with the reason.
     """
     parts = texts.split(",") if isinstance(texts, str) else texts
-    servers = [parse_server(part) for part in parts if part.strip()]
-    for server in servers:
-        if servers.count(server) > 1:
-            raise ValueError(f"{server} is listed twice")
-    return tuple(servers)
+    return tuple(dict.fromkeys(_bootstrap_server(part.strip()) for part in parts if part.strip()))
+
+
+def _bootstrap_server(text: str) -> Address:
+    host, port = _host_and_port(_SCHEME.sub("", text))
+    if is_wildcard(host):
+        host = "::1" if ":" in host else "localhost"
+    return parse_server(str(Address(host, port)))
 
 
 def parse_server(text: str) -> Address:
@@ -124,20 +136,18 @@ def parse_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
 
 
 def parse_advertised_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
-    """`NAME://host:port` that others connect to: with a real host and a real port.
+    """`NAME://host:port` that others connect to. An empty host is this machine's name, port 0 the bound port.
 
     Raises:
         ValueError: with the reason.
     """
     listeners = _parse_endpoints(texts)
     for listener in listeners:
-        if is_wildcard(listener.host):
+        if listener.host and is_wildcard(listener.host):
             raise ValueError(
-                f"{listener.name} is advertised as {listener.host or 'an empty host'}, which no client can connect "
+                f"{listener.name} is advertised as {listener.host}, which no client can connect "
                 "to; write the name or address under which others reach this node"
             )
-        if listener.port == 0:
-            raise ValueError(f"{listener.name} is advertised with port 0, which no client can connect to")
     return listeners
 
 
@@ -153,13 +163,14 @@ def parse_protocol_map(text: str) -> Mapping[str, SecurityProtocol]:
         name, word = name.strip().upper(), word.strip()
         if not colon or not name:
             raise ValueError(f"{entry} is not of the form NAME:PROTOCOL")
-        if word not in SecurityProtocol.__members__:
+        protocol = SecurityProtocol.named(word)
+        if protocol is None:
             raise ValueError(
                 f"{word} is not a security protocol; use one of {', '.join(SecurityProtocol.__members__)}"
             )
         if name in protocols:
             raise ValueError(f"{name} is mapped twice")
-        protocols[name] = SecurityProtocol[word]
+        protocols[name] = protocol
     return MappingProxyType(protocols)
 
 
@@ -193,12 +204,13 @@ def _host_and_port(text: str) -> tuple[str, int]:
         raise ValueError(f"{text} has port {port_text}; a port is a number from 0 to 65535")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
+    if ":" in host:
         try:
             ipaddress.IPv6Address(host)
         except ValueError:
-            raise ValueError(f"{text} has {host} in brackets, which is not an IPv6 address") from None
-    elif ":" in host:
-        raise ValueError(f"{text}: an IPv6 address is written in brackets, as in [::1]:9092")
+            raise ValueError(
+                f"{text} is not of the form host:port; an IPv6 address with a port is written as in [::1]:9092"
+            ) from None
     elif host and not _HOST_NAME.fullmatch(host):
         raise ValueError(f"{text} has {host!r}, which is neither a host name nor an address")
     return host, int(port_text)

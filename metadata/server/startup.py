@@ -20,6 +20,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
+from quorate.metadata.network.binding import listen, remedy_for
 from quorate.metadata.network.call import Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
@@ -323,16 +324,16 @@ async def bound_sockets(config: NodeConfig) -> AsyncIterator[tuple[list[BoundLis
 
 
 async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> list[trio.SocketListener]:
+    ports = [one.port for one in (*config.listeners, config.metrics_listener) if one is not None]
+    is_shared = where.port != 0 and ports.count(where.port) > 1
     try:
-        return await trio.open_tcp_listeners(
-            where.port, host=where.host or None, backlog=config.listen_backlog
-        )
+        return await listen(where, backlog=config.listen_backlog, one_family=is_shared)
     except OSError as problem:
-        reason = problem.strerror or str(problem)
+        remedy = remedy_for(problem, f"`{setting}` in this node's configuration")
         raise CannotListen(
             f"Cannot listen on {where} ({what} of node {config.node_id})\n"
-            f"  why: {reason}\n"
-            f"  what to do: stop the program that uses the port, or change `{setting}` in this node's configuration"
+            f"  why: {problem.strerror or problem}\n"
+            f"  what to do: {remedy}"
         ) from problem
 
 

@@ -28,6 +28,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.network.accepting import RateLimitedWarnings, accept, close_now, connection_budget
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
+from quorate.metadata.network.binding import listen
 from quorate.metadata.network.connection_limits import DISPLACED, TOO_MANY
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.raft.core.effects import Flush
@@ -507,7 +508,7 @@ async def running_server(
         StorageRefused, StorageFailed: see `open_journal`; the second one also from inside the block.
         OSError: it cannot listen there.
     """
-    sources = await trio.open_tcp_listeners(port, host=host or None)
+    sources = await listen(Address(host, port))
     try:
         journal, state, recovered = open_journal(
             directory, tick_ms=tick_ms, now_ms=clock.now_ms(), files=files

@@ -290,10 +290,10 @@ def client_settings(texts: Mapping[str, str], problem: OnProblem) -> ClientSetti
     """From a client's file: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`."""
     given = SecurityValues(texts, problem)
     word = texts.get("security.protocol", "PLAINTEXT").strip()
-    if word not in SecurityProtocol.__members__:
+    protocol = SecurityProtocol.named(word)
+    if protocol is None:
         problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
         return ClientSettings()
-    protocol = SecurityProtocol[word]
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = texts.get("sasl.mechanism", "").strip()

@@ -1,5 +1,6 @@
 """The rules between the keys of a node: its role, its quorum, its directory, its listeners and their security."""
 
+import re
 from collections.abc import Collection, Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
@@ -35,13 +36,14 @@ from quorate.metadata.server.config.settings import (
 )
 
 _KEYS_OF_DIRECTORIES: Final = ("metadata.log.dir", "log.dirs", "log.dir")
+_WILDCARD_SERVER: Final = re.compile(r"(?:^|[,/\s])((?:0\.0\.0\.0|\[?::\]?)?:[0-9]+)\s*(?:,|$)")
 
 
 def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
     """The value of process.roles, for commands that work with both roles; empty if it is not set."""
     text = raw.texts.get("process.roles")
     words = [] if text is None else text.cleaned.split(",")
-    return tuple(sorted(word.strip() for word in words if word.strip()))
+    return tuple(sorted({word.strip() for word in words if word.strip()}))
 
 
 def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
@@ -82,10 +84,14 @@ def check_role(reader: Reader, role: str) -> None:
         hint = f" Start this node with `quorate {roles[0]} start`." if known else ""
         reader.problem("process.roles", f"Here it must be {role}.{hint}")
     broker_id, node_id = reader.raw.texts.get("broker.id"), reader.raw.texts.get("node.id")
-    if broker_id and node_id and broker_id.value.strip() != node_id.value.strip():
+    if broker_id and node_id and _number(broker_id.value) != _number(node_id.value):
         reader.problem(
             "broker.id", f"It must be the same as node.id, which is {node_id.value}; leave it out."
         )
+
+
+def _number(text: str) -> str:
+    return text.strip().removeprefix("+").lstrip("0")
 
 
 def check_inherited(reader: Reader) -> None:
@@ -119,6 +125,13 @@ def check_quorum(reader: Reader) -> None:
             f"{'It is empty' if reader.given('controller.quorum.bootstrap.servers') else 'It is missing'}. "
             "List host:port of the controllers; this node finds the quorum through any of them.",
         )
+    _warn_of_wildcard_servers(reader)
+
+
+def _warn_of_wildcard_servers(reader: Reader) -> None:
+    key = "controller.quorum.bootstrap.servers"
+    if reader.values.get(key) and (found := _WILDCARD_SERVER.search(reader.raw.texts[key].value)):
+        reader.warn(key, f"{found[1]} is a wildcard address; it reaches only a controller on this machine")
 
 
 def check_authorizer(reader: Reader) -> None:
@@ -163,7 +176,7 @@ def check_listeners(reader: Reader, role: str, host_name: str | None) -> None:
         _check_broker_names(reader, own, names)
     _check_protocols(reader, [*own, *names], protocols)
     if "listeners" in reader.values:
-        _check_advertised(reader, listeners, host_name)
+        _check_advertised(reader, listeners, names, host_name)
 
 
 def _default_protocols(
@@ -259,37 +272,44 @@ def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityPro
             )
 
 
-def _check_advertised(reader: Reader, listeners: tuple[Endpoint, ...], host_name: str | None) -> None:
-    """Checks advertised.listeners, or derives it from the listeners."""
+def _check_advertised(
+    reader: Reader, listeners: tuple[Endpoint, ...], controller_names: tuple[str, ...], host_name: str | None
+) -> None:
+    """Checks advertised.listeners, and derives from the listeners what it leaves out, by Kafka's rules."""
     key = "advertised.listeners"
-    advertised: tuple[Endpoint, ...] | None = reader.values.get(key)
-    if advertised is None and reader.given(key):
+    given: tuple[Endpoint, ...] | None = reader.values.get(key)
+    if given is None and reader.given(key):
         return
-    own = {listener.name: listener for listener in listeners}
-    unknown = [endpoint.name for endpoint in advertised or () if endpoint.name not in own]
-    if unknown:
-        reader.problem(
-            key,
-            f"{', '.join(unknown)} is not in listeners ({', '.join(own)}); only a listener can be advertised.",
-        )
-        return
-    if advertised == ():
+    if given == ():
         reader.problem(key, "It is empty. Leave it out to advertise every listener as it is.")
         return
-    if advertised is None:
-        advertised = tuple(_reachable(reader, listener, host_name) for listener in listeners)
+    own = {listener.name: listener for listener in listeners}
+    advertised = own if given is None else {one.name: one for one in given if one.name in own}
+    others = [one.name for one in given or () if one.name not in own]
+    is_controller = own.keys() <= set(controller_names)
+    why = f"{', '.join(others)} is not in listeners ({', '.join(own)})"
+    if not is_controller and not (advertised and set(others) <= set(controller_names)):
+        reader.problem(key, f"{why}; only a listener can be advertised.")
+        return
+    if others:
+        reader.warn(key, f"{why}, so it is not advertised")
+    if is_controller:
+        advertised = advertised | {name: one for name, one in own.items() if name not in advertised}
+    endpoints = tuple(_reachable(reader, one, host_name, is_controller) for one in advertised.values())
     if key not in {problem.key for problem in reader.problems}:
-        reader.values[key] = advertised
+        reader.values[key] = endpoints
 
 
-def _reachable(reader: Reader, listener: Endpoint, host_name: str | None) -> Endpoint:
+def _reachable(reader: Reader, listener: Endpoint, host_name: str | None, is_controller: bool) -> Endpoint:
+    """This machine's name replaces an empty host, and at a controller every wildcard address."""
     if not addresses.is_wildcard(listener.host):
         return listener
-    if listener.host == "" and host_name is not None:
+    if host_name is not None and (is_controller or listener.host == ""):
         return attrs.evolve(listener, host=host_name)
+    missing = "The" if reader.given("advertised.listeners") else "It is missing, and the"
     reader.problem(
         "advertised.listeners",
-        f"It is missing, and the listener {listener.name} has no host that others could connect to. Add "
+        f"{missing} listener {listener.name} has no host that others could connect to. Add "
         f"advertised.listeners = {listener.name}://<name or address of this machine>:{listener.port or '<port>'}",
     )
     return listener

@@ -16,6 +16,7 @@ from quorate.metadata.network.addresses import (
     parse_bind_address,
     parse_listeners,
     parse_protocol_map,
+    parse_server,
     parse_servers,
     servers_of_voters,
 )
@@ -28,6 +29,10 @@ from quorate.metadata.network.addresses import (
         ("controller://:9093", Endpoint("CONTROLLER", "", 9093)),
         ("X://0.0.0.0:0", Endpoint("X", "0.0.0.0", 0)),
         ("X://[::1]:65535", Endpoint("X", "::1", 65535)),
+        ("X://::1:9092", Endpoint("X", "::1", 9092)),
+        ("X://:::9092", Endpoint("X", "::", 9092)),
+        ("X://[10.0.0.1]:9092", Endpoint("X", "10.0.0.1", 9092)),
+        ("X://[One.Example.]:9092", Endpoint("X", "One.Example.", 9092)),
         ("X://[fe80::1%eth0]:1", Endpoint("X", "fe80::1%eth0", 1)),
         ("SASL_SSL-2.x://under_score-1:7", Endpoint("SASL_SSL-2.X", "under_score-1", 7)),
     ],
@@ -47,8 +52,8 @@ def test_parse_listeners_reads_name_host_and_port(text: str, endpoint: Endpoint)
         (["X://one:-1"], "a port is a number from 0 to 65535"),
         (["X://one:65536"], "a port is a number from 0 to 65535"),
         (["X://one:9_0"], "a port is a number from 0 to 65535"),
-        (["X://::1:9092"], "an IPv6 address is written in brackets"),
-        (["X://[one]:9092"], "not an IPv6 address"),
+        (["X://2001:db8::1"], "an IPv6 address with a port is written as in"),
+        (["X://[one:two]:9092"], "an IPv6 address with a port is written as in"),
         (["X://[::1]"], "not of the form host:port"),
         (["X://a_ä:9092"], "neither a host name nor an address"),
         (["X://a:1 Y://b:2"], "separate several addresses with commas"),
@@ -71,18 +76,17 @@ def test_listener_ports_may_repeat_for_ipv4_and_ipv6_and_for_port_0() -> None:
     assert len(parse_listeners(["X://one:0", "Y://one:0"])) == 2
 
 
-@pytest.mark.parametrize("host", ["", "0.0.0.0", "[::]", "[0:0::0]"])
-def test_wildcard_host_is_rejected_for_advertised_listeners_and_servers(host: str) -> None:
+@pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "[0:0::0]"])
+def test_wildcard_host_is_rejected_for_advertised_listeners_and_voters(host: str) -> None:
     with pytest.raises(ValueError, match="no client can connect"):
         parse_advertised_listeners([f"X://{host}:9092"])
     with pytest.raises(ValueError, match="is a wildcard address"):
-        parse_servers([f"{host}:9092"])
+        parse_server(f"{host}:9092")
 
 
-def test_port_0_is_accepted_only_for_listening() -> None:
+def test_port_0_is_accepted_only_for_listeners() -> None:
     assert parse_bind_address(":0") == Address("", 0)
-    with pytest.raises(ValueError, match="port 0"):
-        parse_advertised_listeners(["X://one:0"])
+    assert parse_advertised_listeners(["X://one:0"]) == (Endpoint("X", "one", 0),)
     with pytest.raises(ValueError, match="port 0"):
         parse_servers(["one:0"])
 
@@ -96,8 +100,19 @@ def test_parse_servers_reads_a_list_of_addresses() -> None:
 
     assert servers == (Address("one", 1), Address("::1", 2))
     assert [str(server) for server in servers] == ["one:1", "[::1]:2"]
-    with pytest.raises(ValueError, match="one:1 is listed twice"):
-        parse_servers(["one:1", "one:1"])
+
+
+@pytest.mark.parametrize(
+    ("text", "servers"),
+    [
+        ("one:1,two:2,one:1", "one:1,two:2"),
+        ("PLAINTEXT://one:1,SASL_SSL://[::1]:2", "one:1,[::1]:2"),
+        ("::1:9092", "[::1]:9092"),
+        (":1,0.0.0.0:2,[::]:3", "localhost:1,localhost:2,[::1]:3"),
+    ],
+)
+def test_parse_servers_accepts_what_kafkas_clients_accept(text: str, servers: str) -> None:
+    assert ",".join(map(str, parse_servers(text))) == servers
 
 
 @pytest.mark.parametrize("text", ["one:1,[::1]:2", " one:1 , [::1]:2 ", "one:1,\t[::1]:2,", "one:1,,[::1]:2"])
@@ -111,7 +126,6 @@ def test_parse_servers_splits_a_comma_separated_text(text: str) -> None:
         ("one", "one is not of the form host:port; it has no port"),
         ("one:1 two:2", "separate several addresses with commas"),
         ("one:1;two:2", "separate several addresses with commas"),
-        ("PLAINTEXT://one:1", "write only one:1"),
         ("http://one:1/path", "write only one:1"),
         ("${HOST}:1", "variables are not expanded"),
         ("one:1/kafka", "a port is a number"),
@@ -123,7 +137,7 @@ def test_parse_servers_explains_common_mistakes(text: str, why: str) -> None:
 
 
 def test_parse_protocol_map_reads_names_and_protocols() -> None:
-    protocols = parse_protocol_map(" controller:PLAINTEXT , X : SASL_SSL,")
+    protocols = parse_protocol_map(" controller:plaintext , X : Sasl_SSL,")
 
     assert dict(protocols) == {"CONTROLLER": SecurityProtocol.PLAINTEXT, "X": SecurityProtocol.SASL_SSL}
     assert {protocol.name: protocol.value for protocol in SecurityProtocol} == {
@@ -139,7 +153,7 @@ def test_parse_protocol_map_reads_names_and_protocols() -> None:
     [
         ("X", "not of the form NAME:PROTOCOL"),
         (":PLAINTEXT", "not of the form NAME:PROTOCOL"),
-        ("X:plaintext", "not a security protocol"),
+        ("X:plain", "not a security protocol"),
         ("X:SSL,x:SSL", "X is mapped twice"),
     ],
 )

@@ -42,6 +42,22 @@ Kafka's meaning; keys of Quorate begin with `quorate.`.
 - **Relative paths** start in the working directory of the process.
 - **Ignored with a warning**: keys of Kafka without effect here, and keys of other programs (`confluent.…`).
 
+## Addresses
+
+| address | meaning |
+|---|---|
+| `:9093`, `0.0.0.0:9093` or `[::]:9093` to listen on | every interface, IPv4 and IPv6 |
+| two listeners with one port | each has only the address family that it names |
+| a host name to listen on | those of its addresses that the machine has |
+| no host in `advertised.listeners` | the machine's host name, as `hostname` prints it |
+| a controller's listener that is not advertised | its own address; a wildcard becomes the machine's host name |
+| port 0 in `advertised.listeners` | the port that the listener is bound to |
+| `PLAINTEXT://a:9092` as a bootstrap server | `a:9092`; the prefix does not choose the protocol |
+| a wildcard as a bootstrap server | this machine |
+
+Listener names and security protocols may have any letter case. An IPv4 client has its IPv4 address in ACLs, quotas
+and limits.
+
 ## Errors
 
 A node refuses to start if its file has errors. All errors are reported together, with file and line.
@@ -52,7 +68,7 @@ A node refuses to start if its file has errors. All errors are reported together
 | `node.id="1"` in `.properties`, `QUORATE_NODE_ID='"1"'` | no quotation marks |
 | `a:1,\\` with a blank behind the backslash | nothing behind the backslash |
 | `~/data`, `$HOME/data`, `C:\\data`, `file:///data`, `/one,/two` as `metadata.log.dir` | the path itself |
-| `PLAINTEXT://a:9092`, `a:1 b:2` as servers | `a:9092`; commas |
+| `a:1 b:2` as servers | commas |
 | `super.users=User:a,User:b` | `User:a;User:b`, because names may have commas |
 | `cluster.id` of another cluster than the directory's | the right id, or none |
 | a misspelt key | the key that the error proposes |

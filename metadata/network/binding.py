@@ -1,0 +1,116 @@
+"""Opens the listening sockets of every server (shell).
+
+As in Java, a wildcard address accepts IPv4 and IPv6, however it is written. Each family has a socket of its own, so an
+IPv4 client has its IPv4 address in ACLs, quotas and limits, and never a mapped one (::ffff:10.0.0.1).
+"""
+
+import errno
+import socket
+from typing import Any, Final
+
+import attrs
+import structlog
+import trio
+
+from quorate.metadata.network.addresses import Address, is_wildcard
+
+_LARGEST_BACKLOG: Final = 0xFFFF
+_PORT_ATTEMPTS: Final = 20
+_NOT_ON_THIS_MACHINE: Final = (errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT, errno.EADDRNOTAVAIL)
+
+_log = structlog.get_logger("quorate.metadata.network.listener")
+
+
+@attrs.frozen
+class _Target:
+    """One address to bind."""
+
+    family: socket.AddressFamily
+    address: tuple[Any, ...]
+    is_implied: bool = False
+    """The wildcard of the family that the configuration does not name."""
+
+
+async def listen(
+    where: Address, *, backlog: int = _LARGEST_BACKLOG, one_family: bool = False
+) -> list[trio.SocketListener]:
+    """Listens on those addresses of the host that this machine has, all with the same port.
+
+    `one_family`: 0.0.0.0 is IPv4 only and [::] is IPv6 only, because another listener has the same port.
+
+    Raises:
+        OSError: the host is unknown, this machine has none of its addresses, or the port cannot be used.
+    """
+    targets = await _targets(where, one_family)
+    for _ in range(_PORT_ATTEMPTS if where.port == 0 else 0):
+        try:
+            return _listen_on_all(targets, 0, backlog, may_skip_implied=False)
+        except OSError as error:  # the free port of the first address may be in use at the second
+            if error.errno != errno.EADDRINUSE:
+                raise
+    return _listen_on_all(targets, where.port, backlog, may_skip_implied=True)
+
+
+def remedy_for(error: OSError, setting: str) -> str:
+    """What to do about an error of `listen`. `setting`: the key or option that gives the address."""
+    if isinstance(error, socket.gaierror):
+        return f"the host name does not resolve on this machine; correct {setting}"
+    if error.errno in _NOT_ON_THIS_MACHINE:
+        return f"this machine does not have that address; use one of its own, or 0.0.0.0, for {setting}"
+    if error.errno == errno.EACCES:
+        return f"this user may not use that port; choose one above 1023 for {setting}"
+    if error.errno == errno.EADDRINUSE:
+        return f"stop the program that uses the port, or change {setting}"
+    return f"check {setting}"
+
+
+async def _targets(where: Address, one_family: bool) -> list[_Target]:
+    if is_wildcard(where.host):
+        named = socket.AF_INET6 if ":" in where.host else socket.AF_INET
+        both = [
+            _Target(family, (host, 0), is_implied=bool(where.host) and family != named)
+            for family, host in ((socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::"))
+        ]
+        return [one for one in both if not (one_family and one.is_implied)]
+    found = await trio.socket.getaddrinfo(where.host, 0, type=socket.SOCK_STREAM)
+    # A hosts file may list an address twice.
+    return list(dict.fromkeys(_Target(family, address) for family, _, _, _, address in found))
+
+
+def _listen_on_all(
+    targets: list[_Target], port: int, backlog: int, *, may_skip_implied: bool
+) -> list[trio.SocketListener]:
+    opened: list[socket.socket] = []
+    skipped: list[OSError] = []
+    for target in targets:
+        try:
+            opened.append(_listening_socket(target, port, backlog))
+        except OSError as error:
+            is_shared = may_skip_implied and target.is_implied and error.errno == errno.EADDRINUSE
+            if not is_shared and error.errno not in _NOT_ON_THIS_MACHINE:
+                for one in opened:
+                    one.close()
+                raise
+            skipped.append(error)
+        else:
+            port = opened[-1].getsockname()[1]
+    if not opened:
+        raise skipped[-1]
+    if any(error.errno == errno.EADDRINUSE for error in skipped):
+        family = "IPv6" if opened[0].family == socket.AF_INET else "IPv4"
+        _log.warning("another program has this port in one address family", port=port, family=family)
+    return [trio.SocketListener(trio.socket.from_stdlib_socket(one)) for one in opened]
+
+
+def _listening_socket(target: _Target, port: int, backlog: int) -> socket.socket:
+    opened = socket.socket(target.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    try:
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if target.family == socket.AF_INET6:
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        opened.bind((target.address[0], port, *target.address[2:]))
+        opened.listen(min(backlog, _LARGEST_BACKLOG))
+    except OSError:
+        opened.close()
+        raise
+    return opened
