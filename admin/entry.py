@@ -10,7 +10,8 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.admin.cli.errors import INTERRUPTED
+from quorate.admin.cli.errors import INTERRUPTED, REFUSED
+from quorate.metadata import system
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
@@ -24,6 +25,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
     if words in ([VERSION], ["version"]):
         return _print_version()
+    if sentence := system.unsupported():
+        sys.stderr.write(f"{sentence}\n")
+        return REFUSED
     debug = _take_debug(words)
     _block_hypothesis_import()
     if arguments is None:  # this is the real command, not a call from a test

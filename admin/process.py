@@ -8,7 +8,6 @@ import contextlib
 import faulthandler
 import os
 import queue
-import resource
 import signal
 import stat
 import sys
@@ -18,6 +17,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Final
 
+from quorate.metadata import system
 from quorate.metadata.server.log_sink import LogSink
 
 _STOP: Final = frozenset({signal.SIGINT, signal.SIGTERM})
@@ -59,7 +59,7 @@ class _Signals:
     def _run(self) -> None:
         while True:
             number = self._received.get()
-            name = signal_name(number)
+            name = system.signal_name(number)
             if number in _STOP:
                 self.report("the process exits on a signal; no node is running", signal=name)
                 _close_output()
@@ -93,7 +93,7 @@ def prepare(*, is_node: bool) -> None:
     atexit.register(_close_output)
     _SIGNALS.install(is_node=is_node)
     faulthandler.enable(_crash_output())
-    _raise_open_files_limit()
+    system.raise_open_files_limit(_MAX_OPEN_FILES)  # as the JVM does
 
 
 def report_signals_to(report: Callable[..., object]) -> None:
@@ -105,13 +105,6 @@ def stop_signals() -> tuple[signal.Signals, ...]:
     """The signals that stop a command that belongs to a terminal. Under nohup, SIGHUP is not among them."""
     under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return (*_STOP, *(() if under_nohup else (signal.SIGHUP,)))
-
-
-def signal_name(number: int) -> str:
-    try:
-        return signal.Signals(number).name
-    except ValueError:
-        return f"SIGRTMIN+{number - signal.SIGRTMIN}"
 
 
 def _occupy_standard_descriptors() -> None:
@@ -130,14 +123,5 @@ def _crash_output() -> int:
     """Stderr for the stacks of a crash. A pipe is opened again, non-blocking: a full one must not delay the end."""
     with contextlib.suppress(OSError):
         if stat.S_ISFIFO(os.fstat(2).st_mode):
-            return os.open("/proc/self/fd/2", os.O_WRONLY | os.O_NONBLOCK)
+            return system.reopen_non_blocking(2)
     return 2
-
-
-def _raise_open_files_limit() -> None:
-    """To the hard limit, as the JVM does. If the system refuses, the listeners keep below the present one."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = _MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _MAX_OPEN_FILES)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -5,13 +5,18 @@ taken by an outgoing connection before the node restarts. So a launcher reserves
 and never listens. With SO_REUSEADDR on both sides, Linux lets the node bind and listen on the same port, gives it to no
 other process, and refuses connections while the node is down. New ports are below the range of outgoing connections,
 so they are still free at the next start.
+
+On macOS that socket would keep the node out. There a launcher checks that the port is free, and holds the UDP port with
+the same number, which keeps other launchers away.
 """
 
+import contextlib
 import random
 import socket
 from typing import Final, Self
 
 from quorate.admin.cli.errors import Refused
+from quorate.metadata import system
 
 LOOPBACK: Final = "127.0.0.1"
 _FIRST: Final = 20_000
@@ -44,10 +49,10 @@ class HeldPorts:
                 # Exclusive while binding, so that two launchers never get the same one; shared afterwards.
                 holder.bind((LOOPBACK, port))
                 holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                self._keep(port, holder)
             except OSError:
                 holder.close()
                 continue
-            self._sockets[port] = holder
             return port
         raise Refused(
             "No free port was found.",
@@ -76,6 +81,18 @@ class HeldPorts:
                 why=f"another process uses it ({error.strerror}); this cluster may already be running",
                 remedy="stop that process, or use another --dir",
             ) from error
+        with contextlib.suppress(OSError):  # another launcher has reserved it, and no node listens there
+            self._keep(port, holder)
+
+    def _keep(self, port: int, holder: socket.socket) -> None:
+        if not system.can_listen_on_bound_port():
+            holder.close()
+            holder = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            try:
+                holder.bind((LOOPBACK, port))
+            except OSError:
+                holder.close()
+                raise
         self._sockets[port] = holder
 
     def close(self) -> None:

@@ -17,7 +17,8 @@ import typer
 
 from quorate.admin.cli.errors import Fault, Interrupted
 from quorate.admin.cli.explain import translate
-from quorate.admin.process import report_signals_to, signal_name
+from quorate.admin.process import report_signals_to
+from quorate.metadata.system import signal_name
 
 _log = structlog.get_logger("process")
 

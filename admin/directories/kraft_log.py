@@ -4,16 +4,15 @@ Kafka does not record how far its log was flushed. Unreadable bytes therefore co
 batch follows them.
 """
 
-import fcntl
 import json
 import os
 import struct
-import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from quorate.admin.directories.log_format import Piece, UnreadableTail
+from quorate.metadata import system
 from quorate.metadata.ids import (
     LOG_START,
     METADATA_TOPIC,
@@ -180,17 +179,12 @@ def node_directory(directory: Path) -> Path:
 
 def running_on(directory: Path) -> str | None:
     """Only queries the lock: Kafka does not start if another process holds it for a moment."""
-    # The fields of `struct flock` have another order on macOS and the BSDs.
-    layout, type_at, pid_at = ("hhqqi4x", 0, 4) if sys.platform == "linux" else ("qqihh8x", 3, 2)
-    query = struct.pack(layout, *(fcntl.F_WRLCK if at == type_at else 0 for at in range(5)))
     try:
         with (node_directory(directory) / LOCK).open("rb") as file:
-            lock = struct.unpack(layout, fcntl.fcntl(file, fcntl.F_GETLK, query))
+            holder = system.lock_holder(file.fileno())
     except FileNotFoundError:
         return None
-    if lock[type_at] == fcntl.F_UNLCK:
-        return None
-    return str(lock[pid_at]) if lock[pid_at] > 0 else "(in another container)"
+    return None if holder is None else str(holder or "(in another container)")
 
 
 def read_identity(directory: Path) -> MetaProperties:

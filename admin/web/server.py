@@ -22,6 +22,7 @@ from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.process import stop_signals
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application
+from quorate.metadata import system
 
 
 @attrs.frozen
@@ -60,7 +61,7 @@ async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str
 
 def _has_browser() -> bool:
     """Without a display, `webbrowser` would start a text browser in the terminal."""
-    return sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+    return system.has_display() or bool(os.environ.get("BROWSER"))
 
 
 @contextlib.contextmanager

@@ -6,13 +6,12 @@ for a busy leader. Here each socket is registered once, and trio waits for a sin
 
 import contextlib
 import os
-import select
-import sys
 from collections.abc import Callable
 from typing import Any, Final
 
 import trio
 
+from quorate.metadata import system
 from quorate.metadata.errors import check
 
 READ_BYTES: Final = 64 * 1024
@@ -23,13 +22,13 @@ class Poller:
     """The sockets of one trio run."""
 
     def __init__(self) -> None:
-        self._epoll = select.epoll()
+        self._epoll = system.Epoll()
         self._waiting: dict[int, _Waiting] = {}
 
     @staticmethod
     def of_this_run() -> "Poller | None":
-        """The shared poller of this trio run; None on other systems than Linux."""
-        if sys.platform != "linux":
+        """The shared poller of this trio run; None without epoll."""
+        if not system.has_epoll():
             return None
         try:
             return _POLLER.get()
@@ -51,7 +50,7 @@ class Poller:
         """
         check(descriptor not in self._waiting, "two tasks wait for one socket")
         waiting = _Waiting(trio.lowlevel.current_task(), take)
-        self._epoll.register(descriptor, select.EPOLLIN)
+        self._epoll.register(descriptor)
         self._waiting[descriptor] = waiting
 
         def abort(_: Any) -> trio.lowlevel.Abort:

@@ -7,6 +7,7 @@ before the action that follows it, and survives a crash. That waiting has a smal
 Only the standard library is imported: the command installs it before anything else.
 """
 
+import contextlib
 import io
 import os
 import select
@@ -150,9 +151,8 @@ class LogSink(io.TextIOBase):
             try:
                 written = os.write(self._descriptor, data)
             except BlockingIOError:  # whoever shares the descriptor may have made it non-blocking
-                writable = select.poll()
-                writable.register(self._descriptor, select.POLLOUT)
-                writable.poll()
+                with contextlib.suppress(OSError):
+                    select.select([], [self._descriptor], [])  # poll fails for terminals on macOS
                 continue
             except OSError:
                 break

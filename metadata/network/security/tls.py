@@ -4,7 +4,7 @@ A store is read once into memory. So the bytes that were checked are the bytes t
 in between.
 """
 
-import os
+import errno
 import pathlib
 import ssl
 from collections.abc import Iterator
@@ -13,6 +13,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata import system
 from quorate.metadata.network.security.settings import Pem, TlsSettings
 
 _MAX_STORE_BYTES: Final = 16 * 1024 * 1024
@@ -118,25 +119,26 @@ def _load_keystore(context: ssl.SSLContext, store: Store) -> None:
             "  what to do: set ssl.key.password"
         )
 
-    with _as_file(store, "a certificate with its key") as path:
-        context.load_cert_chain(path, password=ask if store.password is None else store.password)
+    with _as_file(store, "a certificate with its key") as chain, system.memory_file(store.pem) as key:
+        context.load_cert_chain(chain, key, password=ask if store.password is None else store.password)
 
 
 @contextmanager
 def _as_file(store: Store, what: str) -> Iterator[str]:
-    """A file in memory, since OpenSSL reads keys from files only. Errors of the block become TlsConfigError."""
+    """A file in memory that can be opened once, for OpenSSL. Errors of the block become TlsConfigError."""
     try:
-        with open(os.memfd_create("quorate-pem", os.MFD_CLOEXEC), "wb") as file:
-            file.write(store.pem)
-            file.flush()
-            yield f"/proc/self/fd/{file.fileno()}"
-    except ssl.SSLError as error:
-        reason = error.reason or str(error)
+        with system.memory_file(store.pem) as path:
+            yield path
+    except OSError as error:
+        if isinstance(error, ssl.SSLError):
+            reason = error.reason or str(error)
+        elif error.errno == errno.ESPIPE:  # for a pipe, Python reports this instead of OpenSSL's error
+            reason = "the key is malformed, has another password, or belongs to another certificate"
+        else:
+            raise _unreadable(store.where, error.strerror) from None
         raise TlsConfigError(
             f"Cannot read {what} from {store.where}\n"
             f"  why: {reason.replace('_', ' ').lower()}\n"
             "  what to do: use PEM: -----BEGIN CERTIFICATE----- blocks, first the node's own and then its "
             "issuers; a keystore also needs -----BEGIN PRIVATE KEY----- in the same file"
         ) from None
-    except OSError as error:
-        raise _unreadable(store.where, error.strerror) from None

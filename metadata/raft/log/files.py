@@ -7,15 +7,14 @@ atomic replacement of a file. Callers turn errors into `StorageFailed`.
 
 import contextlib
 import errno
-import fcntl
 import os
-import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, Literal, Protocol
 
+from quorate.metadata import system
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log import ownership
 
@@ -29,8 +28,7 @@ _FLAGS: Final[dict[Mode, int]] = {
     "replace": os.O_RDWR | os.O_CREAT | os.O_TRUNC,
     "new": os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
-_MAX_BUFFERS: Final = 1024  # Linux's IOV_MAX
-_NO_FALLOCATE: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+_MAX_BUFFERS: Final = 1024  # IOV_MAX
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _READ_AT_ONCE: Final = 4 * 1024 * 1024
 _LARGE_BYTES: Final = 32 * 1024 * 1024
@@ -111,34 +109,31 @@ class Files(Protocol):
 class RealFile:
     """A file descriptor."""
 
-    __slots__ = ("_fd", "_path")
+    __slots__ = ("_fd", "_path", "_write_lock")
 
     def __init__(self, fd: int, path: Path) -> None:
         self._fd = fd
         self._path = path
+        self._write_lock = threading.Lock()
 
     def pread(self, size: int, position: int) -> bytes:
         return os.pread(self._fd, size, position)
 
     def pwritev(self, buffers: Sequence[bytes | memoryview], position: int) -> int:
-        return os.pwritev(self._fd, buffers, position)
+        with self._write_lock:
+            return system.pwritev(self._fd, buffers, position)
 
     def fdatasync(self) -> None:
-        os.fdatasync(self._fd)
+        system.fdatasync(self._fd)
 
     def fsync(self) -> None:
-        os.fsync(self._fd)
+        system.fsync(self._fd)
 
     def ftruncate(self, size: int) -> None:
         os.ftruncate(self._fd, size)
 
     def fallocate(self, position: int, size: int) -> None:
-        try:
-            os.posix_fallocate(self._fd, position, size)
-        except OSError as error:
-            # Some file systems cannot allocate. The log works without it; ENOSPC then occurs at a write.
-            if error.errno not in _NO_FALLOCATE:
-                raise
+        system.fallocate(self._fd, position, size, self._write_lock)
 
     def size(self) -> int:
         return os.fstat(self._fd).st_size
@@ -148,16 +143,7 @@ class RealFile:
         return found.st_dev, found.st_ino
 
     def try_lock(self, *, shared: bool = False) -> bool:
-        kind = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
-        # flock separates two users in one process; lockf is the lock that Kafka's programs use.
-        try:
-            fcntl.flock(self._fd, kind | fcntl.LOCK_NB)
-            fcntl.lockf(self._fd, kind | fcntl.LOCK_NB)
-        except OSError as error:
-            if error.errno not in (errno.EACCES, errno.EAGAIN):
-                raise
-            return False
-        return True
+        return system.try_lock(self._fd, shared=shared)
 
     def close(self) -> None:
         fd, self._fd = self._fd, -1
@@ -183,10 +169,8 @@ def _free(fd: int, directory: Path) -> None:
 def _free_in_steps(fd: int, directory: Path) -> None:
     """Shrinks a removed file in steps: freeing it at once delays all flushes of the file system."""
     with contextlib.suppress(OSError):
-        if sys.platform == "linux":
-            RealFiles().sync_directory(directory)  # otherwise a crash could bring back the shortened file
-            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # fails if a reader still has the file open
-            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        RealFiles().sync_directory(directory)  # otherwise a crash could bring back the shortened file
+        if system.is_only_user(fd):
             for size in reversed(range(0, os.fstat(fd).st_size, _FREE_BYTES)):
                 os.ftruncate(fd, size)
                 time.sleep(_FREE_PAUSE_S)
@@ -221,7 +205,7 @@ class RealFiles:
     def sync_directory(self, directory: Path) -> None:
         fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            system.fsync(fd)
         finally:
             os.close(fd)
 

@@ -1,0 +1,248 @@
+"""Every call that differs between Linux and macOS, with a fallback that keeps its promise (shell).
+
+A function is looked up where it is called: builds of Python for one system differ too. conda-forge's for Linux has no
+`os.memfd_create`. Other modules use only what POSIX and both systems have; `tests/metadata/test_system.py` checks that.
+
+This module can be imported on any system, so that `unsupported` can be called first.
+"""
+
+import contextlib
+import errno
+import os
+import select
+import signal
+import struct
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+with contextlib.suppress(ImportError):
+    import fcntl
+    import resource
+
+_SUPPORTED: Final = ("linux", "darwin")
+_NO_FULL_FSYNC: Final = (errno.EINVAL, errno.ENOTTY, errno.ENOTSUP, errno.EOPNOTSUPP)
+_NO_FALLOCATE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
+_ZEROS_AT_ONCE: Final = 256 * 1024
+_OWN_DESCRIPTORS: Final = "/proc/self/fd"
+
+
+def unsupported() -> str | None:
+    """The sentence for the user of another system; None on Linux and macOS."""
+    if sys.platform in _SUPPORTED:
+        return None
+    return f"Quorate runs on Linux and macOS, not on {sys.platform}: use a Linux container, a virtual machine or WSL."
+
+
+def _is_linux() -> bool:
+    return sys.platform == "linux"
+
+
+def has_display() -> bool:
+    """Whether a graphical program can open a window."""
+    return not _is_linux() or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
+
+
+# --- files
+
+
+def fsync(fd: int) -> None:
+    """Makes a file or directory durable. On macOS, fsync(2) leaves the data in the drive's cache."""
+    full_fsync = getattr(fcntl, "F_FULLFSYNC", None)
+    if full_fsync is not None:
+        try:
+            fcntl.fcntl(fd, full_fsync)
+        except OSError as error:
+            # Only if the file system lacks it. After a failed flush, a second one may succeed without the data.
+            if error.errno not in _NO_FULL_FSYNC:
+                raise
+        else:
+            return
+    os.fsync(fd)
+
+
+def fdatasync(fd: int) -> None:
+    """Makes a file's content and size durable."""
+    if _is_linux() and hasattr(os, "fdatasync"):
+        os.fdatasync(fd)
+    else:
+        fsync(fd)
+
+
+def pwritev(fd: int, buffers: Sequence[bytes | memoryview], position: int) -> int:
+    """Returns how many bytes were written. A Python that was built for macOS 10 has no `os.pwritev`."""
+    if hasattr(os, "pwritev"):
+        return os.pwritev(fd, buffers, position)
+    return os.pwrite(fd, b"".join(buffers), position)
+
+
+def fallocate(fd: int, position: int, size: int, write_lock: threading.Lock) -> None:
+    """Allocates disk space for these bytes. New ones read as zeros, existing ones are kept.
+
+    The fallback writes zeros at the end of the file. They would overwrite what another thread appends at that moment,
+    so every writer must hold `write_lock`.
+    """
+    if hasattr(os, "posix_fallocate"):
+        try:
+            os.posix_fallocate(fd, position, size)
+        except OSError as error:
+            if error.errno not in _NO_FALLOCATE:
+                raise
+        else:
+            return
+    while True:
+        with write_lock:
+            end = os.fstat(fd).st_size
+            if end >= position + size:
+                return
+            if os.pwrite(fd, bytes(min(position + size - end, _ZEROS_AT_ONCE)), end) <= 0:
+                raise OSError(errno.EIO, "a write wrote nothing")
+
+
+def try_lock(fd: int, *, shared: bool) -> bool:
+    """Locks a file until it is closed; False if another process or another descriptor has the lock.
+
+    flock separates two users in one process, and lockf is the lock that Kafka's programs use. On Linux they are
+    independent. On macOS each excludes the other: flock is enough, and lockf would fail against our own flock.
+    """
+    kind = (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB
+    try:
+        fcntl.flock(fd, kind)
+        if _is_linux():
+            fcntl.lockf(fd, kind)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EAGAIN):
+            raise
+        return False
+    return True
+
+
+def lock_holder(fd: int) -> int | None:
+    """The process that holds lockf's lock, without taking it; None if it is free, 0 if its id is unknown."""
+    # The kernel defines the order of the fields of `struct flock`.
+    layout, type_at, pid_at = ("hhqqi4x", 0, 4) if os.uname().sysname == "Linux" else ("qqihh", 3, 2)
+    query = struct.pack(layout, *(fcntl.F_WRLCK if at == type_at else 0 for at in range(5)))
+    lock = struct.unpack(layout, fcntl.fcntl(fd, fcntl.F_GETLK, query))
+    return None if lock[type_at] == fcntl.F_UNLCK else max(int(lock[pid_at]), 0)
+
+
+def is_only_user(fd: int) -> bool:
+    """Whether no other descriptor has this file open; False if the system cannot tell."""
+    if not hasattr(fcntl, "F_SETLEASE"):
+        return False
+    try:
+        fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+    except OSError:
+        return False
+    return True
+
+
+@contextlib.contextmanager
+def memory_file(content: bytes) -> Iterator[str]:
+    """A path that can be opened once to read `content`, which is never written to a disk.
+
+    The fallback is a named pipe, in which a reader cannot seek.
+    """
+    fd = _memory_descriptor()
+    if fd is None:
+        with _named_pipe(content) as path:
+            yield path
+        return
+    with open(fd, "wb") as file:
+        file.write(content)
+        file.flush()
+        yield f"{_OWN_DESCRIPTORS}/{fd}"
+
+
+def _memory_descriptor() -> int | None:
+    if _is_linux() and hasattr(os, "memfd_create") and os.path.isdir(_OWN_DESCRIPTORS):
+        with contextlib.suppress(OSError):  # a sandbox may forbid it
+            return os.memfd_create("quorate")
+    return None
+
+
+@contextlib.contextmanager
+def _named_pipe(content: bytes) -> Iterator[str]:
+    import tempfile  # slow, and every command imports this module
+
+    def write() -> None:
+        with contextlib.suppress(OSError), open(path, "wb") as pipe:  # the reader may close it early
+            os.unlink(path)  # a second reader would wait forever
+            pipe.write(content)
+
+    with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
+        path = os.path.join(directory, "pipe")
+        os.mkfifo(path, 0o600)
+        writer = threading.Thread(target=write, name="pipe", daemon=True)
+        writer.start()
+        try:
+            yield path
+        finally:
+            while writer.is_alive():  # it waits in `open` if the block has not read the pipe
+                with contextlib.suppress(OSError):
+                    os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+                writer.join(0.001)
+
+
+def reopen_non_blocking(fd: int) -> int:
+    """A non-blocking descriptor for writing to the same pipe, or `fd` itself if the system has none.
+
+    A duplicate would share its flags with every other writer.
+    """
+    if _is_linux():
+        with contextlib.suppress(OSError):
+            return os.open(f"{_OWN_DESCRIPTORS}/{fd}", os.O_WRONLY | os.O_NONBLOCK)
+    return fd
+
+
+# --- sockets
+
+
+def has_epoll() -> bool:
+    return _is_linux() and hasattr(select, "epoll")
+
+
+class Epoll:
+    """Descriptors that are watched for reading. Without `has_epoll`, callers wait for each one through trio."""
+
+    def __init__(self) -> None:
+        self._epoll = select.epoll()
+        self.fileno = self._epoll.fileno
+        self.poll = self._epoll.poll
+        self.unregister = self._epoll.unregister
+        self.close = self._epoll.close
+
+    def register(self, fd: int) -> None:
+        self._epoll.register(fd, select.EPOLLIN)
+
+
+def can_listen_on_bound_port() -> bool:
+    """Whether SO_REUSEADDR lets a socket listen on the address of a socket that is only bound. macOS does not."""
+    return _is_linux()
+
+
+# --- the process
+
+
+def raise_open_files_limit(wanted: int) -> None:
+    """Raises the soft limit as far towards `wanted` as the system allows.
+
+    macOS reports no hard limit, but rejects a soft one above a maximum of its kernel.
+    """
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    while soft != resource.RLIM_INFINITY and soft < wanted:
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
+        wanted //= 2
+
+
+def signal_name(number: int) -> str:
+    try:
+        return signal.Signals(number).name
+    except ValueError:
+        return f"SIGRTMIN+{number - signal.SIGRTMIN}" if hasattr(signal, "SIGRTMIN") else f"signal {number}"
