@@ -25,23 +25,33 @@ from benchmarks import (
     writes,
     zookeeper,
 )
+from benchmarks.controllers import options as controller_options
+from benchmarks.controllers import report as controller_report
+from benchmarks.controllers import rounds as controller_rounds
 from benchmarks.peers import report, rounds, systems
 
 
 def main() -> None:
     arguments = _arguments()
-    work = _WORK[arguments.what](arguments)
+    try:
+        work = _WORK[arguments.what](arguments)
+    except controller_options.InvalidOptions as error:
+        raise SystemExit(str(error)) from None
     # SIGTERM acts like Ctrl-C, so that no server stays behind.
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     with tempfile.TemporaryDirectory(dir=arguments.directory, prefix="quorate-benchmark-") as directory:
         found = trio.run(work, pathlib.Path(directory))
     if arguments.output == "json":
         print(json.dumps(found))
+    elif arguments.what == "controllers":
+        print(controller_report.tables(found["medians"]))
     elif arguments.what == "peers":
         print(report.table(found.pop("rows")), end="\n\n")
         _show({key: value for key, value in found.items() if value})
     else:
         _show(found)
+    if failures := controller_report.failures(found.get("runs", ())):
+        raise SystemExit("\n".join(failures))
 
 
 def _arguments() -> argparse.Namespace:
@@ -53,15 +63,14 @@ def _arguments() -> argparse.Namespace:
         type=float,
         help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1)",
     )
+    parser.add_argument("--times", type=int, help="repetitions (controllers 3; failover 20; others 5)")
     parser.add_argument(
-        "--times", type=int, help="failover, startup, kafka, observers, peers: repetitions (20; others 5)"
+        "--partitions",
+        type=int,
+        default=1_000_000,
+        help="controllers, image, scale, snapshots: number of partitions",
     )
-    parser.add_argument(
-        "--partitions", type=int, default=1_000_000, help="image, scale, snapshots: number of partitions"
-    )
-    parser.add_argument(
-        "--kafka", default="4.3.1", help="kafka, peers: the release of brokers and controllers"
-    )
+    parser.add_argument("--kafka", default="4.4.0", help="controllers, kafka, peers: Kafka's release (4.4.0)")
     parser.add_argument(
         "--parts", nargs="+", choices=kafka.PARTS, default=kafka.PARTS, help="kafka: the parts to run (all)"
     )
@@ -81,6 +90,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--directory", type=pathlib.Path, help="the directory for the logs, on the disk to measure"
     )
+    controller_options.add_to(parser)
     arguments = parser.parse_args()
     if arguments.seconds is None:
         arguments.seconds = 1.0 if arguments.what == "peers" else 5.0
@@ -90,6 +100,9 @@ def _arguments() -> argparse.Namespace:
 Work = Callable[[pathlib.Path], Awaitable[dict[str, Any]]]
 
 _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
+    "controllers": lambda arguments: functools.partial(
+        controller_rounds.run, plan=controller_options.plan(arguments)
+    ),
     "writes": lambda arguments: functools.partial(writes.run, seconds=arguments.seconds),
     "reads": lambda arguments: functools.partial(reads.run, seconds=arguments.seconds),
     "security": lambda arguments: functools.partial(security.run, seconds=arguments.seconds),

@@ -168,8 +168,9 @@ def kafka_controllers(
     cluster_id: str,
     ports: Mapping[int, int],
     settings: Mapping[str, str],
+    flags: Sequence[str] = (),
 ) -> list[KafkaProcess]:
-    """A formatted static quorum that does not run yet. `ports`: by node id."""
+    """A formatted static quorum that does not run yet. `ports`: by node id. `flags` override those of the JVM."""
     found = []
     for id, port in ports.items():
         files = KafkaBrokerFiles(id=id, port=port, directory=directory / f"controller-{id}")
@@ -188,7 +189,7 @@ def kafka_controllers(
             **settings,
         }
         files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
-        found.append(_process(files, class_path, *_CONTROLLER_FLAGS))
+        found.append(_process(files, class_path, *_CONTROLLER_FLAGS, *flags))
     return found
 
 

@@ -1,0 +1,104 @@
+"""Stand-in brokers: they register with a log directory and send heartbeats, as Kafka's do, and store nothing."""
+
+import uuid
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from benchmarks.controllers.channel import Channel, back_off, prepare
+from benchmarks.controllers.fetcher import Fetcher
+from benchmarks.kafka_sides import LEVEL
+from benchmarks.load import LoadFailed
+from quorate.admin.cli.ports import LOOPBACK
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.brokers import (
+    BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse,
+    BrokerRegistrationRequest,
+    Feature,
+    Listener,
+)
+from quorate.metadata.records.features import default_features
+
+HEARTBEAT_INTERVAL_S: Final = 2.0
+_FEATURES: Final = tuple(
+    Feature(name=name, min_supported_version=0, max_supported_version=level)
+    for name, level in {"metadata.version": LEVEL, "kraft.version": 1, **default_features(LEVEL)}.items()
+)
+
+
+class Broker:
+    """It reports the offset of the one broker that fetches."""
+
+    def __init__(self, id: int, cluster_id: str, channel: Channel, fetcher: Fetcher) -> None:
+        self.id = id
+        self.epoch = -1
+        self._cluster_id, self._channel, self._fetcher = cluster_id, channel, fetcher
+        self._directory = uuid.uuid4()
+        self._running = False
+        self._want_fence = True
+        self._want_shut_down = False
+
+    async def register(self) -> None:
+        """A new process after a clean shutdown. It stays fenced until `unfence`."""
+        listener = Listener(name="PLAINTEXT", host=LOOPBACK, port=self.id, security_protocol=0)
+        request = BrokerRegistrationRequest(
+            broker_id=self.id,
+            cluster_id=self._cluster_id,
+            incarnation_id=uuid.uuid4(),
+            listeners=(listener,),
+            features=_FEATURES,
+            log_dirs=(self._directory,),
+            previous_broker_epoch=self.epoch,
+        )
+        response = await self._channel.call(request)
+        if response.error_code is not ErrorCode.none:
+            raise LoadFailed(f"the registration of broker {self.id} was rejected: {response.error_code.name}")
+        self.epoch = response.broker_epoch
+        self._running, self._want_fence, self._want_shut_down = True, True, False
+        await self._fetcher.until(lambda: self._fetcher.offset >= self.epoch)
+
+    async def unfence(self) -> None:
+        self._want_fence = False
+        await self._heartbeats_until(lambda response: not response.is_fenced)
+
+    async def fence(self) -> None:
+        self._want_fence = True
+        await self._heartbeats_until(lambda response: response.is_fenced)
+
+    async def begin_shutdown(self) -> None:
+        self._want_shut_down = True
+        await self.heartbeat()
+
+    async def finish_shutdown(self) -> None:
+        await self._heartbeats_until(lambda response: response.should_shut_down)
+        self._running = False
+
+    async def run(self, delay_s: float) -> None:
+        """Sends the periodic heartbeats. They are not repeated, so that a failover is not slowed by retries."""
+        await trio.sleep(delay_s)
+        while True:
+            if self._running:
+                await self._channel.attempt(prepare(self._heartbeat_request()))
+            await trio.sleep(HEARTBEAT_INTERVAL_S)
+
+    async def heartbeat(self) -> BrokerHeartbeatResponse:
+        response: BrokerHeartbeatResponse = await self._channel.call(self._heartbeat_request())
+        if response.error_code is not ErrorCode.none:
+            raise LoadFailed(f"a heartbeat of broker {self.id} was rejected: {response.error_code.name}")
+        return response
+
+    def _heartbeat_request(self) -> BrokerHeartbeatRequest:
+        return BrokerHeartbeatRequest(
+            broker_id=self.id,
+            broker_epoch=self.epoch,
+            current_metadata_offset=self._fetcher.offset,
+            want_fence=self._want_fence,
+            want_shut_down=self._want_shut_down,
+        )
+
+    async def _heartbeats_until(self, condition: Callable[[BrokerHeartbeatResponse], bool]) -> None:
+        began = trio.current_time()
+        while not condition(await self.heartbeat()):
+            await back_off(began)

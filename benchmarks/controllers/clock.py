@@ -1,0 +1,45 @@
+"""The figures of one phase: time, CPU time, peak memory and the longest wait of another client."""
+
+import os
+import pathlib
+import time
+
+from benchmarks.clusters import resident_mb
+from benchmarks.controllers.quorums import Quorum
+from benchmarks.controllers.writer import Writer
+
+Figures = dict[str, float]
+
+
+class Clock:
+    """Starts when it is created. CPU time and memory come from Linux's /proc."""
+
+    def __init__(self, quorum: Quorum, writer: Writer) -> None:
+        self._quorum, self._writer = quorum, writer
+        self._cpu_before = {pid: _cpu_s(pid) for pid in quorum.pids().values()}
+        for pid in self._cpu_before:
+            pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
+        writer.longest_wait_s = 0.0
+        self._driver_before = time.process_time()
+        self.began = time.perf_counter()
+
+    async def read(self) -> Figures:
+        """The figures so far. The other client finishes its write and pauses."""
+        seconds = time.perf_counter() - self.began
+        pids = self._quorum.pids().values()
+        cpu = [_cpu_s(pid) - self._cpu_before.get(pid, 0.0) for pid in pids]
+        figures = {
+            "seconds": seconds,
+            "cpu_s": sum(cpu),
+            "busiest_cpu_s": max(cpu),
+            "driver_cpu_s": time.process_time() - self._driver_before,
+            "peak_mb": max(resident_mb(pid, "VmHWM") for pid in pids),
+        }
+        await self._writer.pause()
+        return figures | {"longest_wait_s": self._writer.longest_wait_s}
+
+
+def _cpu_s(pid: int) -> float:
+    """User and system time of all threads."""
+    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

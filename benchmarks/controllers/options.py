@@ -1,0 +1,93 @@
+"""The options of `python -m benchmarks controllers`, and the plan that they describe."""
+
+import argparse
+import shutil
+from collections.abc import Sequence
+from typing import Final
+
+from benchmarks.controllers.phases import MIN_BROKERS, PHASES
+from benchmarks.controllers.quorums import THIS_TREE, Kafka, Quorate, Side
+from benchmarks.controllers.requests import PARTITIONS_PER_TOPIC
+from benchmarks.controllers.rounds import Plan
+from quorate.admin.clusters.kafka_distribution import from_maven
+
+_WARM_UP_PARTITIONS: Final = 10_000
+
+
+class InvalidOptions(Exception):
+    """The message says which option is wrong, and why."""
+
+
+def add_to(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("controllers")
+    group.add_argument(
+        "--brokers", nargs="+", type=int, default=[12, 100], help="numbers of brokers (12 100)"
+    )
+    group.add_argument(
+        "--sides",
+        nargs="+",
+        default=["quorate", "kafka"],
+        metavar="SIDE",
+        help="quorate (this tree), kafka, or NAME=PATH of another `quorate` command; ratios are of the first "
+        "(quorate kafka)",
+    )
+    group.add_argument(
+        "--phases", nargs="+", choices=list(PHASES), default=list(PHASES), help="create always runs (all)"
+    )
+    group.add_argument(
+        "--until",
+        nargs="+",
+        default=[],
+        metavar="SIDE=PHASE",
+        help="the last phase of a side, as kafka=return",
+    )
+    group.add_argument(
+        "--kafka-heap", default="4g", metavar="SIZE", help="of each of Kafka's controllers (4g)"
+    )
+
+
+def plan(arguments: argparse.Namespace) -> Plan:
+    """Raises: InvalidOptions."""
+    if arguments.partitions <= 0 or arguments.partitions % PARTITIONS_PER_TOPIC:
+        raise InvalidOptions(f"--partitions must be a positive multiple of {PARTITIONS_PER_TOPIC}")
+    if min(arguments.brokers) < MIN_BROKERS:
+        raise InvalidOptions(f"--brokers must be at least {MIN_BROKERS}")
+    if "return" in arguments.phases and "shutdown" not in arguments.phases:
+        raise InvalidOptions("--phases: return needs shutdown")
+    names = [text.partition("=")[0] for text in arguments.sides]
+    if len(set(names)) < len(names):
+        raise InvalidOptions("--sides: each side needs a name of its own")
+    return Plan(
+        phases=_phases(names, arguments.phases, arguments.until),
+        sides={name: _side(text, arguments) for name, text in zip(names, arguments.sides, strict=True)},
+        partitions=arguments.partitions,
+        warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
+        brokers=arguments.brokers,
+        times=arguments.times or 3,
+    )
+
+
+def _phases(sides: Sequence[str], wanted: Sequence[str], limits: Sequence[str]) -> dict[str, list[str]]:
+    order = list(PHASES)
+    ends = dict.fromkeys(sides, len(order))
+    for limit in limits:
+        side, _, phase = limit.partition("=")
+        if side not in sides or phase not in order:
+            raise InvalidOptions(
+                f"--until {limit}: give one of --sides, then =, then one of {', '.join(order)}"
+            )
+        ends[side] = order.index(phase) + 1
+    return {side: [one for one in order[:end] if one in (*wanted, "create")] for side, end in ends.items()}
+
+
+def _side(text: str, arguments: argparse.Namespace) -> Side:
+    if text == "quorate":
+        return Quorate(THIS_TREE)
+    if text == "kafka":
+        return Kafka(from_maven(arguments.kafka), arguments.kafka_heap)
+    command = shutil.which(text.partition("=")[2])
+    if command is None:
+        raise InvalidOptions(
+            f"--sides {text}: give quorate, kafka, or NAME=PATH of an executable `quorate` command"
+        )
+    return Quorate((command,))

@@ -1,0 +1,323 @@
+"""The phases of one run on three fresh controllers.
+
+A phase that changes partitions ends when the fetching broker has its last record, and knows that it is committed. While
+the clock runs, the driver only counts records. Afterwards it replays them and checks the partitions. Before each phase,
+all controllers have replayed the log.
+"""
+
+import contextlib
+import functools
+import pathlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+import trio
+
+from benchmarks.controllers import requests
+from benchmarks.controllers.brokers import HEARTBEAT_INTERVAL_S, Broker
+from benchmarks.controllers.channel import Channel, Controllers, Prepared
+from benchmarks.controllers.clock import Clock, Figures
+from benchmarks.controllers.fetcher import Fetcher
+from benchmarks.controllers.partitions import (
+    PARTITION,
+    PARTITION_CHANGE,
+    REMOVE_TOPIC,
+    Partitions,
+    topic_name,
+)
+from benchmarks.controllers.quorums import NEW_CONTROLLER, VOTERS, Quorum, Side
+from benchmarks.controllers.writer import Writer
+from benchmarks.load import LoadFailed
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.table import has_error
+from quorate.metadata.protocol.topics import CreateTopicsRequest
+
+MIN_BROKERS: Final = 3
+_FETCHING: Final = 101
+_FENCED: Final = 102
+_STOPPING: Final = 103
+_WARM_UP: Final = ("create", "fence", "shutdown", "return", "delete")
+_START_WITHIN_S: Final = 300
+_PHASE_WITHIN_S: Final = 1_800
+_RECORDS_WITHIN_S: Final = 300
+"""After the last response."""
+
+
+@contextlib.asynccontextmanager
+async def started(side: Side, directory: pathlib.Path, *, brokers: int) -> AsyncIterator["Run"]:
+    """Three controllers with unfenced brokers. They are killed at the end of the block."""
+    quorum = Quorum(side, directory)
+    controllers = Controllers(quorum.ports, VOTERS[0])
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(quorum.watch)
+            run = Run(quorum, controllers, brokers)
+            with _within(_START_WITHIN_S, "the start"):
+                await run.start(nursery)
+            yield run
+            nursery.cancel_scope.cancel()
+    finally:
+        controllers.close()
+        with trio.CancelScope(shield=True):
+            await quorum.kill(list(quorum.nodes))
+
+
+class Run:
+    """The clients of one quorum. Each phase raises LoadFailed if its result is wrong or late."""
+
+    def __init__(self, quorum: Quorum, controllers: Controllers, brokers: int) -> None:
+        self.quorum, self.controllers = quorum, controllers
+        self._fetcher = Fetcher(controllers, VOTERS, quorum.cluster_id, _FETCHING)
+        self._brokers = {
+            id: Broker(id, quorum.cluster_id, controllers.channel(), self._fetcher)
+            for id in range(_FETCHING, _FETCHING + brokers)
+        }
+        self._leaders = {id: controllers.channel() for id in self._brokers}
+        """A broker sends AlterPartition on a connection of its own."""
+        self._admin = controllers.channel()
+        self._writer = Writer(controllers)
+        self._partitions = Partitions(watched=(_FENCED, _STOPPING))
+        self._down: set[int] = set()
+        self._names: list[str] = []
+        self._responses: list[tuple[Prepared, bytes]] = []
+
+    async def start(self, nursery: trio.Nursery) -> None:
+        await self.quorum.format(VOTERS)
+        await self.quorum.start(VOTERS)
+        nursery.start_soon(self._fetcher.run)
+        nursery.start_soon(self._writer.run)
+        await self._fetcher.until(lambda: self._fetcher.offset >= 0)
+        await _together(broker.register for broker in self._brokers.values())
+        await _together(broker.unfence for broker in self._brokers.values())
+        for number, broker in enumerate(self._brokers.values()):
+            nursery.start_soon(broker.run, HEARTBEAT_INTERVAL_S * number / len(self._brokers))
+        await self._writer.create_topic(_FETCHING)
+
+    async def warm_up(self, topics: int) -> None:
+        """Runs the phases that change partitions, and leaves no topic and no fenced broker behind."""
+        self.name_topics("warm-up", topics)
+        for phase in _WARM_UP:
+            await self.measure(phase)
+        with _within(_PHASE_WITHIN_S, "the warm-up"):
+            await self._brokers[_FENCED].unfence()
+        self._down.clear()
+
+    def name_topics(self, label: str, topics: int) -> None:
+        """Sets the topics of the following phases."""
+        self._names = [topic_name(f"{label}-{number}") for number in range(topics)]
+
+    async def measure(self, phase: str) -> Figures:
+        with _within(_PHASE_WITHIN_S, f"the phase {phase}"):
+            await self._synchronize()
+            epoch = self._fetcher.epoch
+            figures = await PHASES[phase](self)
+            return figures | {"new_epochs": self._fetcher.epoch - epoch}
+
+    # --- phases that change partitions
+
+    async def create(self) -> Figures:
+        """One client creates the topics, one request at a time."""
+        prepared = requests.create_topics(self._names)
+        wanted = len(self._names) * requests.PARTITIONS_PER_TOPIC
+        work = functools.partial(self._send, self._admin, prepared)
+        return await self._change(work, PARTITION, lambda: wanted - self._partitions.total)
+
+    async def fence(self) -> Figures:
+        """Begins with a heartbeat that asks to be fenced, so it includes no session timeout."""
+        return await self._leave(_FENCED, self._brokers[_FENCED].fence)
+
+    async def shut_down(self) -> Figures:
+        """Begins with another broker's heartbeat that asks to shut down. The permission follows after the clock."""
+        figures = await self._leave(_STOPPING, self._brokers[_STOPPING].begin_shutdown)
+        await _together(broker.heartbeat for broker in self._brokers.values())
+        await self._brokers[_STOPPING].finish_shutdown()
+        return figures
+
+    async def come_back(self) -> Figures:
+        """The stopped broker has registered again. It is unfenced, all leaders add it to their ISRs at once, and a
+        client asks for a preferred election."""
+        await self._brokers[_STOPPING].register()
+        self._down.remove(_STOPPING)
+        own = [one for one in self._partitions if _STOPPING in one.state.replicas]
+        epochs = {id: broker.epoch for id, broker in self._brokers.items()}
+        expansions = requests.expand_isrs(own, _STOPPING, epochs)
+        preferred = [one for one in own if one.state.replicas[0] == _STOPPING]
+        elections = requests.elect_preferred(preferred, self._partitions)
+
+        async def work() -> None:
+            await self._brokers[_STOPPING].unfence()
+            await _together(
+                functools.partial(self._send, self._leaders[id], sent) for id, sent in expansions.items()
+            )
+            await self._send(self._admin, elections)
+
+        def missing() -> int:
+            return sum(
+                count * ((_STOPPING not in isr) + (replicas[0] == _STOPPING != leader))
+                for (replicas, isr, leader), count in self._partitions.states().items()
+                if _STOPPING in replicas
+            )
+
+        return await self._change(work, PARTITION_CHANGE, missing)
+
+    async def delete(self) -> Figures:
+        """One client deletes the topics, one request at a time."""
+        work = functools.partial(self._send, self._admin, requests.delete_topics(self._names))
+        return await self._change(work, REMOVE_TOPIC, lambda: len(self._partitions.names))
+
+    async def _leave(self, broker: int, work: Callable[[], Awaitable[None]]) -> Figures:
+        self._down.add(broker)
+
+        def missing() -> int:
+            return sum(count for state, count in self._partitions.states().items() if broker in state.isr)
+
+        return await self._change(work, PARTITION_CHANGE, missing, leaving=broker)
+
+    async def _change(
+        self,
+        work: Callable[[], Awaitable[None]],
+        marker: bytes,
+        missing: Callable[[], int],
+        leaving: int = -1,
+    ) -> Figures:
+        """Times the work. `missing`: how many records that begin with `marker` the replayed partitions still lack."""
+        records = expected = missing()
+        if not records:
+            raise LoadFailed("the phase has nothing to change; use more partitions or fewer brokers")
+        self._responses.clear()
+        figures: Figures = {}
+        snapshots, waiting = 0, trio.CancelScope()
+
+        async def work_and_set_deadline() -> None:
+            await work()
+            waiting.deadline = trio.current_time() + _RECORDS_WITHIN_S
+
+        async with trio.open_nursery() as nursery:
+            clock = Clock(self.quorum, self._writer)
+            nursery.start_soon(work_and_set_deadline)
+            with waiting:
+                while expected:
+                    self._writer.resume()
+                    snapshots += await self._until_received(marker, expected)
+                    figures |= await clock.read()
+                    if (moved := self._replay(leaving)) is not None:
+                        figures["leaders_moved_s"] = moved - clock.began
+                    expected = missing()
+        if expected:
+            raise LoadFailed(f"records are missing; errors in the responses: {self._errors() or 'none'}")
+        self._check_partitions()
+        return figures | {"records": records, "snapshots_fetched": snapshots}
+
+    async def _until_received(self, marker: bytes, count: int) -> bool:
+        """Waits for so many records, or for a snapshot, which may replace any number of them. True: a snapshot."""
+        received, read = self._fetcher.received, 0
+        while count > 0:
+            await self._fetcher.until(lambda: len(received) > read)  # noqa: B023  called before `read` changes
+            if received[read].is_snapshot:
+                return True
+            count -= received[read].records.count(marker)
+            read += 1
+        return False
+
+    def _replay(self, leaving: int = -1) -> float | None:
+        """Applies what the broker has received. Returns the time at which `leaving` lost its last leadership."""
+        moved = None
+        while self._fetcher.received:
+            at, records, is_snapshot = self._fetcher.received.popleft()
+            led = self._partitions.leaderships[leaving]
+            if is_snapshot:
+                self._partitions.clear()
+            self._partitions.apply(records)
+            if led and not self._partitions.leaderships[leaving]:
+                moved = at
+        return moved
+
+    def _check_partitions(self) -> None:
+        for state in self._partitions.states():
+            if set(state.isr) != set(state.replicas) - self._down or state.leader not in state.isr:
+                raise LoadFailed(f"a partition has {state}, and the brokers {sorted(self._down)} are down")
+
+    async def _send(self, channel: Channel, prepared: Sequence[Prepared]) -> None:
+        for request in prepared:
+            self._responses.append((request, await channel.send(request)))
+
+    def _errors(self) -> list[str]:
+        decoded = [request.decode(response) for request, response in self._responses[-20:]]
+        return [
+            code.name for code in ErrorCode if code.value and any(has_error(one, code) for one in decoded)
+        ]
+
+    # --- phases that start or kill controllers
+
+    async def add_controller(self) -> Figures:
+        """From the start of a fourth controller with an empty disk, until it shows the last write before its start."""
+        await self.quorum.format([NEW_CONTROLLER])
+        value = await self._writer.write()
+        clock = Clock(self.quorum, self._writer)
+        self._writer.resume()
+        await self.quorum.start([NEW_CONTROLLER])
+        await self._writer.until_shown(NEW_CONTROLLER, value)
+        figures = await clock.read()
+        await self.quorum.kill([NEW_CONTROLLER])
+        return figures
+
+    async def fail_over(self) -> Figures:
+        """From SIGKILL of the leader to the next acknowledged write."""
+        leader = self.controllers.leader
+        clock = Clock(self.quorum, self._writer)
+        self.quorum.nodes[leader].kill()
+        figures = await self._until_write(clock, [id for id in VOTERS if id != leader])
+        await self.quorum.kill([leader])
+        return figures
+
+    async def restart(self) -> Figures:
+        """All controllers are killed. From their start to the next acknowledged write."""
+        await self.quorum.kill(VOTERS)
+        clock = Clock(self.quorum, self._writer)
+        await self.quorum.start(VOTERS)
+        return await self._until_write(clock, VOTERS)
+
+    async def _until_write(self, clock: Clock, nodes: Sequence[int]) -> Figures:
+        epoch = self._fetcher.epoch
+        await self._writer.write_at_any(nodes)
+        figures = await clock.read()
+        await self._fetcher.until(lambda: self._fetcher.epoch > epoch)
+        request = CreateTopicsRequest(topics=(requests.new_topic(self._names[-1]),), validate_only=True)
+        if not has_error(await self._admin.call(request), ErrorCode.topic_already_exists):
+            raise LoadFailed(f"the new leader does not know the topic {self._names[-1]}")
+        return figures | {"longest_wait_s": figures["seconds"]}
+
+    async def _synchronize(self) -> None:
+        """Waits until the running controllers and the fetching broker have the whole log."""
+        value = await self._writer.write()
+        for node in self.quorum.pids():
+            await self._writer.until_shown(node, value)
+        await self._until_received(b"%d" % value, 1)
+        self._replay()
+
+
+PHASES: Final[dict[str, Callable[[Run], Awaitable[Figures]]]] = {
+    "create": Run.create,
+    "fence": Run.fence,
+    "shutdown": Run.shut_down,
+    "return": Run.come_back,
+    "new-controller": Run.add_controller,
+    "failover": Run.fail_over,
+    "restart": Run.restart,
+    "delete": Run.delete,
+}
+"""In their order."""
+
+
+async def _together(tasks: Iterable[Callable[[], Awaitable[object]]]) -> None:
+    async with trio.open_nursery() as nursery:
+        for task in tasks:
+            nursery.start_soon(task)
+
+
+@contextlib.contextmanager
+def _within(seconds: float, what: str) -> Iterator[None]:
+    with trio.move_on_after(seconds) as scope:
+        yield
+    if scope.cancelled_caught:
+        raise LoadFailed(f"{what} took more than {seconds:,} s")

@@ -1,0 +1,171 @@
+"""The controllers of one side as processes: Kafka's, or those of any installation of Quorate."""
+
+import os
+import pathlib
+import random
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Protocol
+
+import attrs
+import trio
+
+from benchmarks.kafka_sides import LEVEL, kafka_controllers
+from benchmarks.load import LoadFailed
+from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.clusters.child_process import ChildProcess
+from quorate.metadata.ids import random_uuid, uuid_to_text
+
+VOTERS: Final = (1, 2, 3)
+NEW_CONTROLLER: Final = 4
+THIS_TREE: Final = (sys.executable, "-P", "-m", "quorate.admin")
+_SETTINGS: Final = {
+    "auto.leader.rebalance.enable": "false",
+    "broker.session.timeout.ms": "3600000",
+}
+"""Only the phases move leaders and fence brokers. All other settings have their defaults."""
+
+
+class Side(Protocol):
+    """An implementation of the controllers."""
+
+    async def format(self, quorum: "Quorum", ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+        """Formats the directories of all voters, or of the new controller. The processes do not run yet."""
+        ...
+
+
+class Quorum:
+    """Three voters, and the port of a fourth controller."""
+
+    def __init__(self, side: Side, directory: pathlib.Path) -> None:
+        rng = random.Random()
+        self._side = side
+        self.directory = directory
+        self.cluster_id = uuid_to_text(random_uuid(rng))
+        with HeldPorts() as held:
+            self.ports = {id: held.reserve(rng) for id in (*VOTERS, NEW_CONTROLLER)}
+        self.nodes: dict[int, ChildProcess[Any]] = {}
+
+    @property
+    def bootstrap_servers(self) -> str:
+        return ",".join(f"{LOOPBACK}:{self.ports[id]}" for id in VOTERS)
+
+    def pids(self) -> dict[int, int]:
+        """Of the running controllers, by node id."""
+        return {id: pid for id, node in self.nodes.items() if (pid := node.pid) is not None}
+
+    async def format(self, ids: Sequence[int]) -> None:
+        self.nodes.update(zip(ids, await self._side.format(self, ids), strict=True))
+
+    async def start(self, ids: Sequence[int]) -> None:
+        for id in ids:
+            await self.nodes[id].start()
+
+    async def kill(self, ids: Sequence[int]) -> None:
+        for id in ids:
+            self.nodes[id].kill()
+        for id in ids:
+            await self.nodes[id].wait()
+
+    async def watch(self) -> None:
+        """Raises: LoadFailed: a controller has exited."""
+        while True:
+            await trio.sleep(1)
+            for node in self.nodes.values():
+                if node.ended_by_itself:
+                    output = "\n".join(node.lines()[-20:])
+                    raise LoadFailed(f"{node.name} has exited with code {await node.wait()}:\n{output}")
+
+
+@attrs.frozen
+class Kafka:
+    """A static quorum. The new controller finds it through bootstrap servers."""
+
+    class_path: str
+    heap: str
+
+    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+        settings = dict(_SETTINGS)
+        if NEW_CONTROLLER in ids:
+            settings["controller.quorum.voters"] = ""
+            settings["controller.quorum.bootstrap.servers"] = quorum.bootstrap_servers
+        ports = {id: quorum.ports[id] for id in ids}
+        flags = (f"-Xmx{self.heap}", "-XX:+ExitOnOutOfMemoryError")
+        return kafka_controllers(quorum.directory, self.class_path, quorum.cluster_id, ports, settings, flags)
+
+
+@attrs.frozen
+class Quorate:
+    """An installation, which also formats its own directories."""
+
+    command: Sequence[str]
+
+    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+        rng = random.Random()
+        voters = ",".join(
+            f"{id}@{LOOPBACK}:{quorum.ports[id]}:{uuid_to_text(random_uuid(rng))}" for id in ids
+        )
+        options = [
+            f"--cluster-id={quorum.cluster_id}",
+            f"--release-version={LEVEL}",
+            "--no-initial-controllers" if NEW_CONTROLLER in ids else f"--initial-controllers={voters}",
+        ]
+        nodes = [_QuorateProcess(_write_config(quorum, id), self.command) for id in ids]
+        async with trio.open_nursery() as nursery:
+            for node in nodes:
+                nursery.start_soon(node.format, options)
+        return nodes
+
+
+@attrs.frozen
+class _Files:
+    name: str
+    config: pathlib.Path
+    log: pathlib.Path
+
+
+def _write_config(quorum: Quorum, id: int) -> _Files:
+    data = quorum.directory.absolute() / f"controller-{id}"
+    values = {
+        "node.id": id,
+        "process.roles": "controller",
+        "listeners": f"CONTROLLER://{LOOPBACK}:{quorum.ports[id]}",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.bootstrap.servers": quorum.bootstrap_servers,
+        "metadata.log.dir": data.as_posix(),
+        **_SETTINGS,
+    }
+    files = _Files(data.name, data.with_suffix(".properties"), data.with_suffix(".log"))
+    files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
+    return files
+
+
+class _QuorateProcess(ChildProcess[_Files]):
+    stop_within_s = 20.0
+    _stdin = subprocess.PIPE
+
+    def __init__(self, files: _Files, program: Sequence[str]) -> None:
+        super().__init__(files)
+        self._program = program
+
+    async def format(self, options: Sequence[str]) -> None:
+        command = [*self._program, "storage", "format", str(self.files.config), *options]
+        done = await trio.run_process(
+            command, capture_stdout=True, stderr=subprocess.STDOUT, check=False, env=self._environment()
+        )
+        if done.returncode:
+            raise LoadFailed(f"{self.name} could not be formatted:\n{done.stdout.decode(errors='replace')}")
+
+    def _command(self) -> list[str]:
+        return [*self._program, "controller", "start", str(self.files.config), "--stop-at-eof"]
+
+    def _environment(self) -> Mapping[str, str]:
+        """Without QUORATE_* variables, which would override the configuration."""
+        return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+
+    async def wait(self) -> int:
+        code = await super().wait()
+        if self._process is not None and self._process.stdin is not None:
+            await self._process.stdin.aclose()
+        return code

@@ -1,0 +1,90 @@
+"""The medians of the rounds, and their tables in Markdown (pure)."""
+
+import statistics
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
+
+Row = dict[str, Any]
+
+_TITLES: Final = {
+    "create": "create",
+    "fence": "a broker is fenced",
+    "shutdown": "controlled shutdown",
+    "return": "that broker returns",
+    "new-controller": "a new controller catches up",
+    "failover": "leader killed",
+    "restart": "all restarted",
+    "delete": "delete",
+}
+_COSTS: Final = ("cpu_s", "peak_mb", "longest_wait_s")
+
+
+def medians(runs: Sequence[Row]) -> list[Row]:
+    """A row for each number of brokers, phase and side, over the rounds that completed that phase."""
+    rounds = defaultdict(list)
+    for run in runs:
+        for phase, figures in run["phases"].items():
+            rounds[run["brokers"], phase, run["side"]].append(figures)
+    return [
+        {"brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
+        | {key: statistics.median(one[key] for one in found if key in one) for key in found[0]}
+        for (brokers, phase, side), found in rounds.items()
+    ]
+
+
+def failures(runs: Iterable[Row]) -> list[str]:
+    return [
+        f"round {run['round']}, {run['brokers']} brokers, {run['side']} failed: {run['error']}"
+        for run in runs
+        if "error" in run
+    ]
+
+
+def line(figures: Mapping[str, float]) -> str:
+    """The figures of one phase in one round."""
+    return "  ".join(f"{key} {_number(value)}" for key, value in figures.items())
+
+
+def tables(rows: Sequence[Row]) -> str:
+    """The times with the first side's ratio to each other side, then the costs."""
+    sides = list(dict.fromkeys(row["side"] for row in rows))
+    counts = list(dict.fromkeys(row["brokers"] for row in rows))
+    found = {(row["brokers"], row["phase"], row["side"]): row for row in rows}
+    times, costs = [], []
+    for brokers in counts:
+        for phase, title in _TITLES.items():
+            cells = [found.get((brokers, phase, side), {}) for side in sides]
+            if any(cells):
+                times.append([title, str(brokers), *_with_ratios([cell.get("seconds") for cell in cells])])
+                costs.append([title, str(brokers), *map(_costs, cells)])
+            if any(moved := [cell.get("leaders_moved_s") for cell in cells]):
+                times.append(["… until its leaders have moved", str(brokers), *_with_ratios(moved)])
+    ratios = [f"{sides[0]} / {side}" for side in sides[1:]]
+    return "\n\n".join(
+        (
+            _table(["seconds", "brokers", *sides, *ratios], times),
+            _table(["CPU s / peak MB / longest wait s", "brokers", *sides], costs),
+        )
+    )
+
+
+def _with_ratios(values: Sequence[float | None]) -> list[str]:
+    first, *others = values
+    ratios = [f"{first / other:.2f}" if first and other else "" for other in others]
+    return ["" if value is None else _number(value) for value in values] + ratios
+
+
+def _costs(row: Row) -> str:
+    return " / ".join(_number(row[key]) for key in _COSTS) if row else ""
+
+
+def _number(value: float) -> str:
+    if isinstance(value, int) or value >= 100:
+        return f"{value:,.0f}"
+    return f"{value:.1f}" if value >= 1 else f"{value:.2f}"
+
+
+def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
+    return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])

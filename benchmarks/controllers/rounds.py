@@ -1,0 +1,84 @@
+"""Rounds of `phases`: the sides take turns, each on fresh controllers."""
+
+import gc
+import pathlib
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import attrs
+
+from benchmarks import machine
+from benchmarks.controllers import report
+from benchmarks.controllers.phases import started
+from benchmarks.controllers.quorums import Side
+from benchmarks.controllers.requests import PARTITIONS_PER_TOPIC
+
+
+@attrs.frozen(kw_only=True)
+class Plan:
+    sides: Mapping[str, Side]
+    phases: Mapping[str, Sequence[str]]
+    """Of each side."""
+    partitions: int
+    warm_up_partitions: int
+    brokers: Sequence[int]
+    times: int
+
+
+async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
+    """Every run, and the medians."""
+    found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
+    runs, names = [], list(plan.sides)
+    for number in range(1, plan.times + 1):
+        for brokers in plan.brokers:
+            for name in names:
+                with tempfile.TemporaryDirectory(dir=directory) as own:
+                    runs.append(await run_side(pathlib.Path(own), plan, name, brokers, number))
+        names.reverse()
+        if number < plan.times:
+            _print(f"\n{report.tables(report.medians(runs))}\n")
+    return found | {"runs": runs, "medians": report.medians(runs)}
+
+
+async def run_side(
+    directory: pathlib.Path, plan: Plan, name: str, brokers: int, number: int
+) -> dict[str, Any]:
+    """The figures of each phase. After a failure: those of the earlier phases, and the error."""
+    found: dict[str, Any] = {"round": number, "brokers": brokers, "side": name, "phases": {}}
+    label, began = f"round {number}, {brokers} brokers, {name}", time.perf_counter()
+    gc.disable()  # a collection of the driver's partitions would stall its clients
+    try:
+        async with started(plan.sides[name], directory, brokers=brokers) as one:
+            if plan.warm_up_partitions:
+                await one.warm_up(plan.warm_up_partitions // PARTITIONS_PER_TOPIC)
+            pids = one.quorum.pids()
+            _print(
+                f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {pids[one.controllers.leader]}"
+            )
+            one.name_topics("topic", plan.partitions // PARTITIONS_PER_TOPIC)
+            for phase in plan.phases[name]:
+                found["phases"][phase] = await one.measure(phase)
+                _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
+    except* Exception as errors:  # noqa: BLE001  the other sides still run
+        found["error"] = _first_message(errors)
+        _print(f"{label} failed:\n{''.join(traceback.format_exception(errors))}")
+    finally:
+        gc.enable()
+    _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
+    return found
+
+
+def _first_message(error: BaseException) -> str:
+    return (
+        _first_message(error.exceptions[0])
+        if isinstance(error, BaseExceptionGroup)
+        else str(error) or repr(error)
+    )
+
+
+def _print(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
