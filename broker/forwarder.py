@@ -37,7 +37,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.network.call import Call, ForwardingBroker, envelope_of
 from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.network.connection_limits import Limits
-from quorate.metadata.protocol.table import APIS
+from quorate.metadata.protocol.table import APIS, timeout_of
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _ENVELOPE_BYTES: Final = 256
@@ -85,7 +85,7 @@ class Forwarder:
     def forward(self, call: Call) -> None:
         """Forwards a client's request to the active controller."""
         is_read = APIS[call.api_key].reads
-        unsent_ms = unsent_timeout_ms(getattr(call.request, "timeout_ms", None))
+        unsent_ms = unsent_timeout_ms(timeout_of(call.request))
         envelope = envelope_of(call, self._forwarded_by(call))
         size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
         if size + len(envelope.listener_name) + _ENVELOPE_BYTES > self._max_frame_bytes:

@@ -30,7 +30,7 @@ UNSENT_TIMEOUT_MS: Final = 27_000
 """Timeout for reaching a controller, for requests without a timeout of their own: most clients time out after 30 s, and
 would not get the reason."""
 MIN_UNSENT_TIMEOUT_MS: Final = 5_000
-"""A request with timeout 0 does not wait for the outcome, but should survive a failover."""
+"""Even a request with a short timeout should survive a failover."""
 MAX_IN_FLIGHT: Final = 64
 """Envelopes in flight. Below the limit of a listener per connection, so the listener never throttles."""
 FORMER_CONTROLLER_GRACE_MS: Final = 1_500
@@ -165,7 +165,7 @@ _PASSED_ON: Final = frozenset({ErrorCode.unsupported_version, ErrorCode.request_
 
 
 def unsent_timeout_ms(timeout_ms: int | None) -> int:
-    """How long a request waits for a controller; `timeout_ms`: its own timeout, None if the API has none.
+    """How long a request waits for a controller; `timeout_ms`: its own timeout, None if it has none.
 
     A little less than that timeout: the client gets the reason before it times out itself.
     """

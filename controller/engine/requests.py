@@ -14,22 +14,17 @@ from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, ReplicaKey
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.sizes import MAX_ELEMENTS_OF_SMALL_API
-from quorate.metadata.protocol.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
+from quorate.metadata.protocol.table import timeout_of
 from quorate.metadata.values import value_class
 
 DEFAULT_TIMEOUT_MS: Final = 30_000
 MAX_QUEUED_BYTES: Final = 128 * 1024 * 1024
 _ELEMENT_BYTES: Final = 100
-_WITHOUT_WAITING: Final = (CreateTopicsRequest, CreatePartitionsRequest, DeleteTopicsRequest)
 
 
 def timeout_ms(request: Any) -> int:
-    """The timeout of a request.
-
-    For topics 0 means that the client does not wait for the result; the change is carried out all the same.
-    """
-    asked = getattr(request, "timeout_ms", DEFAULT_TIMEOUT_MS)
-    return DEFAULT_TIMEOUT_MS if asked == 0 and isinstance(request, _WITHOUT_WAITING) else max(0, asked)
+    """How long a request may wait in the controller."""
+    return timeout_of(request) or DEFAULT_TIMEOUT_MS
 
 
 @value_class

@@ -23,6 +23,7 @@ from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
+from quorate.metadata.protocol.table import timeout_of
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
@@ -203,7 +204,7 @@ class SimBroker(BrokerMachine):
         self._waiting[ticket] = (request, respond)
         now_ms = self._node.clock_ms
         wrapped = envelope.EnvelopeRequest(request_data=self._parcels.wrap(request), client_host_address=b"")
-        unsent_timeout_ms = forwarding.unsent_timeout_ms(getattr(request, "timeout_ms", None))
+        unsent_timeout_ms = forwarding.unsent_timeout_ms(timeout_of(request))
         self._forward(
             forwarding.Submitted(
                 ticket=ticket,

@@ -27,7 +27,7 @@ from quorate.metadata.ids import FIRST_OFFSET, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
-from quorate.metadata.protocol.table import has_error
+from quorate.metadata.protocol.table import has_error, timeout_of
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import BatchLimit
@@ -142,7 +142,7 @@ class SimController(ControllerMachine):
         if self._node.replica.disk_low and not is_heartbeat:
             respond(error_response(request, ErrorCode.kafka_storage_error, "no room"))
             return
-        timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else getattr(request, "timeout_ms", TIMEOUT_MS)
+        timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_of(request) or TIMEOUT_MS
         deadline_ms = self._node.clock_ms + timeout_ms
         pending = PendingRequest(
             request=request,

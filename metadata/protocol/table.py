@@ -306,6 +306,16 @@ def check_elements(api_key: int, elements: int) -> None:
         )
 
 
+def timeout_of(request: Any) -> int | None:
+    """The timeout that a request asks for, in ms. None: the server chooses.
+
+    Clients send 0 or less for "do not wait", which means that Kafka in ZooKeeper mode responds early, never that it
+    drops the write. So such a write is executed like one without a timeout, and the response has its outcome.
+    """
+    asked: int = getattr(request, "timeout_ms", 0)
+    return asked if asked > 0 else None
+
+
 def encode_request(value: Any, version: int, correlation_id: int, client_id: str | None) -> bytes:
     """A whole request with its length in front.
 

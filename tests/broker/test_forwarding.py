@@ -353,7 +353,7 @@ def test_a_request_is_sent_if_a_controller_appears_at_its_deadline() -> None:
 
 @pytest.mark.parametrize(
     ("said", "waits"),
-    [(None, 27_000), (0, 5_000), (-1, 5_000), (30_000, 27_000), (10_000, 9_000), (2**31 - 1, 60_000)],
+    [(None, 27_000), (1, 5_000), (30_000, 27_000), (10_000, 9_000), (2**31 - 1, 60_000)],
 )
 def test_the_timeout_of_an_unsent_request_follows_its_own_timeout(said: int | None, waits: int) -> None:
     assert unsent_timeout_ms(said) == waits

@@ -246,11 +246,11 @@ def test_writes_go_to_the_active_controller_with_their_context(
     ("request_", "waits_ms"),
     [
         (HEARTBEAT, 1_000),
-        (attrs.evolve(CREATE, timeout_ms=-1), 0),
+        (attrs.evolve(CREATE, timeout_ms=-1), 30_000),
         (attrs.evolve(CREATE, timeout_ms=0), 30_000),
         (topics.CreatePartitionsRequest(timeout_ms=0), 30_000),
         (topics.DeleteTopicsRequest(timeout_ms=0), 30_000),
-        (topics.ElectLeadersRequest(timeout_ms=0), 0),
+        (topics.ElectLeadersRequest(timeout_ms=0), 30_000),
         (configs.IncrementalAlterConfigsRequest(), 30_000),
     ],
     ids=["heartbeat", "negative", "create", "grow", "delete", "elect", "says nothing"],
