@@ -27,6 +27,7 @@ from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandl
 from kazoo.protocol.connection import PURESASL_AVAILABLE
 from kazoo.protocol.serialization import (
     CheckVersion,
+    Exists,
     GetChildren,
     GetData,
     MultiHeader,
@@ -47,7 +48,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.supervision import surviving
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
-from quorate.metadata.zookeeper.paths import parent_of
+from quorate.metadata.zookeeper.paths import CONFIG, parent_of
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
@@ -237,8 +238,8 @@ class KazooZooKeeper:
         self._state_changed = trio.Event()
         self._auth_failed = False
         """Whether authentication failed. kazoo does not retry then."""
-        self._multi_reads = True
-        """False once the ensemble has rejected one."""
+        self._multi_reads = False
+        """Whether the ensemble supports them, and has rejected none."""
         self._handler = _Handler(tls)
         self._client = _Client(
             hosts=settings.hosts,
@@ -272,6 +273,7 @@ class KazooZooKeeper:
         self._client.start_async()
         with trio.move_on_after(timeout_s):
             await self._authenticated()
+            await self._detect_multi_reads()
             return
         raise CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
@@ -279,8 +281,11 @@ class KazooZooKeeper:
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
         )
 
-    async def _authenticated(self) -> None:
-        """Waits for an authenticated session. kazoo reports CONNECTED before authentication."""
+    async def _authenticated(self, *, confirm: bool = False) -> None:
+        """Waits for an authenticated session. kazoo reports CONNECTED before authentication, so a read confirms it.
+
+        `confirm`: also without SASL, because the server may be closing the connection.
+        """
         while True:
             changed = self._state_changed = trio.Event()
             if self._auth_failed:
@@ -290,12 +295,24 @@ class KazooZooKeeper:
                     remedy="check user, password and mechanism",
                 )
             if self._state is SessionState.CONNECTED:
-                if self._settings.sasl is None:
+                if self._settings.sasl is None and not confirm:
                     return
                 with contextlib.suppress(ZooKeeperError):
                     await self.exists("/")
                     return
             await changed.wait()
+
+    async def _detect_multi_reads(self) -> None:
+        """Tries one before anyone relies on the connection: ZooKeeper 3.5 closes it after an unknown request.
+
+        ZooKeeper 3.4, which has no /zookeeper/config, is not asked: its early releases never respond.
+        """
+        try:
+            if await self._call(CONFIG, self._client.call_async, Exists(CONFIG, None)) is not None:
+                await self._call(CONFIG, self._client.call_async, MultiRead(GetData.type, [CONFIG]))
+                self._multi_reads = True
+        except ZooKeeperError:
+            await self._authenticated(confirm=True)
 
     async def ensure_chroot(self) -> None:
         """Creates the chroot if it is missing, as Kafka's brokers do."""

@@ -20,7 +20,7 @@ from kazoo.client import KazooClient
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from quorate.metadata.zookeeper.server import running_server
-from tests.e2e.java.artifacts import QUICK_START, class_path
+from tests.e2e.java.artifacts import QUICK_START, ZOOKEEPER_POM, class_path
 from tests.metadata.zookeeper.faulty import FaultyServer
 
 TICK_MS: Final = 200
@@ -73,8 +73,13 @@ def _close_session(hosts: str, session: tuple[int, bytes]) -> None:
 
 
 @contextlib.contextmanager
-def real_zookeeper(directory: pathlib.Path, *, users: Mapping[str, str] | None = None) -> Iterator[int]:
-    """Runs one in a JVM; gives its port. `users`: passwords of those who may log in by SASL."""
+def real_zookeeper(
+    directory: pathlib.Path, *, users: Mapping[str, str] | None = None, release: str | None = None
+) -> Iterator[int]:
+    """Runs one in a JVM; gives its port. `release`: an older one than 3.8.4.
+
+    `users`: passwords of those who may log in by SASL.
+    """
     for program in ("java", "mvn"):
         if shutil.which(program) is None:
             if os.environ.get("TESTS_NO_SKIP"):
@@ -86,7 +91,13 @@ def real_zookeeper(directory: pathlib.Path, *, users: Mapping[str, str] | None =
         f"tickTime={TICK_MS}\ndataDir={directory}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
         "maxClientCnxns=0\nadmin.enableServer=false\n4lw.commands.whitelist=*\n"
     )
-    command = ["java", *QUICK_START, "-Xmx256m", "-cp", class_path("3.9.2")]
+    command = [
+        "java",
+        *QUICK_START,
+        "-Xmx256m",
+        "-cp",
+        class_path("3.9.2") if release is None else class_path(release, ZOOKEEPER_POM),
+    ]
     command += ["-Dzookeeper.extendedTypesEnabled=false"]
     if users is not None:
         jaas = directory / "jaas.conf"

@@ -24,6 +24,9 @@ QUICK_START: Final = (
 """Options for a JVM that lives for seconds."""
 
 _POM: Final = pathlib.Path(__file__).with_name("pom.xml")
+ZOOKEEPER_POM: Final = _POM.with_name("zookeeper.xml")
+OLD_ZOOKEEPERS: Final = ("3.4.6", "3.4.14", "3.5.10")
+"""The first ignores unknown requests; the others close the connection."""
 _TRIES: Final = 3
 """Downloads are retried; Maven keeps what it has fetched."""
 _WITHIN_S: Final = 600.0
@@ -65,3 +68,5 @@ if __name__ == "__main__":  # downloads what the default run needs
     for _version in VERSIONS:
         class_path(_version)
         class_path(_version, _POM.parent.parent / "kafka" / "home.xml")
+    for _version in OLD_ZOOKEEPERS:
+        class_path(_version, ZOOKEEPER_POM)

@@ -138,6 +138,17 @@ async def test_get_many_falls_back_to_single_reads_without_multi_read(
         assert len(asked) == 1, "the client tries MultiRead only once"
 
 
+async def test_get_many_uses_multi_reads_below_a_chroot(tmp_path, monkeypatch):
+    async with running_server(tmp_path) as running:
+        port = running.address.port
+        async with connected(settings(port, hosts=f"127.0.0.1:{port}/kafka")) as zookeeper:
+            await zookeeper.ensure_chroot()
+            await zookeeper.create("/a", b"x")
+            monkeypatch.delattr(type(zookeeper), "_pipelined")
+
+            assert [one and one.data for one in await zookeeper.get_many(["/a", "/no"])] == [b"x", None]
+
+
 async def test_session_survives_a_server_restart_without_its_watches(tmp_path: pathlib.Path) -> None:
     """Calls during the outage fail at once."""
     states: list[SessionState] = []
