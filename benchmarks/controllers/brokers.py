@@ -18,6 +18,7 @@ from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
     Feature,
     Listener,
+    UnregisterBrokerRequest,
 )
 from quorate.metadata.records.features import default_features
 
@@ -41,7 +42,10 @@ class Broker:
         self._want_shut_down = False
 
     async def register(self) -> None:
-        """A new process after a clean shutdown. It stays fenced until `unfence`."""
+        """Registers a new process. It stays fenced until `unfence`."""
+        if self.epoch >= 0:
+            # Kafka rejects a new process until the previous session expires, even after a controlled shutdown.
+            await self._channel.call(UnregisterBrokerRequest(broker_id=self.id))
         listener = Listener(name="PLAINTEXT", host=LOOPBACK, port=self.id, security_protocol=0)
         request = BrokerRegistrationRequest(
             broker_id=self.id,
@@ -50,7 +54,6 @@ class Broker:
             listeners=(listener,),
             features=_FEATURES,
             log_dirs=(self._directory,),
-            previous_broker_epoch=self.epoch,
         )
         response = await self._channel.call(request)
         if response.error_code is not ErrorCode.none:
