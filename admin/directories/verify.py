@@ -2,21 +2,30 @@
 
 `LogFormat.describe` raises for damage that must never be skipped: damaged batches below the flushed offset, gaps,
 snapshots with a wrong footer. In addition, every record is replayed, and at each snapshot the image from the log must
-equal the image from the snapshot. Only this finds a snapshot that is intact but wrong.
+equal the image from the snapshot. Only this finds a snapshot that is intact but wrong. Apache Kafka's snapshots may
+differ in the ways that `kraft_snapshots` lists.
 """
 
 import pathlib
 from collections.abc import Iterator
+from itertools import islice
+from typing import Final
 
 import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.directories.image_differences import image_differences
+from quorate.admin.directories.kraft_snapshots import KafkaAllowances
 from quorate.admin.directories.offline_log import LogFiles, locate, read_consistently
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.layout import META_PROPERTIES
+from quorate.metadata.records.batch import RecordBatch
+
+_SHOWN_DIFFERENCES: Final = 10
 
 
 @attrs.frozen(kw_only=True)
@@ -27,6 +36,8 @@ class VerifiedSnapshot:
     records: int
     digest: str
     agrees: bool | None
+    differences: tuple[str, ...] = ()
+    """The first few."""
 
 
 @attrs.frozen(kw_only=True)
@@ -69,7 +80,12 @@ def _verify(directory: pathlib.Path) -> Verified:
             raise Refused(
                 f"Snapshot {one.id} differs from the log.",
                 where=str(directory),
-                why="both are intact, but the log's records give another image at the snapshot's end",
+                why="\n".join(
+                    [
+                        "both are intact, but the log's records give another image at the snapshot's end:",
+                        *one.differences,
+                    ]
+                ),
                 remedy="compare it with another node's directory, keep both, and report this",
             )
     image = LogFiles.at(directory).image()
@@ -88,18 +104,39 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
     The log is read once: with the default settings one segment spans a week of hourly snapshots.
     """
     builder, at = ImageBuilder(), LOG_START.offset
+    kafka = KafkaAllowances(builder.image()) if files.is_kafka else None
     batches = files.batches(info.log.start)
     batch = next(batches, None)
     for id in (id for id in info.log.snapshots if id.offset):
         while batch is not None and batch.base_offset < id.offset:
             if batch.base_offset == at:  # otherwise the log before it was deleted
-                builder.add(batch)
+                _replay(batch, builder, kafka)
                 at = batch.end_offset
             batch = next(batches, None)
-        from_log = digest(builder.image()) if at >= id.offset else None
+        from_log = builder.image() if at >= id.offset else None
         builder.load_snapshot(id, files.snapshot_batches(id))
         own, at = digest(builder.image()), id.offset
         records = sum(one.record_count for one in files.snapshot_batches(id) if not one.is_control)
-        yield VerifiedSnapshot(
-            id=id, records=records, digest=own.hex(), agrees=None if from_log is None else from_log == own
-        )
+        if kafka is not None:
+            from_log = from_log and kafka.expected(from_log, builder.image())
+            kafka = KafkaAllowances(builder.image())
+        verified = VerifiedSnapshot(id=id, records=records, digest=own.hex(), agrees=None)
+        yield verified if from_log is None else _compared(verified, from_log, builder.image())
+
+
+def _replay(batch: RecordBatch, builder: ImageBuilder, kafka: KafkaAllowances | None) -> None:
+    if kafka is None or batch.is_control:
+        builder.add(batch)
+    else:
+        records = batch.records()
+        builder.add_records(batch, records)
+        kafka.add(records)
+
+
+def _compared(verified: VerifiedSnapshot, log: MetadataImage, snapshot: MetadataImage) -> VerifiedSnapshot:
+    if digest(log).hex() == verified.digest:
+        return attrs.evolve(verified, agrees=True)
+    lines = image_differences(log, snapshot)
+    shown = tuple(islice(lines, _SHOWN_DIFFERENCES))
+    more = sum(1 for _ in lines)
+    return attrs.evolve(verified, agrees=False, differences=(*shown, f"and {more:,} more") if more else shown)

@@ -110,7 +110,7 @@ def test_verify_reports_an_intact_snapshot_that_differs_from_the_log(disk):
     with disk.opened() as log:
         disk.snapshot(log, 4, [*BATCHES[0], topic("a")])
 
-    with pytest.raises(Refused, match="Snapshot 4@1 differs from the log"):
+    with pytest.raises(Refused, match=r"(?s)Snapshot 4@1 differs from the log.*topic 'b' is only in the log"):
         verify_directory(disk.path)
 
 

@@ -1,0 +1,93 @@
+"""Names the differences between the image of a log and that of its snapshot (pure). Secrets are never named."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import attrs
+
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.topics import TopicImage
+
+_MAX_VALUE_CHARACTERS: Final = 200
+_RESOURCES: Final = {int(kind): kind.name.lower().replace("_", " ") for kind in ResourceType}
+
+
+@attrs.frozen
+class _Secret:
+    """Compared, but not shown."""
+
+    value: object
+
+
+def image_differences(log: MetadataImage, snapshot: MetadataImage) -> Iterator[str]:
+    """One line for each entry that differs, computed lazily."""
+    yield from _compared(dict(_entries(log)), dict(_entries(snapshot)))
+    for topic in log.topics:
+        other = snapshot.topics.by_name(topic.name)
+        if other is None:
+            yield f"topic {topic.name!r} is only in the log"
+        elif other != topic:
+            yield from _compared(_topic_entries(topic), _topic_entries(other))
+    for topic in snapshot.topics:
+        if log.topics.by_name(topic.name) is None:
+            yield f"topic {topic.name!r} is only in the snapshot"
+
+
+def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
+    """(subject, value) of everything but the topics."""
+    for name, level in sorted(image.features.levels.items()):
+        yield f"feature {name!r}", level
+    for node_id, broker in sorted(image.cluster.brokers.items()):
+        yield f"broker {node_id}", broker
+    for node_id, controller in sorted(image.cluster.controllers.items()):
+        yield f"controller {node_id}", controller
+    for (kind, resource), configs in image.configs.resources():
+        for name, value in sorted(configs.items()):
+            subject = f"config {name!r} of {_RESOURCES.get(kind, kind)} {resource!r}"
+            yield subject, _Secret(value) if is_sensitive(kind, name) else value
+    for entity, quotas in image.quotas.entities():
+        for name, quota in sorted(quotas.items()):
+            yield f"quota {name!r} of {dict(entity)}", quota
+    for acl_id, acl in sorted(image.acls.by_id.items()):
+        yield f"ACL {uuid_to_text(acl_id)}", acl
+    for (user, mechanism), credential in sorted(image.credentials.by_user.items()):
+        yield f"SCRAM credential {mechanism} of user {user!r}", _Secret(credential)
+    yield "the set of delegation tokens", _Secret(image.tokens.by_id)
+    yield "the next producer id", image.producer_ids.next_producer_id
+    yield "the migration state", image.migration.name
+    yield "the last migration order", (image.migration_order, sorted(image.migration_claims))
+    yield "the list of quorum recoveries", image.recoveries
+
+
+def _topic_entries(topic: TopicImage) -> dict[str, object]:
+    partitions = {f"partition {index} of topic {topic.name!r}": one for index, one in topic.partitions()}
+    return {f"the id of topic {topic.name!r}": uuid_to_text(topic.id), **partitions}
+
+
+def _compared(log: Mapping[str, Any], snapshot: Mapping[str, Any]) -> Iterator[str]:
+    for subject, value in log.items():
+        if subject not in snapshot:
+            yield f"{subject} is only in the log"
+        elif value != snapshot[subject]:
+            yield from _changed(subject, value, snapshot[subject])
+    yield from (f"{subject} is only in the snapshot" for subject in snapshot if subject not in log)
+
+
+def _changed(subject: str, log: Any, snapshot: Any) -> Iterator[str]:
+    if isinstance(log, _Secret):
+        yield f"{subject} differs"
+    elif attrs.has(type(log)):
+        for field in attrs.fields(type(log)):
+            one, other = getattr(log, field.name), getattr(snapshot, field.name)
+            if one != other:
+                yield from _changed(f"{field.name} of {subject}", one, other)
+    else:
+        yield f"{subject} is {_shown(log)} in the log and {_shown(snapshot)} in the snapshot"
+
+
+def _shown(value: object) -> str:
+    text = repr(value)
+    return text if len(text) <= _MAX_VALUE_CHARACTERS else text[:_MAX_VALUE_CHARACTERS] + "…"
