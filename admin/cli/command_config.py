@@ -1,7 +1,7 @@
 """The keys of `--command-config FILE`: Kafka's client configuration.
 
 The same file can be given to Kafka's own tools, and to producers and consumers, so their other keys are known and
-ignored. Unsupported security settings are errors.
+ignored. Unknown keys get a warning. Unsupported security settings are errors.
 """
 
 import os
@@ -13,22 +13,19 @@ from quorate.admin.cli.node_client import CLIENT_ID
 from quorate.admin.cli.output import warn
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
-from quorate.metadata.network.addresses import Address, parse_servers
+from quorate.metadata.network.addresses import SecurityProtocol, parse_servers
 from quorate.metadata.network.security.settings import REFUSED, client_settings
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import Reader, Setting, at_least
-from quorate.metadata.server.config.unused_keys import belongs_to_other_program
+from quorate.metadata.server.config.unused_keys import check_unknown, check_unsupported, security_keys
 
 _MAX_TIMEOUT_MS: Final = 3_600_000
 
 
-def _servers(texts: tuple[str, ...]) -> tuple[Address, ...]:
-    servers = parse_servers(texts)
-    if not servers:
-        raise ValueError("The value is empty; give the host:port of brokers or controllers, comma-separated")
-    return servers
+def _bounded(timeout_ms: int) -> int:
+    return min(timeout_ms, _MAX_TIMEOUT_MS)
 
 
 def _field(key: str, type: ConfigType, **more: Any) -> Setting:
@@ -38,9 +35,9 @@ def _field(key: str, type: ConfigType, **more: Any) -> Setting:
 _FIELDS: Final = {
     one.key: one
     for one in (
-        _field("bootstrap.servers", ConfigType.LIST, convert=_servers),
-        _field("bootstrap.controllers", ConfigType.LIST, convert=_servers),
-        _field("default.api.timeout.ms", ConfigType.INT, narrowed=at_least(1, _MAX_TIMEOUT_MS), unit="ms"),
+        _field("bootstrap.servers", ConfigType.LIST, convert=parse_servers),
+        _field("bootstrap.controllers", ConfigType.LIST, convert=parse_servers),
+        _field("default.api.timeout.ms", ConfigType.INT, narrowed=at_least(1), unit="ms", convert=_bounded),
         _field("client.id", ConfigType.STRING),
     )
 }
@@ -73,8 +70,9 @@ _IGNORED: Final = frozenset({
 })  # fmt: skip
 """Keys of Kafka's clients that have no effect here: each command has one deadline."""
 
-_KNOWN: Final = _USED | _IGNORED | SECURITY_KEYS
+_KNOWN: Final = _USED | _IGNORED | SECURITY_KEYS | REFUSED.keys()
 _ALSO_KNOWN: Final = ("config.providers", "sasl.oauthbearer.", "sasl.kerberos.", "sasl.login.")
+_OF_SERVERS: Final = frozenset({"principal.builder.class", "sasl.server.callback.handler.class"})
 
 
 def read_command_config(path: pathlib.Path) -> ClientSettings:
@@ -86,27 +84,29 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
-    for key in raw.texts:
-        if key in REFUSED:
-            reader.problem(key, REFUSED[key], hide=_may_be_secret(key))
-        elif (
-            key not in _KNOWN
-            and not key.startswith(_ALSO_KNOWN)
-            and not belongs_to_other_program(key, _KNOWN)
-        ):
-            reader.unknown(key, _KNOWN, "client")
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     security = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
+    for key in raw.texts:
+        _check_unused(reader, key, security.protocol)
     reader.check()
+    warn(one for one in reader.warnings if one.key not in _KNOWN - REFUSED.keys())
     warn(one for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
     return ClientSettings(
-        servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers"),
+        servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers") or None,
         timeout_ms=reader.values.get("default.api.timeout.ms"),
         client_id=reader.values.get("client.id") or CLIENT_ID,
         security=security,
     )
+
+
+def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
+    if key in REFUSED:
+        check_unsupported(reader, key, () if key in _OF_SERVERS else (protocol,))
+    elif key not in _KNOWN and not key.startswith(_ALSO_KNOWN):
+        protective = security_keys([protocol]) | {"security.protocol", "sasl.mechanism"}
+        check_unknown(reader, key, _KNOWN, protective, "client")
 
 
 def _forbids_quotes(key: str) -> bool:

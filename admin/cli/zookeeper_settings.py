@@ -1,6 +1,7 @@
 """The keys of `--command-config FILE` for commands that use a ZooKeeper ensemble: Kafka's `zookeeper.` keys.
 
-The file may be a broker's own: all other keys are ignored. A misspelt `zookeeper.` key is an error.
+The file may be a broker's own: all other keys are ignored. An unknown `zookeeper.` key gets a warning,
+unless it asks for security.
 """
 
 import os
@@ -12,13 +13,19 @@ from quorate.admin.cli.options import timeout_ms
 from quorate.admin.cli.output import warn
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
-from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.server.config.settings import InvalidSettings, Problem, Reader
+from quorate.metadata.server.config.unused_keys import check_unknown
 from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
 _NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
+_KNOWN = KEYS | IGNORED | _NOT_USED
+_UNSUPPORTED = frozenset(
+    f"zookeeper.ssl.{name}" for name in ("cipher.suites", "crl.enable", "enabled.protocols", "ocsp.enable")
+)
+_PROTECTIVE = frozenset({SET_ACL, *_UNSUPPORTED, *(key for key in KEYS if key.startswith("zookeeper.ssl."))})
 
 
 def load_zookeeper_settings(
@@ -34,7 +41,8 @@ def load_zookeeper_settings(
     raw = config_providers.resolved(read(path), os.environ).cleaned(lambda key: key in KEYS - SECRET)
     warn(one for one in config_providers.unresolved(raw) if one.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
-    problems = list(raw.problems)
+    reader = Reader(raw)
+    problems: list[Problem] = []
 
     def reject(key: str, why: str) -> None:
         if key == SET_ACL:
@@ -43,11 +51,14 @@ def load_zookeeper_settings(
         problems.append(Problem(origin=str(path), key=key, value=value, why=why))
 
     for key in texts:
-        ours = key.startswith(("zookeeper.", "quorate.zookeeper."))
-        if ours and key not in KEYS | IGNORED | _NOT_USED:
-            reject(key, "there is no such key")
+        if key in _UNSUPPORTED and key not in _KNOWN:
+            if texts[key].lower() not in ("", "false"):
+                reject(key, "Quorate does not support this setting of TLS; remove it")
+        elif key.startswith(("zookeeper.", "quorate.zookeeper.")) and key not in _KNOWN:
+            check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
     found = connect_settings(hosts, texts, reject)
-    if problems:
-        raise InvalidSettings(problems)
+    if problems or reader.problems:
+        raise InvalidSettings([*reader.problems, *problems])
+    warn(one for one in reader.warnings if one not in raw.warnings)
     configured_ms = found.connect_timeout_ms if _CONNECTION_TIMEOUT in texts else None
     return attrs.evolve(found, connect_timeout_ms=timeout_ms(timeout_s, configured_ms))

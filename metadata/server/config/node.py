@@ -53,7 +53,7 @@ from quorate.metadata.server.config.settings import (
 )
 from quorate.metadata.server.config.source import ConfigSource
 from quorate.metadata.server.config.timeouts import check_timeouts
-from quorate.metadata.server.config.unused_keys import REFUSED_KEYS, REMOVED_KEYS, check_unused
+from quorate.metadata.server.config.unused_keys import REMOVED_KEYS, check_unused
 
 _MEBIBYTE: Final = 1024 * 1024
 _MAX_BATCH_BYTES: Final = 8 * _MEBIBYTE
@@ -346,7 +346,7 @@ class NodeConfig:
     @classmethod
     def known_keys(cls) -> frozenset[str]:
         """Keys that a file may contain, whether they are used or not."""
-        return cls.used_keys() | BROKER_KEYS.keys() | REMOVED_KEYS | REFUSED_KEYS.keys()
+        return cls.used_keys() | BROKER_KEYS.keys() | REMOVED_KEYS | {"zookeeper.connect"}
 
     @property
     def authorizer(self) -> Authorizer | None:

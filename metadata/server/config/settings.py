@@ -172,7 +172,7 @@ def overlay(raw: RawSettings, environ: Mapping[str, str], known: Iterable[str]) 
             value = environ[name]
             texts[keys[name]] = Text(value, f"environment variable {name}", bare_value(value))
         else:
-            why = f"this variable names no key and is ignored{_did_you_mean(name, keys)}"
+            why = f"this variable names no key and is ignored{_did_you_mean(closest_key(name, keys))}"
             warnings.append(SettingsWarning(origin="environment", key=name, why=why))
     return attrs.evolve(raw, texts=texts, warnings=tuple(warnings))
 
@@ -320,11 +320,14 @@ class Reader:
         self.values: dict[str, Any] = {}
         """By key; a key with a problem has no value."""
         self._problems: dict[str, Problem] = {}
+        self._misspelt: dict[str, Problem] = {}
         self._warnings: list[SettingsWarning] = list(raw.warnings)
 
     @property
     def problems(self) -> tuple[Problem, ...]:
         found = {problem.key: problem for problem in self.raw.problems} | self._problems
+        if found:
+            found = self._misspelt | found
         return tuple(found[key] for key in sorted(found))
 
     @property
@@ -356,13 +359,16 @@ class Reader:
 
     def problem(self, key: str, why: str, *, hide: bool = False) -> None:
         """Records a problem; only the first one of each key is kept."""
+        self._problems.setdefault(key, self._problem(key, why, hide))
+        self.values.pop(key, None)
+
+    def _problem(self, key: str, why: str, hide: bool) -> Problem:
         text = self.raw.texts.get(key)
         value = None if text is None else "[hidden]" if hide else text.value
         origin = self.raw.file if text is None else text.origin
         if hide and text is not None and has_placeholder(key, text.value):
             why += " Its value has a ${…} that no provider of config.providers has replaced."
-        self._problems.setdefault(key, Problem(origin=origin, key=key, value=value, why=why))
-        self.values.pop(key, None)
+        return Problem(origin=origin, key=key, value=value, why=why)
 
     def warn(self, key: str, why: str) -> None:
         text = self.raw.texts.get(key)
@@ -370,9 +376,18 @@ class Reader:
             SettingsWarning(origin=self.raw.file if text is None else text.origin, key=key, why=why)
         )
 
-    def unknown(self, key: str, known: Iterable[str], role: str) -> None:
-        hide = _MAY_BE_SECRET.search(key) is not None
-        self.problem(key, f"A {role} has no such key{_did_you_mean(key, known)}", hide=hide)
+    def unknown(self, key: str, meant: str | None, role: str) -> None:
+        """Records a problem for a key that does not exist. `meant`: the key that it resembles."""
+        self._problems.setdefault(key, self._unknown(key, meant, role))
+
+    def misspelt(self, key: str, meant: str, role: str) -> None:
+        """Warns of a key that resembles a missing one. It is listed with any problems, which it may have caused."""
+        self._misspelt[key] = self._unknown(key, meant, role)
+        self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(meant)}")
+
+    def _unknown(self, key: str, meant: str | None, role: str) -> Problem:
+        hide = _MAY_BE_SECRET.search(key.lower()) is not None
+        return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide)
 
     def check(self) -> None:
         """Raises InvalidSettings if anything was wrong."""
@@ -388,8 +403,12 @@ def _normalized_key(name: str) -> str:
     return re.sub(r"^(QUORATE|KAFKA(_CFG)?)_", "", name).replace("_", ".").lower()
 
 
-def _did_you_mean(name: str, known: Iterable[str]) -> str:
-    """The end of a message, with the closest known name. NODE_ID, KAFKA_NODE_ID and node.id count as equal."""
+def closest_key(name: str, known: Iterable[str]) -> str | None:
+    """The known name that this one misspells. NODE_ID, KAFKA_NODE_ID and node.id count as equal."""
     names = {_normalized_key(key): key for key in known}
     close = closest(_normalized_key(name), names)
-    return "." if close is None else f". Did you mean {names[close]}?"
+    return None if close is None else names[close]
+
+
+def _did_you_mean(meant: str | None) -> str:
+    return "." if meant is None else f". Did you mean {meant}?"

@@ -1,33 +1,62 @@
-"""Decides what happens to the keys of a node's file that the node does not read.
+"""Decides what happens to the keys of a node's or a client's file that Quorate does not read.
 
-- Kafka's keys that have no effect here get a warning; their values are not validated.
-- Kafka's keys that cannot be ignored safely are errors, with a remedy.
-- Keys of other programs (`confluent.…`, `cruise.control.…`) get a warning.
-- Unknown keys are errors, with the closest known key.
+A key that Kafka ignores, or that has no effect here, gets a warning; its value is not validated. These are errors:
+
+- Kafka's keys that ask for security which Quorate does not give, where Kafka would use them;
+- a misspelt security key, if the right one is missing: the protection would be missing too;
+- an unknown key that begins with `quorate.`.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.configs.spelling import closest
-from quorate.metadata.network.security import settings as security
+from quorate.metadata.network.addresses import SecurityProtocol
+from quorate.metadata.network.security.settings import REFUSED, listener_prefix, uses
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
-from quorate.metadata.network.security.settings import listener_prefix, uses
-from quorate.metadata.server.config.settings import OWN_PREFIX, Reader
+from quorate.metadata.server.config.settings import OWN_PREFIX, Reader, closest_key
 
-REFUSED_KEYS: Final[Mapping[str, str]] = {
-    **security.REFUSED,
-    "zookeeper.connect": "A node with process.roles belongs to a quorum of controllers. Remove this key; or "
-    "remove process.roles and the controller.* keys, and this node is a broker in ZooKeeper mode.",
+_BUILT_IN_CLASSES: Final = frozenset(
+    f"org.apache.kafka.common.security.{name}"
+    for name in (
+        "authenticator.AbstractLogin$DefaultLoginCallbackHandler",
+        "authenticator.DefaultKafkaPrincipalBuilder",
+        "authenticator.DefaultLogin",
+        "authenticator.SaslClientCallbackHandler",
+        "plain.internals.PlainServerCallbackHandler",
+        "scram.internals.ScramServerCallbackHandler",
+        "ssl.DefaultSslEngineFactory",
+    )
+)
+"""The classes that Kafka uses by default. Quorate does what they do."""
+
+_ACCESS_KEYS: Final = frozenset({
+    "allow.everyone.if.no.acl.found", "authorizer.class.name", "inter.broker.listener.name",
+    "listener.security.protocol.map", "principal.builder.class", "security.inter.broker.protocol", "super.users",
+})  # fmt: skip
+"""The security keys of a node that matter with every protocol."""
+
+_OF_LIBRDKAFKA: Final[Mapping[str, str]] = {
+    "sasl.password": "sasl.jaas.config",
+    "sasl.username": "sasl.jaas.config",
+    "ssl.ca.location": "ssl.truststore.location",
+    "ssl.ca.pem": "ssl.truststore.certificates",
+    "ssl.certificate.location": "ssl.keystore.location",
+    "ssl.certificate.pem": "ssl.keystore.certificate.chain",
+    "ssl.key.location": "ssl.keystore.location",
+    "ssl.key.pem": "ssl.keystore.key",
 }
-"""Kafka's keys that are errors, because ignoring them would silently remove something that the operator relies on."""
+"""Security keys of librdkafka, and Java's keys for the same purpose."""
 
 _IGNORED_BECAUSE: Final[Mapping[str, str]] = {
     "controller.quorum.append.linger.ms": "records are batched while the disk flushes, without a linger time",
     "max.connections": "set quorate.max.connections",
+    "sasl.mechanism": "it is for clients; a node has sasl.enabled.mechanisms",
+    "security.protocol": "it is for clients; listener.security.protocol.map gives the protocols of a node",
     "socket.request.max.bytes": "set quorate.max.frame.bytes",
     "queued.max.requests": "set quorate.max.in.flight.requests.per.connection",
+    "zookeeper.connect": "a node with process.roles belongs to a quorum of controllers",
 }
 
 REMOVED_KEYS: Final = frozenset({
@@ -68,14 +97,12 @@ def _check_listener_of(reader: Reader, key: str) -> None:
 
 
 def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> None:
-    """Records a warning or a problem for a key that is not in `used`."""
+    """Records a warning or a problem for a key of a node that is not in `used`."""
     if key in used or key == "controller.quorum.voters" or key.startswith("config.providers."):
         return
-    text = reader.raw.texts[key].value.strip()
-    base, known = base_name(key), used | BROKER_KEYS.keys()
-    if base in REFUSED_KEYS:
-        if text:
-            reader.problem(key, REFUSED_KEYS[base])
+    base = base_name(key)
+    if base in REFUSED:
+        check_unsupported(reader, key, _protocols_for(reader, key))
     elif base in SECURITY_KEYS:
         _check_listener_of(reader, key)
     elif key in _IGNORED_BECAUSE:
@@ -84,17 +111,66 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
         reader.warn(key, "this key is ignored; newer releases of Kafka do not have it either")
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):
         reader.warn(key, "this key of Kafka has no effect on this node and is ignored")
-    elif key.startswith("-"):
-        reader.problem(key, f"It is a command-line option. In a file, write {text}")
-    elif key.startswith(OWN_PREFIX):
-        reader.unknown(key, used, role)
-    elif belongs_to_other_program(key, known):
-        reader.warn(key, "this key has a prefix that Kafka does not use; it has no effect on this node")
     else:
-        reader.unknown(key, known, role)
+        protective = _ACCESS_KEYS | security_keys(_protocols_for(reader, key))
+        check_unknown(
+            reader, key, used if key.startswith(OWN_PREFIX) else used | BROKER_KEYS.keys(), protective, role
+        )
 
 
-def belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
+def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityProtocol]) -> None:
+    """Checks a key of `REFUSED`. `protocols`: those of the connections that it would apply to."""
+    text, base = reader.raw.texts[key].value.strip(), base_name(key)
+    if not text:
+        return
+    if text in _BUILT_IN_CLASSES:
+        reader.warn(key, "this key is ignored: it names Kafka's default, which is built in")
+    elif any(base in _ACCESS_KEYS or uses(protocol, base) for protocol in protocols):
+        reader.problem(key, REFUSED[base])
+    else:
+        reader.warn(key, "this key is ignored: it applies to no connection of this process")
+
+
+def check_unknown(
+    reader: Reader, key: str, known: Collection[str], protective: Collection[str], role: str
+) -> None:
+    """Checks a key that is not in `known`. `protective`: the keys whose misspelling is an error."""
+    meant = _OF_LIBRDKAFKA.get(key) or closest_key(key, known)
+    if key.startswith("-"):
+        reader.problem(
+            key, f"It is a command-line option. In a file, write {reader.raw.texts[key].value.strip()}"
+        )
+    elif key.startswith(OWN_PREFIX):
+        reader.unknown(key, meant, role)
+    elif _belongs_to_other_program(key, known):
+        reader.warn(key, f"this key has a prefix that Kafka does not use; it has no effect on this {role}")
+    elif meant is None or reader.given(meant):
+        reader.warn(key, f"a {role} has no such key, so it is ignored, as in Kafka")
+    elif meant in protective:
+        reader.unknown(key, meant, role)
+    else:
+        reader.misspelt(key, meant, role)
+
+
+def security_keys(protocols: Collection[SecurityProtocol]) -> frozenset[str]:
+    """The TLS and SASL keys that matter to one of these protocols."""
+    keys = SECURITY_KEYS | REFUSED.keys()
+    return frozenset(key for key in keys if any(uses(protocol, key) for protocol in protocols))
+
+
+def _protocols_for(reader: Reader, key: str) -> Collection[SecurityProtocol]:
+    """The protocols of the listeners that a key applies to; all protocols if the listeners are invalid."""
+    protocols = reader.values.get("listener.security.protocol.map")
+    listeners = reader.values.get("listeners")
+    if protocols is None or listeners is None:
+        return list(SecurityProtocol)
+    names = [*(one.name for one in listeners), *(reader.values.get("controller.listener.names") or ())]
+    if key.startswith("listener.name."):
+        names = [name for name in names if key.lower().startswith(listener_prefix(name))]
+    return [protocols[name] for name in names if name in protocols]
+
+
+def _belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
     """Whether the key's first word is unlike that of every known key: `confluent.license`, but not `brokr.id`."""
     first, dot, _ = key.partition(".")
     words = {name.partition(".")[0] for name in known}

@@ -226,11 +226,15 @@ def test_client_settings_are_read_from_a_client_file(tmp_path: pathlib.Path) -> 
             "openssl pkcs12",
         ),
         (
-            ["ssl.truststor.location=/a.pem"],
+            ["security.protocol=SSL", "ssl.truststor.location=/a.pem"],
             "ssl.truststor.location",
             "Did you mean ssl.truststore.location?",
         ),
-        (["sasl.client.callback.handler.class=x.Y"], "sasl.client.callback.handler.class", "Java"),
+        (
+            ["security.protocol=SASL_SSL", "sasl.client.callback.handler.class=x.Y"],
+            "sasl.client.callback.handler.class",
+            "Java",
+        ),
     ],
 )
 def test_invalid_client_file_reports_its_problems(

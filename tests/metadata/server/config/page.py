@@ -40,7 +40,8 @@ Kafka's meaning; keys of Quorate begin with `quorate.`.
   `quorate.log.level`.
 - **`${…}`** is replaced only by `config.providers` ([security.md](security.md)).
 - **Relative paths** start in the working directory of the process.
-- **Ignored with a warning**: keys of Kafka without effect here, and keys of other programs (`confluent.…`).
+- **Ignored with a warning**: keys of Kafka without effect here, and unknown keys, which Kafka ignores too. The
+  warning proposes the key that a misspelt one resembles. A client's file follows the same rule.
 
 ## Addresses
 
@@ -71,7 +72,8 @@ A node refuses to start if its file has errors. All errors are reported together
 | `a:1 b:2` as servers | commas |
 | `super.users=User:a,User:b` | `User:a;User:b`, because names may have commas |
 | `cluster.id` of another cluster than the directory's | the right id, or none |
-| a misspelt key | the key that the error proposes |
+| a misspelt security key or `quorate.` key | the key that the error proposes |
+| `ssl.cipher.suites`, or your own Java class for TLS, SASL or principals | nothing: it is not supported |
 
 Passwords, `sasl.jaas.config`, `broker.rack` and `ssl.principal.mapping.rules` are taken literally, with every `#` and
 quotation mark. A path that contains ` #` is written with `\\#`, or in TOML.
