@@ -7,12 +7,14 @@ The whole output of `reassign generate` and `execute`, ours and Kafka's, is acce
 assignment is used, of `execute` the one to roll back to.
 """
 
+import itertools
 import json
 import pathlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
 from quorate.admin.cli.errors import WrongUsage
+from quorate.metadata.configs.spelling import closest
 from quorate.metadata.server.config.files import read_text
 from quorate.metadata.server.config.settings import InvalidSettings
 
@@ -25,6 +27,7 @@ _PRINTED: Final = "Current partition replica assignment"
 _VERSION: Final = 1
 _ANY_DIRECTORY: Final = "any"
 _HIGHEST_NUMBER: Final = 2**31 - 1
+_SHOWN: Final = 80
 
 
 def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
@@ -37,8 +40,12 @@ def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
     for one in _items(path, "partitions"):
         place = _place(path, one)
         replicas = one.get("replicas")
-        if not isinstance(replicas, list) or not replicas or not all(map(_is_number, replicas)):
-            raise _unusable(path, f'{_name(place)} has no list of broker ids in "replicas"')
+        if not isinstance(replicas, list) or not replicas:
+            raise _unusable(
+                path, f'{_name(place)} has no list of broker ids in "replicas"{_found(one, "replicas")}'
+            )
+        for replica in replicas:
+            _number(path, f'a broker id in "replicas" of {_name(place)}', replica)
         if len(set(replicas)) < len(replicas):
             raise _unusable(path, f"{_name(place)} names a broker twice")
         directories = one.get("log_dirs", [_ANY_DIRECTORY] * len(replicas))
@@ -63,10 +70,7 @@ def read_topics(path: pathlib.Path) -> list[str]:
     """
     names: dict[str, None] = {}
     for one in _items(path, "topics"):
-        name = one.get("topic")
-        if not isinstance(name, str) or not name:
-            raise _unusable(path, 'an entry of "topics" has no "topic"')
-        names[name] = None
+        names[_topic(path, "topics", one)] = None
     return list(names)
 
 
@@ -115,24 +119,61 @@ def _document(path: pathlib.Path) -> Any:
 def _items(path: pathlib.Path, member: str, *, versioned: bool = True) -> Iterator[dict[str, Any]]:
     document = _document(path)
     if not isinstance(document, dict) or not isinstance(document.get(member), list):
-        raise _unusable(path, f'it has no list "{member}"')
+        raise _unusable(path, f'it has no list "{member}"{_found(document, member)}')
     if versioned and document.get("version", _VERSION) != _VERSION:
-        raise _unusable(path, f"it has version {document['version']}; only {_VERSION} is supported")
+        version = _number(path, '"version"', document["version"])
+        raise _unusable(path, f"it has version {version}; only {_VERSION} is supported")
     for item in document[member]:
         if not isinstance(item, dict):
-            raise _unusable(path, f'an entry of "{member}" is not an object')
+            raise _unusable(path, f'an entry of "{member}" is not an object: {_shown(item)}')
         yield item
 
 
 def _place(path: pathlib.Path, item: dict[str, Any]) -> Place:
-    topic, partition = item.get("topic"), item.get("partition")
-    if not isinstance(topic, str) or not topic or partition is None or not _is_number(partition):
-        raise _unusable(path, 'an entry of "partitions" has no "topic" and "partition"')
-    return topic, int(partition)
+    topic = _topic(path, "partitions", item)
+    if "partition" not in item:
+        raise _unusable(
+            path, f'an entry of topic {_shown(topic)} has no "partition"{_found(item, "partition")}'
+        )
+    return topic, _number(path, f'"partition" of topic {_shown(topic)}', item["partition"])
 
 
-def _is_number(value: Any) -> bool:
-    return type(value) is int and 0 <= value <= _HIGHEST_NUMBER
+def _topic(path: pathlib.Path, member: str, item: dict[str, Any]) -> str:
+    topic = item.get("topic")
+    if isinstance(topic, str) and topic:
+        return topic
+    if "topic" in item:
+        raise _unusable(path, f'"topic" is {_shown(topic)}; it must be a name in quotation marks')
+    raise _unusable(path, f'an entry of "{member}" has no "topic"{_found(item, "topic")}')
+
+
+def _number(path: pathlib.Path, what: str, value: Any) -> int:
+    if type(value) is int and 0 <= value <= _HIGHEST_NUMBER:
+        return value
+    wanted = (
+        "a number, without quotation marks"
+        if isinstance(value, str)
+        else f"a whole number from 0 to {_HIGHEST_NUMBER}"
+    )
+    raise _unusable(path, f"{what} is {_shown(value)}; it must be {wanted}")
+
+
+def _found(holder: Any, member: str) -> str:
+    """The end of a message: what the file has in place of a member."""
+    if not isinstance(holder, dict):
+        return f"; the file must be an object with this member, not {_shown(holder)}"
+    if member in holder:
+        return f"; it is {_shown(holder[member])}"
+    close = closest(member, (name for name in itertools.islice(holder, _SHOWN) if len(name) <= _SHOWN))
+    return "" if close is None else f"; it has {_shown(close)}"
+
+
+def _shown(value: Any) -> str:
+    """A value as the file has it, cut to fit in a message."""
+    if isinstance(value, list | dict) and value:
+        return "a list" if isinstance(value, list) else "an object"
+    text = json.dumps(value)
+    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
 
 
 def _name(place: Place) -> str:

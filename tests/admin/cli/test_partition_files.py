@@ -68,10 +68,10 @@ def test_the_whole_output_of_generate_and_execute_is_accepted(write, text, repli
         ([], 'no list "partitions"'),
         ({"version": 2, "partitions": []}, "has version 2"),
         ({"version": 1, "partitions": ["t-0"]}, "is not an object"),
-        ({"version": 1, "partitions": [{"topic": "t", "replicas": [1]}]}, 'no "topic" and "partition"'),
-        ({"version": 1, "partitions": [{**ONE, "partition": -1}]}, 'no "topic" and "partition"'),
+        ({"version": 1, "partitions": [{"topic": "t", "replicas": [1]}]}, 'has no "partition"'),
+        ({"version": 1, "partitions": [{**ONE, "partition": -1}]}, "is -1; it must be"),
         ({"version": 1, "partitions": [{**ONE, "replicas": []}]}, "no list of broker ids"),
-        ({"version": 1, "partitions": [{**ONE, "replicas": [True]}]}, "no list of broker ids"),
+        ({"version": 1, "partitions": [{**ONE, "replicas": [True]}]}, "is true; it must be"),
         ({"version": 1, "partitions": [{**ONE, "replicas": [1, 1]}]}, "names a broker twice"),
         ({"version": 1, "partitions": [ONE, ONE]}, "is listed twice"),
         ({"version": 1, "partitions": [{**ONE, "log_dirs": ["any", "/d"]}]}, "names log directories"),
@@ -81,8 +81,8 @@ def test_the_whole_output_of_generate_and_execute_is_accepted(write, text, repli
         ),
         ({"version": 1, "partitions": [{**ONE, "log_dirs": None}]}, "one entry of log_dirs for each replica"),
         ({"version": 1, "partitions": [{**ONE, "log_dirs": 2}]}, "one entry of log_dirs for each replica"),
-        ({"version": 1, "partitions": [{**ONE, "replicas": [2**31]}]}, "no list of broker ids"),
-        ({"version": 1, "partitions": [{**ONE, "partition": 2**31}]}, 'no "topic" and "partition"'),
+        ({"version": 1, "partitions": [{**ONE, "replicas": [2**31]}]}, "is 2147483648; it must be"),
+        ({"version": 1, "partitions": [{**ONE, "partition": 2**31}]}, "is 2147483648; it must be"),
     ],
 )
 def test_a_malformed_assignment_file_is_a_usage_error_with_a_reason(write, document, why):
@@ -94,3 +94,30 @@ def test_a_malformed_assignment_file_is_a_usage_error_with_a_reason(write, docum
 def test_a_missing_json_file_is_a_usage_error(tmp_path):
     with pytest.raises(WrongUsage, match="No such file"):
         read_topics(tmp_path / "none.json")
+
+
+@pytest.mark.parametrize(
+    ("top", "entry", "why"),
+    [
+        ({"version": "1"}, {}, '"version" is "1"; it must be a number, without quotation marks'),
+        (
+            {},
+            {"partition": "0"},
+            '"partition" of topic "t" is "0"; it must be a number, without quotation marks',
+        ),
+        ({}, {"replicas": [1, "2"]}, 'of t-0 is "2"; it must be a number, without quotation marks'),
+        ({}, {"replicas": "1,2"}, 'no list of broker ids in "replicas"; it is "1,2"'),
+        ({}, {"partition": 0.0}, "is 0.0; it must be a whole number"),
+        ({}, {"partition": None}, "is null; it must be a whole number"),
+        ({}, {"partition": [0, 1]}, "is a list; it must be a whole number"),
+        ({}, {"topic": 2024}, '"topic" is 2024; it must be a name in quotation marks'),
+        ({"partitions": [{"Topic": "t"}]}, {}, 'has no "topic"; it has "Topic"'),
+        ({"partitions": [{"topic": "t", "partitions": 0}]}, {}, 'has no "partition"; it has "partitions"'),
+        ({"partitions": ONE}, {}, 'no list "partitions"; it is an object'),
+    ],
+)
+def test_error_names_the_member_its_value_and_the_right_form(write, top, entry, why):
+    with pytest.raises(WrongUsage) as caught:
+        read_assignments(write({"version": 1, "partitions": [ONE | entry]} | top))
+
+    assert why in caught.value.why
