@@ -5,6 +5,7 @@ The terms are KRaft's (KIP-595, KIP-853).
 
 import base64
 import random
+import re
 import uuid
 from functools import lru_cache
 from typing import Final, NewType
@@ -46,6 +47,8 @@ LOST_DIRECTORY: Final = uuid.UUID(int=2)
 """The replica's directory went offline before its broker reported it (KIP-858)."""
 
 _UUIDS_KEPT: Final = 16_384
+_UUID_TEXT: Final = re.compile(r"[A-Za-z0-9_-]{22}")
+_MAX_CLUSTER_ID_LENGTH: Final = 1000
 
 FIRST_FREE_UUID: Final = 100
 """Kafka reserves the ids below this number: no topic, directory or incarnation may have one."""
@@ -128,6 +131,26 @@ def uuid_from_text(text: str) -> uuid.UUID:
     return uuid.UUID(bytes=raw)
 
 
+def is_uuid_text(text: str) -> bool:
+    """Whether a text has Kafka's form of an id."""
+    return _UUID_TEXT.fullmatch(text) is not None
+
+
+def parse_cluster_id(text: str) -> str:
+    """As in Kafka, a cluster id is any text. It must fit in a line of meta.properties.
+
+    Raises:
+        ValueError: it does not.
+    """
+    if not text:
+        raise ValueError("the cluster id is empty")
+    if len(text) > _MAX_CLUSTER_ID_LENGTH:
+        raise ValueError(f"the cluster id has {len(text)} characters; the limit is {_MAX_CLUSTER_ID_LENGTH}")
+    if text != text.strip() or not text.isprintable():
+        raise ValueError(f"the cluster id {text!r} has a control character, or a blank at one end")
+    return text
+
+
 def quorum_name(cluster_id: str, recovery_id: uuid.UUID | None) -> str:
     """The name that replicas send each other instead of Kafka's cluster id.
 
@@ -136,9 +159,15 @@ def quorum_name(cluster_id: str, recovery_id: uuid.UUID | None) -> str:
     return cluster_id if recovery_id is None else f"{cluster_id}/{uuid_to_text(recovery_id)}"
 
 
-def cluster_of(quorum: str) -> str:
-    """The cluster id in the name of a quorum: no id has a slash in it."""
-    return quorum.partition("/")[0]
+def is_quorum_of(quorum: str, cluster_id: str) -> bool:
+    """Whether the name of a quorum has this cluster id. An id may contain slashes."""
+    return cluster_id in (quorum, split_quorum_name(quorum)[0])
+
+
+def split_quorum_name(quorum: str) -> tuple[str, str | None]:
+    """The cluster id, and the text of the recovery id if the name ends with one."""
+    cluster_id, _, recovery = quorum.rpartition("/")
+    return (cluster_id, recovery) if cluster_id and is_uuid_text(recovery) else (quorum, None)
 
 
 @lru_cache(_UUIDS_KEPT)

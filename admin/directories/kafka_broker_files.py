@@ -173,7 +173,12 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
 def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng: random.Random) -> str:
     """Writes the meta.properties of a broker's log directory. Returns the new directory id."""
     drawn = uuid_to_text(random_uuid(rng))
-    lines = ("version=1", f"cluster.id={cluster_id}", f"node.id={broker_id}", f"directory.id={drawn}")
+    lines = (
+        "version=1",
+        f"cluster.id={config_files.escaped(cluster_id)}",
+        f"node.id={broker_id}",
+        f"directory.id={drawn}",
+    )
     replace_file(RealFiles(), directory / META, ("\n".join(lines) + "\n").encode())
     return drawn
 

@@ -43,6 +43,7 @@ from quorate.metadata.raft.log.layout import (
     snapshot_name,
 )
 from quorate.metadata.records.kafka_format import KafkaBatch, decoded
+from quorate.metadata.server.config.files import escaped
 
 
 class KraftDirectoryRefused(StorageRefused):
@@ -177,7 +178,7 @@ def make_kraft_directory(plan: KraftPlan) -> None:
     replace_file(files, plan.directory / BOOTSTRAP, plan.bootstrap)
     lines = (
         "version=1",
-        f"cluster.id={plan.cluster_id}",
+        f"cluster.id={escaped(plan.cluster_id)}",
         f"node.id={plan.node_id}",
         f"directory.id={uuid_to_text(plan.directory_id)}",
     )

@@ -19,7 +19,7 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectory, read_kraft_directory
 from quorate.admin.directories.new_quorum import creating_directory
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, parse_cluster_id, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
@@ -95,6 +95,10 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
             remedy="name directories of the controllers of one cluster",
         )
     chosen = max(shown, key=lambda one: (one.end.epoch, one.end.offset))
+    try:
+        parse_cluster_id(chosen.cluster_id)
+    except ValueError as error:
+        raise Refused("The cluster id cannot be stored.", where=str(chosen.path), why=str(error)) from None
     if chosen.end.offset == 0:
         raise Refused(
             "There is nothing to import.",

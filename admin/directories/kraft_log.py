@@ -42,6 +42,7 @@ from quorate.metadata.records import Voter, kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
+from quorate.metadata.server.config.files import unescaped
 
 PARTITION: Final = f"{METADATA_TOPIC}-0"
 
@@ -192,7 +193,7 @@ def read_identity(directory: Path) -> MetaProperties:
     values = _properties(path)
     try:
         return MetaProperties(
-            cluster_id=values["cluster.id"],
+            cluster_id=unescaped(values["cluster.id"]),  # Java writes = as \=
             node_id=NodeId(int(values.get("broker.id") or values["node.id"])),
             directory_id=uuid_from_text(values["directory.id"]) if "directory.id" in values else ZERO_UUID,
         )

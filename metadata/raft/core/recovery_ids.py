@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Epoch, OffsetAndEpoch, cluster_of, quorum_name
+from quorate.metadata.ids import Epoch, OffsetAndEpoch, is_quorum_of, quorum_name, split_quorum_name
 from quorate.metadata.raft.core import history_ids
 from quorate.metadata.raft.core.effects import Peer, RejectClusterId
 from quorate.metadata.raft.core.events import RequestReceived
@@ -80,7 +80,7 @@ def reject(core: CoreState, event: RequestReceived) -> None:
             event.token, FetchResponse(leader=unknown, error=error, recovery_id=core.config.recovery_id)
         )
         return
-    if isinstance(event.request, FetchRequest) and cluster_of(named) == core.config.cluster_id:
+    if isinstance(event.request, FetchRequest) and is_quorum_of(named, core.config.cluster_id):
         core.respond(event.token, core.fetch_error(ErrorCode.inconsistent_topic_id))
     else:
         core.effects.send.append(RejectClusterId(event.token))
@@ -147,5 +147,5 @@ def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, tim
 
 
 def _named(quorum: str) -> str:
-    cluster, _, recovery = quorum.partition("/")
+    cluster, recovery = split_quorum_name(quorum)
     return f"cluster {cluster}" + (f", recovery {recovery}" if recovery else "")

@@ -206,6 +206,7 @@ _CONTINUATION = re.compile(r"\\(?:\r\n|\r|\n)[ \t\f]*")
 _SPACE_AFTER_BACKSLASH = re.compile(r"[^\\\s](?:\\\\)*\\[ \t]+$")
 _SURROGATE_PAIR = r"u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _ESCAPE = re.compile(rf"\\({_SURROGATE_PAIR}|u[0-9a-fA-F]{{4}}|.)", re.DOTALL)
+_NEEDS_ESCAPE = re.compile(r"[^ -~]|\\")
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
@@ -225,9 +226,9 @@ def _parse_properties(content: str, file: str) -> RawSettings:
         if not line.strip("\n") or line[0] in "#!" or pair is None:
             continue
         try:
-            key, value = (_unescaped(part.replace("\n", "")) for part in pair.groups())
+            key, value = (unescaped(part.replace("\n", "")) for part in pair.groups())
             bare = bare_value(pair[2])
-            text = Text(value, origin, None if bare is None else _unescaped(bare))
+            text = Text(value, origin, None if bare is None else unescaped(bare))
             if INVISIBLE.search(pair[1]):
                 raise ValueError(f"The key contains an invisible character. {_RETYPE}")
         except ValueError as error:
@@ -246,7 +247,20 @@ def _parse_properties(content: str, file: str) -> RawSettings:
     return RawSettings(file=file, texts=texts, warnings=tuple(warnings))
 
 
-def _unescaped(text: str) -> str:
+def escaped(value: str) -> str:
+    """A value for a `.properties` file that Java reads: printable ASCII, with escapes for the rest."""
+    return _NEEDS_ESCAPE.sub(
+        lambda match: "\\u" + match[0].encode("utf-16-be").hex(" ", 2).replace(" ", "\\u"), value
+    )
+
+
+def unescaped(text: str) -> str:
+    """Replaces the escapes of a `.properties` file.
+
+    Raises:
+        ValueError: an escape is malformed.
+    """
+
     def plain(match: re.Match[str]) -> str:
         code = match[1]
         if code == "u":

@@ -25,7 +25,7 @@ from quorate.metadata.configs.keys import (
     base_name,
 )
 from quorate.metadata.configs.validators import OneOf
-from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
+from quorate.metadata.ids import Endpoint, NodeId, parse_cluster_id
 from quorate.metadata.network import addresses
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.security.file_names import parse_path
@@ -69,11 +69,6 @@ def directory(text: str) -> pathlib.Path:
     return parse_path(text).absolute()
 
 
-def _cluster_id(text: str) -> str:
-    uuid_from_text(text)
-    return text
-
-
 @attrs.frozen(kw_only=True)
 class NodeConfig:
     """The keys that nodes of both roles read. Times are in milliseconds, sizes in bytes."""
@@ -87,7 +82,7 @@ class NodeConfig:
         ConfigType.STRING,
         None,
         "The id of the node's cluster. It must equal the id in the node's directory.",
-        convert=_cluster_id,
+        convert=lambda text: parse_cluster_id(text) if text else None,
     )
     listeners: tuple[Endpoint, ...] = setting("listeners", convert=addresses.parse_listeners)
     """Where this node listens. An empty host is every interface; port 0 is any free port."""

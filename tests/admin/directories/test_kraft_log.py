@@ -84,6 +84,16 @@ def test_a_copy_without_meta_properties_can_be_read_but_not_verified(run, data):
     assert "copy the node's meta.properties" in run("log", "verify", copy).err
 
 
+def test_import_reads_the_escapes_in_the_cluster_id_that_java_wrote(data):
+    meta = data / "meta.properties"
+    meta.write_text(meta.read_text() + "cluster.id=c2hvcA\\=\\=\n")
+    assert read_source([data]).chosen.cluster_id == "c2hvcA=="
+
+    meta.write_text(meta.read_text() + "cluster.id=a\\nnode.id\\=2\n")
+    with pytest.raises(Refused, match="cluster id cannot be stored"):
+        read_source([data])
+
+
 def test_a_snapshot_file_has_the_image_at_its_offset(data):
     assert LogFiles.at(data / SNAPSHOT).image() == LogFiles.at(data).image(254)
 

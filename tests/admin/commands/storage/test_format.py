@@ -1,16 +1,23 @@
 """`storage format`: the identity and the bootstrap records that it writes."""
 
 import hmac
+import random
+import uuid
 
 import pytest
 
+from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.network.security.sasl_mechanisms import scram_credential
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.records.mechanism_names import SCRAM_SHA_256, SCRAM_SHA_512
+from quorate.metadata.server.config.files import read_properties
 from quorate.metadata.server.startup import open_node_directory
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -155,3 +162,43 @@ def test_format_prints_the_metadata_version_only_for_initial_voters(run, config,
         founds,
         not founds,
     )
+
+
+@pytest.mark.parametrize(
+    "cluster_id",
+    ["shop-cluster", "bXktb3duLWNsdXN0ZXItaQ==", "ab/cd+ef", "a\\b: ü😀", "-x7PqLm2T4--Z1abcDEf5Q"],
+)
+def test_any_cluster_id_is_stored_unchanged_for_quorate_and_for_kafka(run, config, tmp_path, cluster_id):
+    config.write_text(f"{config.read_text()}\n'cluster.id' = '{cluster_id}'")
+    ran = run("storage", "format", str(config), "--standalone", "-t", cluster_id)
+    write_meta(tmp_path, cluster_id=cluster_id, broker_id=1, rng=random.Random(1))
+
+    assert (ran.code, "exactly this text" in ran.err) == (0, len(cluster_id) != 22)
+    assert read_meta(RealFiles(), tmp_path / "data").cluster_id == cluster_id
+    assert (tmp_path / "meta.properties").read_bytes().isascii()
+    assert read_properties(tmp_path / "meta.properties")["cluster.id"].value == cluster_id
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "why"),
+    [
+        ("", "is empty"),
+        (f"{_CLUSTER}\r", "control character"),
+        ("a\nnode.id=2", "control character"),
+        (" a", "blank at one end"),
+        pytest.param("a" * 1001, "the limit is 1000", id="long"),
+        ("--ignore-formatted", "check that it is set"),
+        (f"={_CLUSTER}", "write --cluster-id ID"),
+    ],
+)
+def test_format_rejects_a_cluster_id_that_is_a_mistake(run, config, tmp_path, cluster_id, why):
+    ran = run("storage", "format", str(config), "--standalone", "-t", cluster_id)
+
+    assert (ran.code, why in ran.err, (tmp_path / "data").exists()) == (2, True, False)
+
+
+@pytest.mark.parametrize("cluster_id", [_CLUSTER, "ab/cd", f"shop/{_CLUSTER}"])
+def test_quorum_name_is_recognised_for_a_cluster_id_with_slashes(cluster_id):
+    for recovery_id in (None, uuid.UUID(int=7)):
+        assert is_quorum_of(quorum_name(cluster_id, recovery_id), cluster_id)
+        assert not is_quorum_of(quorum_name(cluster_id, recovery_id), "ab")
