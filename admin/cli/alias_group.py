@@ -47,6 +47,14 @@ _PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("status",): ("quorum", "status"),
 }
 """The first words of another tool's command line, and ours."""
+_OTHER_SCRIPTS: Final = {
+    "kafka-server-stop": "send SIGTERM to the node; `quorate storage info CONFIG` shows its process id",
+    "zookeeper-server-start": "run `quorate zookeeper start --directory DATA_DIR --listen HOST:PORT`",
+    "zookeeper-server-stop": "send SIGTERM to the process of `quorate zookeeper start`",
+}
+"""Kafka's scripts without a command here, and the remedy."""
+_CONFIG_OPTIONS: Final = ("--config", "-c")
+"""How Kafka's tools name a node's file, or a client's."""
 _SUBJECTS: Final = {
     "topics": "--topic",
     "brokers": "--id",
@@ -55,6 +63,8 @@ _SUBJECTS: Final = {
     "features": "--feature",
 }
 """For each group, the option that takes a value given without an option name."""
+_HAVE_CONFIGS: Final = ("topics", "configs")
+"""The groups in which --config is a KEY=VALUE."""
 _ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
 _OUTPUT: Final = ("--output", "-o")
 _YES_OPTIONS: Final = ("--yes", "-y")
@@ -64,6 +74,7 @@ _UNSUPPORTED_OPTIONS: Final = {
     "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
     "--force": "this command has no --force; --yes skips confirmations",
     "--config": "use `quorate configs alter --topic NAME --add-config KEY=VALUE`",
+    "--admin.config": "use --command-config FILE",
     "--add-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--delete-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--throttle": "set leader.replication.throttled.rate and follower.replication.throttled.rate with "
@@ -124,6 +135,8 @@ class AliasGroup(typer.core.TyperGroup):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:  # a shell that completes
             args = self._command_first(args, is_root=ctx.parent is None)
+            if ctx.parent is None and args:
+                _reject_server_script(ctx, args[0], args[1:])
         return super().parse_args(ctx, args)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
@@ -156,7 +169,7 @@ class AliasGroup(typer.core.TyperGroup):
         if first == "help":
             return [*rest, "--help"]
         if is_root:
-            typed = (pathlib.PurePath(first).name.removesuffix(".sh"), *rest)
+            typed = (_script_name(first), *rest)
             for phrase, words in _PHRASES.items():
                 if typed[: len(phrase)] == phrase:
                     return [*words, *typed[len(phrase) :]]
@@ -185,10 +198,23 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """The words after a command, with our option names."""
     known = _takes_value(command)
     aliases = {alias: known[name] for alias, name in _ALIASES.items() if name in known and alias not in known}
+    takes_config = any((param.metavar or "").startswith("CONFIG") for param in _arguments(command)[:1])
+    if takes_config:
+        aliases |= {name: True for name in _CONFIG_OPTIONS if name not in known}
     tokens: list[_Token] = []
     for token in _tokens(args, {**known, **aliases}):
         if token.name in known or token.name in ("", "--"):
             tokens.append(token)
+        elif takes_config and token.name in _CONFIG_OPTIONS:
+            tokens.insert(0, _Token("", _value(token)))
+        elif token.name == "--override" and command.name == "start" and takes_config:
+            raise UsageErrorWithRemedy("No such option: --override", _start_remedy(args, ctx.info_name), ctx)
+        elif (
+            token.name in _CONFIG_OPTIONS
+            and "--command-config" in known
+            and ctx.info_name not in _HAVE_CONFIGS
+        ):
+            raise UsageErrorWithRemedy(f"No such option: {token.name}", "use --command-config FILE", ctx)
         elif token.name in aliases:
             name = _ALIASES[token.name]
             tokens.append(_Token(name, (name + token.words[0].removeprefix(token.name), *token.words[1:])))
@@ -199,9 +225,42 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
         else:
             tokens.append(token)
     are_all_known = all(token.name in ("", "--", *known) for token in tokens)
-    if are_all_known and not any(param.param_type_name == "argument" for param in command.params):
+    if are_all_known and not _arguments(command):
         tokens = _with_subject(ctx, command, tokens)
     return [word for token in tokens for word in token.words]
+
+
+def _arguments(command: Any) -> list[Any]:
+    return [param for param in command.params if param.param_type_name == "argument"]
+
+
+def _value(token: _Token) -> tuple[str, ...]:
+    """The value of an option: the next word, or the rest of its own. Empty if it is missing."""
+    attached = token.words[0].removeprefix(token.name).removeprefix("=")
+    return (attached,) if attached else token.words[1:]
+
+
+def _script_name(word: str) -> str:
+    return pathlib.PurePath(word).name.removesuffix(".sh")
+
+
+def _reject_server_script(ctx: Any, first: str, rest: Sequence[str]) -> None:
+    """Kafka's scripts that start and stop servers get the line to type."""
+    name = _script_name(first)
+    remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _OTHER_SCRIPTS.get(name)
+    if remedy is not None:
+        raise UsageErrorWithRemedy(f"No such command {first!r}.", remedy, ctx)
+
+
+def _start_remedy(args: Sequence[str], role: str | None) -> str:
+    """For the arguments of kafka-server-start.sh: [-daemon] FILE [--override KEY=VALUE]…"""
+    from quorate.admin.cli.node_files import start_remedy  # imports the configurations of both roles
+
+    tokens = list(_tokens(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
+    files = (word for one in tokens if one.name in ("", *_CONFIG_OPTIONS) for word in _value(one))
+    pairs = (word.partition("=") for one in tokens if one.name == "--override" for word in _value(one))
+    overrides = {key: value for key, _, value in pairs}
+    return start_remedy(next(files, "CONFIG"), overrides, role, in_background="-daemon" in args)
 
 
 def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:

@@ -1,17 +1,21 @@
 """Reads a node's configuration file, of either role, for the commands."""
 
+import contextlib
 import os
 import pathlib
+import shlex
 import socket
+from collections.abc import Mapping
 from typing import TypeVar
 
 from quorate.admin.cli.output import warn
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.node_checks import process_roles
-from quorate.metadata.server.config.settings import RawSettings, overlay
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, environment_name, overlay
 
 Kind = TypeVar("Kind", bound=NodeConfig)
 
@@ -35,6 +39,42 @@ def load_either(path: pathlib.Path) -> NodeConfig:
     raw = read(path)
     named = process_roles(overlay(raw, os.environ, ("process.roles",)))
     return load_broker(raw) if named == ("broker",) else _validated(ControllerConfig, raw)
+
+
+def start_remedy(file: str, overrides: Mapping[str, str], role: str | None, *, in_background: bool) -> str:
+    """What to type in place of kafka-server-start.sh. `role`: None takes it from the file. Secrets are left out."""
+    roles = (role,) if role else _roles(file, overrides)
+    if len(roles) > 1:
+        return (
+            "a node is either a controller or a broker. Write a file for each, and run\n"
+            "`quorate controller start FILE` and `quorate broker start FILE`; `quorate dev` runs a whole cluster"
+        )
+    definitions = {**BROKER_KEYS, **ControllerConfig.own_keys(), **BrokerConfig.own_keys()}
+    variables = [
+        f"{environment_name(key)}={'…' if definitions[key].sensitive else shlex.quote(value)}"
+        for key, value in overrides.items()
+        if key in definitions
+    ]
+    command = f"quorate {roles[0] if roles else 'controller'} start {shlex.quote(file)}"
+    line = " ".join([*variables, f"nohup {command} > quorate.log 2>&1 &" if in_background else command])
+    others = ", ".join(key for key in overrides if key not in definitions)
+    return (
+        f"run `{line}`"
+        + ("" if roles else "\nor, for a broker, the same with `quorate broker start`")
+        + (f"\nafter you have added these keys to the file: {others}" if others else "")
+    )
+
+
+def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
+    """Empty if the file does not tell."""
+    texts = RawSettings.of(overrides).texts
+    if os.path.isfile(file):
+        with contextlib.suppress(InvalidSettings):
+            texts = {**read(pathlib.Path(file)).texts, **texts}
+    named = process_roles(RawSettings(file=file, texts=texts))
+    if not named and "zookeeper.connect" in texts:
+        return ("broker",)
+    return tuple(one for one in named if one in ("broker", "controller"))
 
 
 def _validated(kind: type[Kind], raw: RawSettings) -> Kind:

@@ -259,15 +259,16 @@ def describe_level(metadata_version: int) -> str:
 
 
 def parse_metadata_version(text: str) -> int:
-    """A level from `21`, `3.9-IV0` or `3.9` (the last level of that release).
+    """A level from `21`, `3.9-IV0`, `3.9` or `3.9.1` (the last level of that release).
 
     Raises:
         ValueError: no such level.
     """
     if text.isdecimal() and int(text) in METADATA_VERSIONS:
         return int(text)
+    name = ".".join(text.split(".")[:2])  # Kafka ignores the rest too
     matching = [
-        v.level for v in METADATA_VERSIONS.values() if v.name == text or v.name.startswith(f"{text}-")
+        v.level for v in METADATA_VERSIONS.values() if v.name == name or v.name.startswith(f"{name}-")
     ]
     if not matching:
         known = METADATA_VERSIONS[max(METADATA_VERSIONS)]

@@ -10,31 +10,41 @@ app = lazy_group(
     (
         Entry(
             "format",
-            "Formats a metadata directory before the node's first start.",
+            "Formats a metadata directory for its first start.",
             "storage.format:format_storage",
         ),
         Entry("info", "Shows a directory's identity and contents.", "storage.info:storage_info"),
         Entry(
             "import-kraft",
-            "Imports a KRaft metadata directory of Apache Kafka.",
+            "Imports a metadata directory of Apache Kafka.",
             "storage.kraft:import_kraft_storage",
         ),
         Entry(
             "export-kraft",
-            "Exports a KRaft metadata directory for Apache Kafka.",
+            "Exports a metadata directory for Apache Kafka.",
             "storage.kraft:export_kraft_storage",
         ),
         Entry(
             "recover",
-            "Recovers a cluster without a majority as a single voter.",
+            "Recovers a cluster that has lost its majority.",
             "storage.recovery:recover_storage",
         ),
         Entry(
             "restore",
-            "Restores a controller's metadata directory from a backup.",
+            "Restores a metadata directory from a backup.",
             "storage.recovery:restore_storage",
         ),
         Entry("random-uuid", "Generates a random UUID.", "storage.ids:random_id"),
+        Entry(
+            "version-mapping",
+            "Shows the default feature levels of a release.",
+            "storage.versions:version_mapping",
+        ),
+        Entry(
+            "feature-dependencies",
+            "Shows what a feature level requires.",
+            "storage.versions:feature_dependencies",
+        ),
     ),
     help="Format, inspect, recover and restore metadata directories.",
     add_completion=False,

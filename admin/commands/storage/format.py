@@ -105,7 +105,7 @@ def format_storage(
     ignore_formatted: IgnoreFormattedOption = False,
     kafka_broker: KafkaBrokerOption = False,
 ) -> None:
-    """Formats a metadata directory before the node's first start.
+    """Formats a metadata directory for its first start.
 
     The directory is the metadata.log.dir of CONFIG. After a crash it can be formatted again.
 

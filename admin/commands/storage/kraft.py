@@ -37,7 +37,7 @@ def import_kraft_storage(
     ],
     initial_controllers: InitialControllersOption = None,
 ) -> None:
-    """Imports a KRaft metadata directory of Apache Kafka.
+    """Imports a metadata directory of Apache Kafka.
 
     Creates a controller's metadata directory from the longest of the given logs. Cluster id, offsets, epochs and topic
     ids are kept, so brokers keep their data. Run it once for each new voter, with the same directories and the same
@@ -93,7 +93,7 @@ def export_kraft_storage(
         str, typer.Option("--listener", metavar="NAME", help="The controllers' listener name, for --dynamic.")
     ] = "CONTROLLER",
 ) -> None:
-    """Exports a KRaft metadata directory for Apache Kafka.
+    """Exports a metadata directory for Apache Kafka.
 
     Use the controller's directory with the highest last epoch, then the highest offset (`quorate storage info`). Run it
     once for each of Kafka's controllers, with the same DIRECTORY.

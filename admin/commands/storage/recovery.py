@@ -76,7 +76,7 @@ def recover_storage(
         ),
     ] = None,
 ) -> None:
-    """Recovers a cluster without a majority as a single voter.
+    """Recovers a cluster that has lost its majority.
 
     Continues with the log of one controller. Reports the longest log and what would be lost relative to the others.
     The source directory is copied, never changed. Without --into the copy takes its name, and the source is renamed.
@@ -117,7 +117,7 @@ def restore_storage(
     ] = None,
     epoch_above: EpochAboveOption = 0,
 ) -> None:
-    """Restores a controller's metadata directory from a backup.
+    """Restores a metadata directory from a backup.
 
     The directory is the metadata.log.dir of CONFIG, which must be missing or empty. This controller is the only voter
     unless --initial-controllers lists several: then use the same list, FILE and options for each of them.

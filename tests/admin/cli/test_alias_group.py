@@ -56,6 +56,18 @@ def no_cluster(monkeypatch):
             "kafka-cluster.sh unregister -i 101 --bootstrap-server h:1",
             "brokers unregister --id 101 --bootstrap h:1",
         ),
+        (
+            "kafka-storage.sh format -t id -c f -s -g",
+            "storage format f -t id --standalone --ignore-formatted",
+        ),
+        ("bin/kafka-storage.sh format --config=f --cluster-id=id -N", "storage format f -t id -N"),
+        (
+            "kafka-storage format -cf -t -c -r 4.0 -f a=1 -S b -I c",
+            "storage format f -t -c -r 4.0 -f a=1 -S b -I c",
+        ),
+        ("kafka-storage.sh info --config f", "storage info f"),
+        ("kafka-storage.sh version-mapping -r 4.0", "storage version-mapping --release-version 4.0"),
+        ("controller start --config f", "controller start f"),
         # options before the command
         ("--bootstrap-server h:1 topics list", "topics list --bootstrap h:1"),
         ("--bootstrap=h:1 -o json topics list", "topics list --bootstrap h:1 --output json"),
@@ -117,6 +129,12 @@ def test_option_values_are_never_rewritten(line, given):
         ("topics delete a --force", "--yes skips confirmations"),
         ("topics alter --topic a --config b=1", "`quorate configs alter --topic NAME"),
         ("configs alter --user alice --add-config a=1", "`quorate users`"),
+        ("kafka-cluster.sh cluster-id --config f", "use --command-config FILE"),
+        ("kafka-leader-election.sh --admin.config f", "use --command-config FILE"),
+        ("kafka-server-stop.sh", "send SIGTERM"),
+        ("bin/zookeeper-server-start.sh zoo.properties", "`quorate zookeeper start --directory"),
+        ("kafka-server-start.sh", "`quorate controller start CONFIG`\nor, for a broker"),
+        ("broker start f --override num.partitions=3", "`QUORATE_NUM_PARTITIONS=3 quorate broker start f`"),
         ("configs describe orders", "did you mean --topic orders?"),
         ("topics create a --partitions 4 b", "did you mean --topic b?"),
         ("topics create a --topicc b", "see `quorate topics create --help`"),
@@ -179,3 +197,37 @@ def test_options_accepted_before_the_command_are_the_common_options():
     group = next(entry for entry in app.GROUPS if entry.name == "brokers").load()
 
     assert [name for param in group.commands["list"].params for name in param.opts] == list(COMMON)
+
+
+@pytest.mark.parametrize(
+    ("content", "arguments", "remedy"),
+    [
+        ("process.roles=controller", "f", "run `quorate controller start f`"),
+        ("zookeeper.connect=z:1", "f", "run `quorate broker start f`"),
+        ("process.roles=broker", "-daemon f", "run `nohup quorate broker start f > quorate.log 2>&1 &`"),
+        (
+            "process.roles=controller",
+            "f --override process.roles=broker --override='super.users=User:a;User:b=c'",
+            "run `QUORATE_PROCESS_ROLES=broker QUORATE_SUPER_USERS='User:a;User:b=c' quorate broker start f`",
+        ),
+        (
+            "process.roles=broker",
+            "f --override ssl.key.password=hush --override listener.name.a.ssl.key.password=hush",
+            (
+                "run `QUORATE_SSL_KEY_PASSWORD=… quorate broker start f`\n"
+                "after you have added these keys to the file: listener.name.a.ssl.key.password"
+            ),
+        ),
+        ("process.roles=broker,controller", "f", "either a controller or a broker"),
+    ],
+)
+def test_kafka_server_start_gets_the_line_for_the_role_of_its_file(
+    tmp_path, monkeypatch, content, arguments, remedy
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "f").write_text(content)
+
+    with pytest.raises(Exception) as caught:
+        parsed(f"bin/kafka-server-start.sh {arguments}")
+
+    assert remedy in translate(caught.value).remedy
