@@ -88,7 +88,8 @@ class Forwarder:
         unsent_ms = unsent_timeout_ms(timeout_of(call.request))
         envelope = envelope_of(call, self._forwarded_by(call))
         size = len(call.frame) + len(envelope.request_principal or b"") + len(envelope.broker_configs)
-        if size + len(envelope.listener_name) + _ENVELOPE_BYTES > self._max_frame_bytes:
+        size += len(envelope.listener_name) + len(envelope.new_spelling)
+        if size + _ENVELOPE_BYTES > self._max_frame_bytes:
             # The controller would close the connection, which the requests of other clients share.
             call.reject(
                 ErrorCode.invalid_request,

@@ -17,6 +17,7 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.result import reject
+from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.settings import QuotaKey, QuotasImage
 
@@ -90,8 +91,8 @@ class MutationQuotas:
         self, quotas: QuotasImage, principal: str, client_id: str | None, now_ms: int, *, strict: bool
     ) -> PartitionBudget:
         """This client's budget for a request."""
-        _, _, user = principal.partition(":")
-        found = quota_of(quotas, user, client_id or "")
+        user, *former = (one.partition(":")[2] for one in spellings(principal))
+        found = quota_of(quotas, user, client_id or "", *former)
         if found is None:
             return PartitionBudget()
         key, rate = found
@@ -128,13 +129,18 @@ class MutationQuotas:
                 del self._buckets[owner]
 
 
-def quota_of(quotas: QuotasImage, user: str, client_id: str) -> tuple[BucketKey, float] | None:
-    """The most specific quota that applies (KIP-546's order), and the key of its bucket."""
+def quota_of(
+    quotas: QuotasImage, user: str, client_id: str, former: str | None = None
+) -> tuple[BucketKey, float] | None:
+    """The most specific quota that applies (KIP-546's order), and the key of its bucket.
+
+    `former`: the user's second spelling. Among equally specific quotas, that of `user` comes first.
+    """
+    names = (user,) if former is None else (user, former)
     both, of_user, of_client = (user, client_id), (user, ""), ("", client_id)
     places: tuple[tuple[QuotaKey, BucketKey], ...] = (
-        (((_CLIENT, client_id), (_USER, user)), both),
-        (((_CLIENT, None), (_USER, user)), both),
-        (((_USER, user),), of_user),
+        *[(((_CLIENT, client), (_USER, name)), both) for client in (client_id, None) for name in names],
+        *[(((_USER, name),), of_user) for name in names],
         (((_CLIENT, client_id), (_USER, None)), both),
         (((_CLIENT, None), (_USER, None)), both),
         (((_USER, None),), of_user),

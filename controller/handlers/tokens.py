@@ -11,7 +11,8 @@ import attrs
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
-from quorate.metadata.acls.permissions import Operation, Resource
+from quorate.metadata.acls.permissions import Operation, Permission, Resource
+from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.image.security import DelegationToken
@@ -25,7 +26,7 @@ from quorate.metadata.protocol.tokens import (
     RenewDelegationTokenResponse,
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
-from quorate.metadata.server.access.tokens import check_token_request_allowed, split_principal
+from quorate.metadata.server.access.tokens import check_token_request_allowed, owns_or_renews, split_principal
 
 MAX_PRINCIPAL_BYTES: Final = 32_767
 """The longest string in a record of Kafka's form; type and name are joined."""
@@ -47,7 +48,9 @@ def create_delegation_token(
     """
     check_token_request_allowed(context.principal, by_token=context.by_token)
     owner = _owner(context, request)
-    if owner != context.principal and not context.permits(Operation.CREATE_TOKENS, Resource.USER, owner):
+    if owner in spellings(context.principal):
+        owner = _own_spelling(context)
+    elif not context.permits(Operation.CREATE_TOKENS, Resource.USER, owner):
         reject(
             ErrorCode.delegation_token_authorization_failed,
             f"{context.principal} may not create delegation tokens for {owner}: it needs CREATE_TOKENS on that user.",
@@ -56,7 +59,7 @@ def create_delegation_token(
     token_id = uuid_to_text(random_uuid(context.rng))
     token = DelegationToken(
         owner=owner,
-        requester=_checked_length(context.principal),
+        requester=_checked_length(str(context.principal)),
         renewers=_renewers(request),
         issue_timestamp=context.wall_ms,
         max_timestamp=min(
@@ -151,6 +154,23 @@ def _secret(context: Context) -> str:
     return secret
 
 
+def _own_spelling(context: Context) -> str:
+    """The owner of the caller's own token. A login with it has only this spelling, and must not escape a DENY."""
+    both = spellings(context.principal)
+    if len(both) == 1:
+        return context.principal
+    acls = [acl for acl in context.image.acls.by_id.values() if acl.principal in both]
+    denied = {acl.principal for acl in acls if acl.permission_type == Permission.DENY}
+    if len(denied) > 1:
+        reject(
+            ErrorCode.delegation_token_authorization_failed,
+            f"DENY ACLs name both {both[0]} and its former spelling {both[1]}, and a token has only one owner. "
+            "Write all of them in the new spelling.",
+        )
+    named = denied or {acl.principal for acl in acls} | context.config.super_users
+    return next((one for one in both if one in named), both[0])
+
+
 def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:
     if not request.owner_principal_name:
         return context.principal
@@ -207,7 +227,7 @@ def _check_not_expired(context: Context, token: DelegationToken) -> None:
 
 
 def _check_may_change(context: Context, token: DelegationToken) -> None:
-    if context.principal != token.owner and context.principal not in token.renewers:
+    if not owns_or_renews(context.principal, token):
         reject(
             ErrorCode.delegation_token_owner_mismatch,
             "Only the owner or a renewer may change the delegation token.",

@@ -31,6 +31,7 @@ from quorate.metadata.acls.permissions import (
     Permission,
     Resource,
 )
+from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _Client: TypeAlias = tuple[str, str]
@@ -130,6 +131,9 @@ class AclIndex:
 
     def caller(self, principal: str, host: str) -> Caller:
         """The caller for `decide`. `host`: the address as text."""
+        if isinstance(principal, RespelledPrincipal):
+            keys = [key for one in spellings(principal) for key in self._callers[one, host].rule_keys]
+            return Caller(principal, host, tuple(keys))
         return self._callers[principal, host]
 
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
@@ -191,6 +195,12 @@ class AclIndex:
                 if allowed & allowed_by:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
+
+    def has_acl_for(self, principal: str, host: str, resource: Resource, name: str) -> bool:
+        """Whether an ACL of the resource names this principal itself, for this host and any operation."""
+        keys = [who for who in self._callers[principal, host].rule_keys if who[0] == principal]
+        matching = _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name)
+        return any(who in rules for rules in matching for who in keys)
 
     def _denial(self, who: _Client, operation: Operation, resource: Resource, name: str) -> Decision:
         """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""

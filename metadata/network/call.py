@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 import attrs
 import structlog
 
+from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.supervision import survive
@@ -414,9 +415,11 @@ def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
 
 def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
     """The envelope in which a broker forwards the call (KIP-590). `forwarded_by`: this broker, if it has no image."""
+    *new, former = spellings(call.principal)
     envelope = EnvelopeRequest(
         request_data=call.frame,
-        request_principal=encode_principal(call.principal, by_token=call.by_token),
+        request_principal=encode_principal(former, by_token=call.by_token),
+        new_spelling="".join(new).encode(),
         client_host_address=_address_bytes(call.client_host),
     )
     if forwarded_by is None:
@@ -487,6 +490,8 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
         principal, by_token = decode_principal(request.request_principal or b"")
     except RemoteProtocolError as error:
         raise RequestRejected(ErrorCode.principal_deserialization_failure, str(error)) from None
+    if request.new_spelling:
+        principal = RespelledPrincipal(request.new_spelling.decode(errors="replace"), principal)
     try:
         host = _address_text(request.client_host_address)
     except ValueError as error:

@@ -11,6 +11,7 @@ import attrs
 
 from quorate.metadata.acls.index import ALLOWED, NOT_ALLOWED, Decision
 from quorate.metadata.acls.permissions import Operation, Resource
+from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 
@@ -46,7 +47,7 @@ class Authorizer:
         name: str,
     ) -> Decision:
         """`image`: None before the metadata is loaded."""
-        if principal in self.super_users:
+        if not self.super_users.isdisjoint(spellings(principal)):
             return ALLOWED
         if image is None:
             return NOT_ALLOWED

@@ -11,12 +11,14 @@ from typing import Final
 import structlog
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
+from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 from quorate.metadata.protocol.table import APIS, Access
 from quorate.metadata.server.access.authorizer import Authorizer
+from quorate.metadata.server.access.spelling_warnings import SpellingWarnings
 
 _OPERATIONS: Final = {
     Access.CLUSTER_ACTION: Operation.CLUSTER_ACTION,
@@ -48,6 +50,7 @@ class RequestAuthorizer:
         """`image`: returns the image with the current ACLs; None before the metadata is loaded."""
         self._authorizer = authorizer
         self._image = image
+        self._warnings = SpellingWarnings()
         self._at_brokers = {key: _OPERATIONS.get(api.access) for key, api in APIS.items()}
         self._required = (
             {key: _OPERATIONS.get(api.access_at_controllers) for key, api in APIS.items()}
@@ -62,6 +65,8 @@ class RequestAuthorizer:
 
     def authorize(self, call: Call) -> bool:
         """Whether the call may proceed; if not, it has been rejected."""
+        if isinstance(call.principal, RespelledPrincipal):
+            self._warnings.check_request(call.principal, call.client_id, self._authorizer, self._image())
         if self._authorizer is None:
             if call.api_key not in _ABOUT_ACLS:
                 return True
@@ -84,21 +89,28 @@ class RequestAuthorizer:
         """The caller's permissions. Each check uses the ACLs that are current at that time."""
         if self._authorizer is None:
             return permit_everything
-        return _Permissions(self._authorizer, self._image, call)
+        return _Permissions(self._authorizer, self._image, call, self._warnings)
 
     def cache_key(self, call: Call) -> Hashable:
         """What a cached response depends on besides the image: the client, and whether the ACLs are loaded."""
         if self._authorizer is None:
             return None
-        return call.principal, call.client_host, self._image() is not None
+        return spellings(call.principal), call.client_host, self._image() is not None
 
 
 class _Permissions:
     """The permissions of one caller; implements `Permits`."""
 
-    __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal")
+    __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal", "_warnings")
 
-    def __init__(self, authorizer: Authorizer, image: Callable[[], MetadataImage | None], call: Call) -> None:
+    def __init__(
+        self,
+        authorizer: Authorizer,
+        image: Callable[[], MetadataImage | None],
+        call: Call,
+        warnings: SpellingWarnings,
+    ) -> None:
+        self._warnings = warnings
         self._authorizer = authorizer
         self._image = image
         self._principal = call.principal
@@ -113,6 +125,8 @@ class _Permissions:
             return True
         image = self._image()
         decision = self._authorizer.decide(image, self._principal, self._host, operation, resource, name)
+        if isinstance(self._principal, RespelledPrincipal) and image is not None:
+            self._warnings.check_acls(self._principal, self._host, image.acls.index, resource, name)
         if decision.allowed or not log_if_denied:
             return decision.allowed
         self._denials += 1

@@ -3,6 +3,7 @@
 from typing import Final
 
 from quorate.metadata.acls.permissions import Operation, Permits, Resource
+from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
 
@@ -23,9 +24,13 @@ def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
         )
 
 
+def owns_or_renews(principal: str, token: DelegationToken) -> bool:
+    return any(one == token.owner or one in token.renewers for one in spellings(principal))
+
+
 def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:
     """Owners and renewers may describe a token; others need a permission on the token or its owner (KIP-373)."""
-    if principal == token.owner or principal in token.renewers:
+    if owns_or_renews(principal, token):
         return True
     return permits(Operation.DESCRIBE, Resource.DELEGATION_TOKEN, token_id) or permits(
         Operation.DESCRIBE_TOKENS, Resource.USER, token.owner

@@ -14,6 +14,7 @@ from quorate.controller.handlers.mutation_quota import (
     PartitionBudget,
     quota_of,
 )
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -68,6 +69,23 @@ def test_most_specific_quota_applies(first: int) -> None:
     rates = {entity: float(number + 1) for number, (entity, _) in enumerate(ORDER) if number >= first}
 
     assert quota_of(quotas(rates), "u", "c") == (ORDER[first][1], first + 1)
+
+
+@pytest.mark.parametrize(
+    ("applies", "other"),
+    [
+        ((USER,), (ANY_USER, CLIENT)),
+        ((USER, ANY_CLIENT), (("user", "new"),)),
+        ((USER, CLIENT), (("user", "new"), ANY_CLIENT)),
+        ((("user", "new"),), (USER,)),
+    ],
+)
+def test_quota_in_the_former_spelling_applies_unless_the_new_one_is_as_specific(applies, other) -> None:
+    principal = RespelledPrincipal("User:new", "User:u")
+
+    budget = MutationQuotas(config()).budget(quotas({applies: 1, other: 2}), principal, "c", 0, strict=True)
+
+    assert budget.rate == 1
 
 
 def test_quotas_of_other_users_and_clients_do_not_apply() -> None:

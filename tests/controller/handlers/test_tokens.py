@@ -8,7 +8,8 @@ import pytest
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
-from quorate.metadata.acls.permissions import Operation, Resource
+from quorate.metadata.acls.permissions import Operation, Permission, Resource
+from quorate.metadata.acls.spellings import RespelledPrincipal
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
 from quorate.metadata.network.security.credentials import token_hmac
@@ -21,6 +22,7 @@ from quorate.metadata.protocol.tokens import (
 )
 from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationTokenRecord
 from tests.controller.cluster_state import ClusterState, config, permit_only
+from tests.metadata.network.security.rights import acl_records, on_topic
 
 ALICE, BOB, CAROL = "User:alice", "User:bob", "User:carol"
 SECRET = "shared by all nodes"
@@ -310,3 +312,55 @@ def test_sweep_removes_a_limited_number_of_tokens_at_a_time(cluster: ClusterStat
     assert len(cluster.image.tokens.by_id) == 1
     cluster.replay(remove_expired_tokens(context(cluster)).records)
     assert len(cluster.image.tokens.by_id) == 0
+
+
+# --- principals with two spellings
+
+NEW, FORMER = "User:CN=a\\=b", "User:CN=a=b"
+RESPELLED = RespelledPrincipal(NEW, FORMER)
+
+
+def add_acls(cluster: ClusterState, acls: dict[str, Permission]) -> None:
+    for principal, permission in acls.items():
+        rights = [on_topic(Operation.READ, "t")]
+        cluster.replay(list(acl_records(rights, principal=principal, permission=permission)))
+
+
+@pytest.mark.parametrize(
+    ("acls", "super_user", "owner"),
+    [
+        ({}, BOB, NEW),
+        ({}, FORMER, FORMER),
+        ({FORMER: Permission.ALLOW}, BOB, FORMER),
+        ({FORMER: Permission.ALLOW, NEW: Permission.ALLOW}, BOB, NEW),
+        ({FORMER: Permission.DENY, NEW: Permission.ALLOW}, BOB, FORMER),
+        ({FORMER: Permission.ALLOW, NEW: Permission.DENY}, BOB, NEW),
+    ],
+)
+@pytest.mark.parametrize("named", [None, NEW[5:], FORMER[5:]])
+def test_token_is_owned_by_the_spelling_that_acls_name(acls, super_user, owner, named) -> None:
+    cluster = ClusterState(
+        config=config(delegation_token_secret_key=SECRET, super_users=frozenset({super_user}))
+    )
+    add_acls(cluster, acls)
+
+    request = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name=named)
+    ask(cluster, request, RESPELLED, permits=permit_only())
+
+    assert token(cluster).owner == owner
+
+
+def test_create_token_is_rejected_if_both_spellings_have_a_deny(cluster: ClusterState) -> None:
+    add_acls(cluster, {NEW: Permission.DENY, FORMER: Permission.DENY})
+
+    code = rejection(cluster, CreateDelegationTokenRequest(), RESPELLED)
+
+    assert code is ErrorCode.delegation_token_authorization_failed
+
+
+def test_owner_expires_a_token_of_its_former_spelling(cluster: ClusterState) -> None:
+    hmac = ask(cluster, CreateDelegationTokenRequest(), FORMER).hmac
+
+    ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), RESPELLED)
+
+    assert not cluster.image.tokens.by_id

@@ -6,10 +6,12 @@ import attrs
 import pytest
 import structlog.testing
 
+from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejected
 from quorate.metadata.network.call import Call, envelope_of, open_envelope, respond_to_read
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
+from quorate.metadata.protocol.principal import decode_principal
 from quorate.metadata.protocol.raft import (
     DescribeQuorumRequest,
     DescribeQuorumResponse,
@@ -77,6 +79,17 @@ def test_opened_envelope_has_the_request_and_identity_of_the_client() -> None:
     assert (inner.principal, inner.client_host) == ("User:alice", "2001:db8::1")
     assert (inner.api_version, inner.client_id, inner.correlation_id) == (7, "adminclient-1", 42)
     assert inner.received_ms == 1_000
+
+
+def test_envelope_carries_both_spellings_and_the_former_where_release_0_1_0_reads_it() -> None:
+    call, _ = client_call()
+    call.principal = RespelledPrincipal("User:CN=ä\\=b", "User:CN=ä=b")
+    envelope = envelope_of(call)
+
+    inner = open_envelope(enveloped(envelope)[0], SERVED, lambda: 77)
+
+    assert spellings(inner.principal) == spellings(call.principal)
+    assert decode_principal(envelope.request_principal) == ("User:CN=ä=b", False)
 
 
 def test_inner_response_uses_the_version_and_correlation_id_of_the_client() -> None:
