@@ -1,5 +1,6 @@
 """Certificates with chosen dates, usages and issuers, which `trustme` does not make."""
 
+import contextlib
 import datetime
 import ipaddress
 import ssl
@@ -9,6 +10,7 @@ import attrs
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 DAY = 86_400
@@ -42,9 +44,13 @@ class Issued:
 def issue(
     name, issuer=None, *, days=(-2, 100), ca=False, host="127.0.0.1", purposes=None, signs=True
 ) -> Issued:
-    """`issuer` None: self-signed. `days`: the validity, from now."""
+    """`name`: a common name, or a subject. `issuer` None: self-signed. `days`: the validity, from now.
+
+    `host`: an address, or a list of alternative names.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name.from_rfc4514_string(f"CN={name}")
+    subject = name if isinstance(name, x509.Name) else x509.Name.from_rfc4514_string(f"CN={name}")
+    hosts = [x509.IPAddress(ipaddress.ip_address(host))] if isinstance(host, str) else host
     signer = key if issuer is None else issuer.private_key
     begin, end = (datetime.datetime.fromtimestamp(NOW + day * DAY, datetime.UTC) for day in days)
     builder = x509.CertificateBuilder(
@@ -61,7 +67,7 @@ def issue(
         usage,
         x509.SubjectKeyIdentifier.from_public_key(key.public_key()),
         x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()),
-        x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))]),
+        *([x509.SubjectAlternativeName(hosts)] if hosts else []),
         *([x509.ExtendedKeyUsage(purposes)] if purposes else []),
     ]
     for extension in extensions:
@@ -71,6 +77,21 @@ def issue(
 
 def authority(name, issuer=None, *, days=(-10, 1000)) -> Issued:
     return issue(name, issuer, days=days, ca=True)
+
+
+def handshake(
+    client: ssl.SSLContext, server: ssl.SSLContext, host="127.0.0.1"
+) -> tuple[ssl.SSLObject, ssl.SSLObject]:
+    """Both sides after a handshake in memory."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    sides = (
+        client.wrap_bio(to_client, to_server, server_hostname=host),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    )
+    for side in sides * 3:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    return sides
 
 
 def presented_by(server: ssl.SSLContext) -> str:
@@ -86,3 +107,18 @@ def presented_by(server: ssl.SSLContext) -> str:
             continue
     client.do_handshake()
     return ssl.DER_cert_to_PEM_cert(client.getpeercert(binary_form=True))
+
+
+def p12(own, *others, password="sesame", legacy=False):
+    """A PKCS12 store. `own` None: it has no key. `others`: certificates, or (alias, certificate)."""
+    encryption = serialization.NoEncryption()
+    if password:
+        builder = serialization.PrivateFormat.PKCS12.encryption_builder().kdf_rounds(10)
+        if legacy:
+            builder = builder.key_cert_algorithm(pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC)
+            builder = builder.hmac_hash(hashes.SHA1())
+        encryption = builder.build(password.encode())
+    named = [one if isinstance(one, tuple) else (None, one) for one in others]
+    entries = [pkcs12.PKCS12Certificate(one.certificate, alias) for alias, one in named]
+    key, certificate = (own.private_key, own.certificate) if own else (None, None)
+    return pkcs12.serialize_key_and_certificates(b"own", key, certificate, entries, encryption)

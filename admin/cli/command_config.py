@@ -65,8 +65,8 @@ _IGNORED: Final = frozenset({
     "max.poll.interval.ms", "max.poll.records", "partition.assignment.strategy", "session.timeout.ms",
     "share.acknowledgement.mode", "share.acquire.mode", "value.deserializer",
     # of Java's TLS
-    "ssl.keymanager.algorithm", "ssl.keystore.password", "ssl.provider", "ssl.secure.random.implementation",
-    "ssl.trustmanager.algorithm", "ssl.truststore.password",
+    "ssl.keymanager.algorithm", "ssl.provider", "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
 })  # fmt: skip
 """Keys of Kafka's clients that have no effect here: each command has one deadline."""
 

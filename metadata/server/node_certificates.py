@@ -23,6 +23,7 @@ from quorate.metadata.network.security.settings import (
     STORE_KEYS,
     ClientSettings,
     SecurityValues,
+    StoreSource,
     TlsSettings,
     TlsUse,
     listener_prefix,
@@ -40,7 +41,7 @@ _DAY_S: Final = 86_400
 WARN_BEFORE_S: Final = 14 * _DAY_S
 """The alert rule QuorateCertificateExpiresSoon has the same threshold."""
 _ZOOKEEPER: Final = "zookeeper"
-_ZOOKEEPER_PASSWORD: Final = "zookeeper.ssl.keystore.password"
+_ZOOKEEPER_PASSWORDS: Final = ("zookeeper.ssl.keystore.password", "zookeeper.ssl.truststore.password")
 _MAX_NAMED_KEYS: Final = 20
 
 _log = structlog.get_logger("tls")
@@ -174,11 +175,11 @@ class NodeCertificates:
         try:
             return self._config.source.provided_now(is_wanted)
         except InvalidSettings as error:
-            raise TlsConfigError("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
+            raise _not_provided("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
 
     def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
         def report_problem(key: str, why: str) -> None:
-            raise TlsConfigError(f"{key}: {why}")
+            raise _not_provided(f"{key}: {why}")
 
         texts, prefix = self._config.source.raw.texts, listener_prefix(name)
         keys = {prefix + key if prefix + key in texts else key for key in STORE_KEYS} & texts.keys()
@@ -189,10 +190,16 @@ class NodeCertificates:
         )
 
     def _reread_zookeeper(self, settings: TlsSettings) -> TlsSettings:
-        password = self._provided(lambda key: key == _ZOOKEEPER_PASSWORD).get(_ZOOKEEPER_PASSWORD)
-        if settings.identity is None or password is None:
-            return settings
-        return attrs.evolve(settings, identity=attrs.evolve(settings.identity, password=password.strip()))
+        passwords = self._provided(lambda key: key in _ZOOKEEPER_PASSWORDS)
+
+        def with_password(source: StoreSource | None) -> StoreSource | None:
+            if source is None or (password := passwords.get(source.keys.store_password)) is None:
+                return source
+            return attrs.evolve(source, store_password=password.strip(), key_password=password.strip())
+
+        return attrs.evolve(
+            settings, identity=with_password(settings.identity), trusted=with_password(settings.trusted)
+        )
 
     # ---- warnings
 
@@ -231,7 +238,7 @@ class NodeCertificates:
 
     def _warn_of_edits(self) -> None:
         keys = self._config.source.keys_that_need_a_restart(
-            lambda key: base_name(key) in STORE_KEYS or key == _ZOOKEEPER_PASSWORD
+            lambda key: base_name(key) in STORE_KEYS or key in _ZOOKEEPER_PASSWORDS
         )
         if keys and keys != self._needs_restart:
             _log.warning(
@@ -264,3 +271,7 @@ class NodeCertificates:
                 if static is None or static.value.strip() != value.strip():
                     ignored[key] = value
         return ignored
+
+
+def _not_provided(why: str) -> TlsConfigError:
+    return TlsConfigError("Cannot read a store from its config provider", why, "correct the provider's file")

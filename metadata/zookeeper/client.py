@@ -45,10 +45,12 @@ from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.supervision import surviving
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
 from quorate.metadata.zookeeper.paths import CONFIG, parent_of
+from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
@@ -106,7 +108,7 @@ async def connected(
 ) -> AsyncIterator["KazooZooKeeper"]:
     """A session for the duration of the block.
 
-    `tls`: a node's checked certificates. Without them kazoo reads the files, unchecked, for each connection.
+    `tls`: a node's checked certificates. Without them the files are read, unchecked, for each connection.
 
     Raises:
         CannotConnect: timeout, or authentication failed.
@@ -123,18 +125,32 @@ async def connected(
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
     """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
 
-    def __init__(self, tls: "TlsContexts | None") -> None:
+    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
         super().__init__()
+        self._settings = tls_settings(settings)
         self._tls = tls
 
+    def tls_context(self) -> ssl.SSLContext | None:
+        """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
+        if self._tls is not None:
+            return self._tls.client_in_use()
+        if self._settings is None:
+            return None
+        return make_context(self._settings, read_stores(self._settings), serves=False)
+
     def create_connection(self, *args: Any, **options: Any) -> Any:
-        if self._tls is None:
+        try:
+            context = self.tls_context()
+        except TlsConfigError as error:
+            raise OSError(str(error)) from None  # kazoo tries again after this type only
+        if context is None:
             return super().create_connection(*args, **options)
         host, address = options["hostname"], options["address"]
         plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
         with plain:
-            secured = self._tls.client_in_use().wrap_socket(plain, server_hostname=host)
-        self._tls.reached(Address(host, address[1]))
+            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
+        if self._tls is not None:
+            self._tls.reached(Address(host, address[1]))
         return secured
 
     def select(self, *args: Any, **options: Any) -> Any:
@@ -240,7 +256,7 @@ class KazooZooKeeper:
         """Whether authentication failed. kazoo does not retry then."""
         self._multi_reads = False
         """Whether the ensemble supports them, and has rejected none."""
-        self._handler = _Handler(tls)
+        self._handler = _Handler(settings, tls)
         self._client = _Client(
             hosts=settings.hosts,
             timeout=settings.session_timeout_ms / 1000,
@@ -251,11 +267,6 @@ class KazooZooKeeper:
                 max_tries=-1, delay=0.05, max_delay=1.0, sleep_func=self._handler.sleep_func
             ),
             use_ssl=settings.tls,
-            ca=settings.ca_file,
-            certfile=settings.cert_file,
-            keyfile=settings.key_file,
-            keyfile_password=settings.key_password,
-            check_hostname=settings.tls and settings.verify_host,
             logger=_logger,
         )
         self._client.add_listener(self._on_kazoo_state)
@@ -270,6 +281,8 @@ class KazooZooKeeper:
                 why="SASL is configured, and the package pure-sasl is not installed",
                 remedy="install it: pip install pure-sasl",
             )
+        if self._settings.tls:
+            await self._check_stores()
         self._client.start_async()
         with trio.move_on_after(timeout_s):
             await self._authenticated()
@@ -280,6 +293,16 @@ class KazooZooKeeper:
             why=f"no response within {self._settings.connect_timeout_ms} ms",
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
         )
+
+    async def _check_stores(self) -> None:
+        try:
+            await trio.to_thread.run_sync(self._handler.tls_context, abandon_on_cancel=True)
+        except TlsConfigError as error:
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
+                why=error.why,
+                remedy=error.remedy,
+            ) from None
 
     async def _authenticated(self, *, confirm: bool = False) -> None:
         """Waits for an authenticated session. kazoo reports CONNECTED before authentication, so a read confirms it.

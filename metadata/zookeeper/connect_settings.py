@@ -1,6 +1,6 @@
 """Connection settings for an ensemble, from Kafka's configs such as `zookeeper.ssl.client.enable` (pure).
 
-Keys and certificates are PEM files. Credentials that Kafka takes from a JAAS file have their own configs here:
+Stores are PKCS12 or PEM files. Credentials that Kafka takes from a JAAS file have their own configs here:
 `quorate.zookeeper.digest`, and `quorate.zookeeper.sasl.` with `mechanism`, `username` and `password`.
 """
 
@@ -15,7 +15,6 @@ _SASL_PREFIX: Final = "quorate.zookeeper.sasl."
 DIGEST: Final = "quorate.zookeeper.digest"
 SET_ACL: Final = "zookeeper.set.acl"
 _TIMEOUTS: Final = ("zookeeper.session.timeout.ms", "zookeeper.connection.timeout.ms")
-_PREFIX: Final = "zookeeper.ssl."
 KEYS: Final = frozenset({
     DIGEST,
     SET_ACL,
@@ -26,17 +25,16 @@ KEYS: Final = frozenset({
     "zookeeper.ssl.keystore.location",
     "zookeeper.ssl.keystore.password",
     "zookeeper.ssl.truststore.location",
+    "zookeeper.ssl.truststore.password",
 })  # fmt: skip
 IGNORED: Final = frozenset({
     "zookeeper.clientCnxnSocket",
     "zookeeper.max.in.flight.requests",
     "zookeeper.ssl.keystore.type",
-    "zookeeper.ssl.truststore.password",
     "zookeeper.ssl.truststore.type",
 })  # fmt: skip
 """No effect here: the type of a file is detected."""
-SECRET: Final = frozenset({DIGEST, _SASL_PREFIX + "password", "zookeeper.ssl.keystore.password"})
-_NOT_PEM: Final = (".jks", ".p12", ".pfx")
+SECRET: Final = frozenset(key for key in KEYS if key == DIGEST or key.endswith(".password"))
 
 ReportProblem = Callable[[str, str], None]
 """(key, why its value is invalid)"""
@@ -46,7 +44,6 @@ def connect_settings(hosts: str, texts: Mapping[str, str], report: ReportProblem
     """Reads `KEYS`, ignores others. Invalid values are passed to `report`, and replaced by defaults."""
     timeouts = [_timeout(texts, key, report) for key in _TIMEOUTS]
     session_ms = timeouts[0] or ConnectSettings(hosts=hosts).session_timeout_ms
-    files = {key: _file(texts, f"{_PREFIX}{key}.location", report) for key in ("truststore", "keystore")}
     digest = texts.get(DIGEST)
     if digest is not None and ":" not in digest:
         report(DIGEST, "it must have the form NAME:PASSWORD")
@@ -57,9 +54,9 @@ def connect_settings(hosts: str, texts: Mapping[str, str], report: ReportProblem
         digest=digest,
         sasl=_sasl(texts, report),
         tls=_flag(texts, "zookeeper.ssl.client.enable", report),
-        ca_file=files["truststore"],
-        cert_file=files["keystore"],
-        key_file=files["keystore"],
+        ca_file=texts.get("zookeeper.ssl.truststore.location"),
+        ca_password=texts.get("zookeeper.ssl.truststore.password"),
+        cert_file=texts.get("zookeeper.ssl.keystore.location"),
         key_password=texts.get("zookeeper.ssl.keystore.password"),
         verify_host=texts.get("zookeeper.ssl.endpoint.identification.algorithm", "HTTPS") != "",
         acl=KafkaAcls(set_acl=_flag(texts, SET_ACL, report)),
@@ -93,16 +90,6 @@ def _flag(texts: Mapping[str, str], key: str, report: ReportProblem) -> bool:
     if text not in ("true", "false"):
         report(key, "it must be true or false")
     return text == "true"
-
-
-def _file(texts: Mapping[str, str], key: str, report: ReportProblem) -> str | None:
-    path = texts.get(key)
-    if path is not None and path.lower().endswith(_NOT_PEM):
-        report(
-            key,
-            "it must be a PEM file: `openssl pkcs12 -in FILE -nodes -out FILE.pem` converts a PKCS12 file",
-        )
-    return path
 
 
 def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] | None:

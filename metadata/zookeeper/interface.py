@@ -38,8 +38,9 @@ class ConnectSettings:
     """kazoo's `sasl_options`: mechanism, username, password, service. Needs the package pure-sasl."""
     tls: bool = False
     ca_file: str | None = None
+    ca_password: str | None = attrs.field(default=None, repr=False)
     cert_file: str | None = None
-    key_file: str | None = None
+    """The keystore: a certificate with its key."""
     key_password: str | None = attrs.field(default=None, repr=False)
     verify_host: bool = True
     """Whether the server's certificate must match its host name."""

@@ -2,7 +2,7 @@
 
 import pathlib
 
-from quorate.metadata.network.security.settings import Pem, TlsSettings
+from quorate.metadata.network.security.settings import StoreKeys, StoreSource, TlsSettings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 
@@ -10,11 +10,19 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
     """None: the client does not use TLS. As in kazoo, the system's authorities are trusted too."""
     if not settings.tls:
         return None
-    keystore, truststore = settings.cert_file, settings.ca_file
     return TlsSettings(
-        identity=Pem(path=pathlib.Path(keystore), password=settings.key_password) if keystore else None,
-        trusted=Pem(path=pathlib.Path(truststore)) if truststore else None,
-        client_auth="required" if keystore else "none",
+        identity=_source("keystore", settings.cert_file, settings.key_password),
+        trusted=_source("truststore", settings.ca_file, settings.ca_password),
+        client_auth="required" if settings.cert_file else "none",
         check_host=settings.verify_host,
         trusts_system=True,
     )
+
+
+def _source(store: str, file: str | None, password: str | None) -> StoreSource | None:
+    """ZooKeeper has one password for a store and its key."""
+    if not file:
+        return None
+    key = f"zookeeper.ssl.{store}.password"
+    keys = StoreKeys(location=f"zookeeper.ssl.{store}.location", store_password=key, key_password=key)
+    return StoreSource(path=pathlib.Path(file), store_password=password, key_password=password, keys=keys)

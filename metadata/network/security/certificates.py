@@ -1,6 +1,6 @@
 """Reads X.509 certificates, and finds the faults that their own fields show: dates, usage, chain (pure).
 
-Signatures, constraints and host names are left to OpenSSL, in `tls_checks`.
+Signatures and constraints are left to OpenSSL, in `tls_checks`.
 """
 
 import datetime

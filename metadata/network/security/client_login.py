@@ -88,7 +88,8 @@ def _renew_after_ms(lifetime_ms: int) -> int:
 
 
 async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -> trio.abc.Stream:
-    secured = TlsStream(stream, tls.client(), server_hostname=address.host)
+    # The name in SNI has no final dot (RFC 6066, section 3); Java's servers end a handshake that has one.
+    secured = TlsStream(stream, tls.client(), server_hostname=address.host.removesuffix("."))
     try:
         await secured.do_handshake()
     except trio.BrokenResourceError as error:

@@ -10,13 +10,14 @@ from functools import partial
 from typing import Any, Final
 
 import attrs
+import structlog
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.handshakes import explain_handshake
-from quorate.metadata.network.security.principals import distinguished_name
+from quorate.metadata.network.security.principals import ClientName
 from quorate.metadata.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
 from quorate.metadata.network.security.sasl_server import SASL_KEYS, SaslServer, SaslSession
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
@@ -39,6 +40,9 @@ from quorate.metadata.protocol.table import (
 _READ_BYTES: Final = 16 * 1024
 _MAX_ELEMENTS: Final = 100
 """Of a request before authentication. Those of authentication have no lists."""
+_MAX_WARNINGS: Final = 1_000
+
+_log = structlog.get_logger("tls")
 
 
 class ListenerSecurity:
@@ -63,6 +67,7 @@ class ListenerSecurity:
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
         self._tls = tls
+        self._warned_of: set[ClientName] = set()
 
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
@@ -83,17 +88,32 @@ class ListenerSecurity:
             await secured.do_handshake()
         except trio.BrokenResourceError as error:
             raise RemoteProtocolError(f"TLS failed: {explain_handshake(error)}") from None
-        certificate = secured.getpeercert()
-        if not certificate:
-            return secured, ANONYMOUS
-        name = distinguished_name(certificate.get("subject", ()))
-        principal = self._settings.rules.principal(name)
+        return secured, ANONYMOUS if self._settings.sasl is not None else self._principal(secured)
+
+    def _principal(self, secured: TlsStream) -> str:
+        try:
+            name = secured.client_name()
+        except ValueError as error:
+            raise RemoteProtocolError(f"the subject of the certificate cannot be read: {error}") from None
+        if name is None:
+            return ANONYMOUS
+        rules = self._settings.rules
+        principal = rules.principal(name)
         if principal is None:
             raise RemoteProtocolError(
-                f"the certificate of {name} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "
+                f"the certificate of {name.text} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "
                 "end to accept such names unchanged"
             )
-        return secured, principal
+        if name not in self._warned_of and len(self._warned_of) < _MAX_WARNINGS and not rules.in_kafka(name):
+            self._warned_of.add(name)
+            _log.warning(
+                "ssl.principal.mapping.rules match this certificate only as release 0.1.0 read them: rewrite them "
+                "for Kafka's spelling and Java's regular expressions",
+                listener=self._settings.name,
+                former=name.former,
+                new=name.text,
+            )
+        return principal
 
     async def _log_in(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service, settings: SaslServerSettings

@@ -1,92 +1,52 @@
-"""Principals of clients with a certificate: its distinguished name, and `ssl.principal.mapping.rules` (pure; KIP-371).
+"""Principals of clients with a certificate: `ssl.principal.mapping.rules` on its subject (pure; KIP-371).
 
-A name is written as in Java (RFC 2253): the most specific part first, `CN=alice,OU=Ops,O=Example`.
+Subjects and rules mean what they mean in Kafka. Where release 0.1.0 made another principal of the same certificate,
+the result carries that spelling too.
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import Final, TypeAlias
 
 import attrs
 
-Name = Sequence[Sequence[tuple[str, str]]]
-"""A distinguished name from Python's ssl module: the most general part first."""
+from quorate.metadata.acls.spellings import RespelledPrincipal
+from quorate.metadata.network.security.distinguished_names import distinguished_name
+from quorate.metadata.network.security.former_spelling import Subject, former_name, former_rewriting
+from quorate.metadata.network.security.java_patterns import compile_java
 
-_SHORT: Final = {
-    "commonName": "CN",
-    "countryName": "C",
-    "organizationName": "O",
-    "organizationalUnitName": "OU",
-    "localityName": "L",
-    "stateOrProvinceName": "ST",
-    "streetAddress": "STREET",
-    "domainComponent": "DC",
-    "userId": "UID",
-}
-"""The attribute types with a name in RFC 2253; Java writes others as numbers."""
-
-_NUMBERS: Final = {
-    "emailAddress": ("1.2.840.113549.1.9.1", 0x16),
-    "serialNumber": ("2.5.4.5", 0x13),
-    "surname": ("2.5.4.4", 0x0C),
-    "givenName": ("2.5.4.42", 0x0C),
-    "title": ("2.5.4.12", 0x0C),
-    "initials": ("2.5.4.43", 0x0C),
-    "generationQualifier": ("2.5.4.44", 0x0C),
-    "dnQualifier": ("2.5.4.46", 0x13),
-    "pseudonym": ("2.5.4.65", 0x0C),
-}
-"""Object id, and the ASN.1 type that usually encodes such a value."""
-
-_SPECIAL = re.compile(r'([,+"\\<>;])')
+_Rewriting: TypeAlias = Callable[[str], str | None]
+"""Gives the user for a name; None: the rule does not match."""
 
 
-def distinguished_name(subject: Name) -> str:
-    """The subject of a certificate as text."""
-    return ",".join("+".join(_attribute(kind, value) for kind, value in part) for part in reversed(subject))
+@attrs.frozen
+class ClientName:
+    """The subject of a client's certificate."""
 
+    text: str
+    """As Java writes it."""
+    former: str
+    """As release 0.1.0 wrote it."""
 
-def _attribute(kind: str, value: str) -> str:
-    short = _SHORT.get(kind)
-    if short is not None:
-        return f"{short}={_escaped(value)}"
-    if kind in _NUMBERS:
-        number, tag = _NUMBERS[kind]
-        data = value.encode()
-        return f"{number}=#{(bytes([tag]) + _der_length(len(data)) + data).hex()}"
-    return f"{kind}={_escaped(value)}"
+    @classmethod
+    def of(cls, certificate: bytes, subject: Subject) -> "ClientName":
+        """From both forms that `getpeercert` gives.
 
-
-def _der_length(length: int) -> bytes:
-    if length < 0x80:
-        return bytes([length])
-    digits = length.to_bytes((length.bit_length() + 7) // 8, "big")
-    return bytes([0x80 | len(digits)]) + digits
-
-
-def _escaped(value: str) -> str:
-    text = _SPECIAL.sub(r"\\\1", value)
-    if text.startswith(("#", " ")):
-        text = "\\" + text
-    if len(text) > 1 and text.endswith(" "):
-        text = text[:-1] + "\\ "
-    return text
+        Raises:
+            ValueError: the certificate is not in DER.
+        """
+        return cls(distinguished_name(certificate), former_name(subject))
 
 
 @attrs.frozen
 class _Rule:
-    """DEFAULT: no pattern, and the unchanged name."""
+    """By default, the rule DEFAULT."""
 
-    pattern: re.Pattern[str] | None = None
-    replacement: str = ""
-    case: Callable[[str], str] = str
-
-    def apply(self, name: str) -> str | None:
-        if self.pattern is None:
-            return name
-        if self.pattern.fullmatch(name) is None:
-            return None
-        return self.case(self.pattern.sub(self.replacement, name))
+    text: str = "DEFAULT"
+    in_java: _Rewriting = attrs.field(default=str, eq=False, repr=False)
+    formerly: _Rewriting = attrs.field(default=str, eq=False, repr=False)
+    case: Callable[[str], str] = attrs.field(default=str, eq=False, repr=False)
 
 
 @attrs.frozen
@@ -95,21 +55,30 @@ class PrincipalRules:
 
     rules: tuple[_Rule, ...] = (_Rule(),)
 
-    def principal(self, name: str) -> str | None:
+    def principal(self, name: ClientName) -> str | None:
         """`User:...`; None: no rule matches, so the client has no principal and authentication fails."""
-        for rule in self.rules:
-            made = rule.apply(name)
-            if made is not None:
-                return f"User:{made}"
-        return None
+        principal = self.in_kafka(name)
+        former = _first((rule, rule.formerly(name.former)) for rule in self.rules)
+        if principal is None or former is None or principal == former:
+            return principal or former
+        return RespelledPrincipal(principal, former)
+
+    def in_kafka(self, name: ClientName) -> str | None:
+        """The principal without regard to the former spelling."""
+        return _first((rule, rule.in_java(name.text)) for rule in self.rules)
 
 
-_RULE = re.compile(r"\s*(DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)", re.DOTALL)
+def _first(results: Iterable[tuple[_Rule, str | None]]) -> str | None:
+    return next((f"User:{rule.case(user)}" for rule, user in results if user is not None), None)
+
+
+_RULE = re.compile(r"\s*(DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))?\s*(?:,|$)", re.DOTALL)
 _CASES: Final[Mapping[str, Callable[[str], str]]] = {"": str, "L": str.lower, "U": str.upper}
+_REFERENCE: Final = re.compile(r"\\(.)|\$([0-9]{1,9})|\$\{(\w+)\}", re.DOTALL)
 
 
 def parse_rules(text: str) -> PrincipalRules:
-    """`RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the pattern's first group.
+    """`RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the pattern's first group. Empty rules are skipped.
 
     Raises:
         ValueError: with the reason.
@@ -123,30 +92,48 @@ def parse_rules(text: str) -> PrincipalRules:
                 f"The text at {text[position : position + 40]!r} is not a rule; a rule is DEFAULT or "
                 "RULE:pattern/replacement/ followed by an optional L or U for lower or upper case"
             )
-        rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match[2], match[3], match[4]))
+        if match[1] is not None:
+            rules.append(_Rule() if match[1] == "DEFAULT" else _rule(*match.groups()))
         position = match.end()
     return PrincipalRules(tuple(rules)) if rules else PrincipalRules()
 
 
-def _rule(pattern: str, replacement: str, case: str) -> _Rule:
+def _rule(text: str, pattern: str, replacement: str, case: str) -> _Rule:
+    """A pattern that is valid in only one dialect is used for both spellings."""
+    formerly = former_rewriting(pattern, replacement)
     try:
-        compiled = re.compile(pattern)
-        template = re.sub(r"\\(.)|\$(\d)", _python_replacement, replacement, flags=re.DOTALL)
-        _check_groups(compiled, re.findall(r"\$(\d)", replacement))
-    except re.error as error:
-        raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
-    return _Rule(compiled, template, _CASES[case])
+        compiled = compile_java(pattern)
+    except ValueError as error:
+        if formerly is None:
+            raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
+        return _Rule(text, formerly, formerly, _CASES[case])
+    for reference in _REFERENCE.finditer(replacement):
+        _, number, name = reference.groups()
+        if (name and name not in compiled.groupindex) or (
+            number and number[0] != "0" and not compiled.groups
+        ):
+            raise ValueError(f"The replacement uses {reference[0]}, and {pattern!r} has no such group")
+    in_java = partial(_replace_all, compiled, replacement)
+    return _Rule(text, in_java, formerly or in_java, _CASES[case])
 
 
-def _python_replacement(match: re.Match[str]) -> str:
-    """A part of Java's replacement text: `\\x` is x itself, `$1` a group."""
-    literal, group = match.groups()
-    return f"\\g<{group}>" if literal is None else literal.replace("\\", r"\\")
+def _replace_all(pattern: re.Pattern[str], replacement: str, name: str) -> str | None:
+    """Java's `replaceAll`, if the whole name matches. Unlike `re.sub`, it moves on after an empty match."""
+    if pattern.fullmatch(name) is None:
+        return None
+    result, copied, at = "", 0, 0
+    while at <= len(name) and (match := pattern.search(name, at)):
+        result += name[copied : match.start()] + _REFERENCE.sub(partial(_referred, match), replacement)
+        copied, at = match.end(), max(match.end(), match.start() + 1)
+    return result + name[copied:]
 
 
-def _check_groups(pattern: re.Pattern[str], used: Iterable[str]) -> None:
-    for number in used:
-        if int(number) > pattern.groups:
-            raise ValueError(
-                f"The replacement uses ${number}, and {pattern.pattern!r} has {pattern.groups} groups"
-            )
+def _referred(match: re.Match[str], reference: re.Match[str]) -> str:
+    """`$12` is the longest number that is a group. Kafka leaves a reference to no group as text."""
+    literal, digits, name = reference.groups()
+    if digits is None:
+        return literal or match[name] or ""
+    for length in range(len(digits), 0, -1):
+        if int(digits[:length]) <= match.re.groups:
+            return f"{match[int(digits[:length])] or ''}{digits[length:]}"
+    return reference[0]

@@ -5,8 +5,8 @@ Kafka's keys keep Kafka's meaning. A listener's own value overrides the node's:
     listener.name.<listener>.<mechanism>.sasl.jaas.config     before     listener.name.<listener>.sasl.jaas.config
     listener.name.<listener>.ssl.keystore.location            before     ssl.keystore.location
 
-Certificates are read from PEM files or from the configuration itself; Java's keystores are rejected with the command
-that converts them. A value may also come from a file or the environment (`config.providers`, KIP-297).
+Certificates are read from PKCS12 or PEM files, or from the configuration itself. The content of a store decides its
+format. A value may also come from a file or the environment (`config.providers`, KIP-297).
 """
 
 import pathlib
@@ -28,31 +28,48 @@ from quorate.metadata.records.mechanism_names import MECHANISMS, PLAIN, SCRAM
 TLS_PROTOCOLS: Final = frozenset({SecurityProtocol.SSL, SecurityProtocol.SASL_SSL})
 SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL})
 
+_VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
+_OLD_VERSIONS: Final = ("SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1")
+"""A list may name them, but they are never negotiated. Java disables them too."""
+_STORE_TYPES: Final = ("PKCS12", "PEM", "JKS", "JCEKS")
+"""JKS is Kafka's default, under which Java reads PKCS12 too."""
+
 OnProblem = Callable[[str, str], None]
 """(key, the reason): never with the value, which may be a secret."""
 
 
 @attrs.frozen(kw_only=True)
-class Pem:
-    """Certificates, possibly with a key, in PEM: in a file or in the configuration."""
+class StoreKeys:
+    """The keys that configure a store, for errors."""
+
+    location: str = "ssl.keystore.location"
+    """For a store in the configuration, the keys that hold it."""
+    store_password: str = "ssl.keystore.password"
+    key_password: str = "ssl.key.password"
+
+
+@attrs.frozen(kw_only=True)
+class StoreSource:
+    """A keystore or a truststore: a file, or PEM in the configuration."""
 
     path: pathlib.Path | None = None
     text: str | None = attrs.field(default=None, repr=False)
-    password: str | None = attrs.field(default=None, repr=False)
-    """Of the key."""
+    store_password: str | None = attrs.field(default=None, repr=False)
+    key_password: str | None = attrs.field(default=None, repr=False)
+    keys: StoreKeys = StoreKeys()
 
 
 @attrs.frozen(kw_only=True)
 class TlsSettings:
     """The TLS settings of a client or server."""
 
-    identity: Pem | None = None
+    identity: StoreSource | None = None
     """This node's certificate with its chain and its key."""
-    trusted: Pem | None = None
+    trusted: StoreSource | None = None
     """The trusted certificate authorities; None: those of the system."""
     client_auth: str = "none"
     """For a server: required, requested or none."""
-    versions: tuple[str, ...] = ("TLSv1.2", "TLSv1.3")
+    versions: tuple[str, ...] = _VERSIONS
     check_host: bool = True
     """For a client: whether the server's certificate must match the host name."""
     trusts_system: bool = False
@@ -129,8 +146,10 @@ STORE_KEYS: Final = (
     "ssl.keystore.location",
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
+    "ssl.keystore.password",
     "ssl.key.password",
     "ssl.truststore.location",
+    "ssl.truststore.password",
     "ssl.truststore.certificates",
 )
 """The keys that give certificates and keys."""
@@ -160,7 +179,7 @@ BETWEEN_BROKERS: Final = frozenset(
 REFUSED: Final[Mapping[str, str]] = {
     "ssl.cipher.suites": "OpenSSL chooses the cipher suites. Remove this key, and restrict them in the system-wide "
     "policy of OpenSSL.",
-    "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use PEM files.",
+    "ssl.engine.factory.class": "Java classes cannot be loaded. Remove this key, and use PKCS12 or PEM files.",
     "principal.builder.class": "Java classes cannot be loaded. Remove this key; ssl.principal.mapping.rules maps "
     "certificates to principals.",
     "sasl.server.callback.handler.class": "Java classes cannot be loaded. Remove this key; PLAIN takes its users from "
@@ -313,19 +332,18 @@ def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
     if serves and identity is None:
         given.problem(
             "ssl.keystore.location",
-            "It is missing: a TLS listener needs a certificate with its key, in a PEM file. Set "
-            "ssl.keystore.type = PEM and ssl.keystore.location.",
+            "It is missing: a TLS listener needs a certificate with its key. Set it to a PKCS12 or PEM file.",
         )
     client_auth = given.value("ssl.client.auth")
     trusted = _trusted(given)
     if serves and client_auth != "none" and trusted is None:
         given.problem(
             "ssl.truststore.location",
-            "It is missing: client certificates are verified against the authorities in a truststore. Set "
-            "ssl.truststore.type = PEM and ssl.truststore.location.",
+            "It is missing: client certificates are verified against the authorities in a truststore. Set it to a "
+            "PKCS12 or PEM file.",
         )
-    algorithm = given.value("ssl.endpoint.identification.algorithm")
-    if algorithm not in ("https", "HTTPS", "", None):
+    algorithm = str(given.value("ssl.endpoint.identification.algorithm") or "").lower()
+    if algorithm not in ("https", ""):
         given.problem(
             "ssl.endpoint.identification.algorithm",
             "It must be https, or empty to disable the check of host names.",
@@ -335,7 +353,7 @@ def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
         trusted=trusted,
         client_auth=str(client_auth or "none"),
         versions=_versions(given),
-        check_host=algorithm in ("https", "HTTPS"),
+        check_host=algorithm != "",
     )
 
 
@@ -349,9 +367,9 @@ def with_stores(settings: TlsSettings, given: SecurityValues) -> TlsSettings:
     return attrs.evolve(settings, identity=identity, trusted=trusted)
 
 
-def _identity(given: SecurityValues) -> Pem | None:
+def _identity(given: SecurityValues) -> StoreSource | None:
     chain, key = given.text("ssl.keystore.certificate.chain"), given.text("ssl.keystore.key")
-    location, password = given.path("ssl.keystore.location"), given.text("ssl.key.password")
+    location = given.path("ssl.keystore.location")
     if chain is None and key is None and location is None:
         return None
     _check_type(given, "ssl.keystore")
@@ -360,44 +378,63 @@ def _identity(given: SecurityValues) -> Pem | None:
             given.problem(
                 "ssl.keystore.location", "Set either a keystore file or an inline certificate, not both."
             )
-        return Pem(path=location, password=password)
+        return _source(given, "ssl.keystore", "location", path=location)
     if chain is None or key is None:
         given.problem(
             "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain",
             "It is missing: a certificate and its key must both be set.",
         )
         return None
-    return Pem(text=f"{chain}\n{key}", password=password)
+    return _source(given, "ssl.keystore", "certificate.chain", "key", text=f"{chain}\n{key}")
 
 
-def _trusted(given: SecurityValues) -> Pem | None:
+def _trusted(given: SecurityValues) -> StoreSource | None:
     location, text = given.path("ssl.truststore.location"), given.text("ssl.truststore.certificates")
     if location is None and text is None:
         return None
     _check_type(given, "ssl.truststore")
     if location is not None:
-        return Pem(path=location)
-    return Pem(text=text)
+        return _source(given, "ssl.truststore", "location", path=location)
+    return _source(given, "ssl.truststore", "certificates", text=text)
+
+
+def _source(
+    given: SecurityValues, store: str, *names: str, path: pathlib.Path | None = None, text: str | None = None
+) -> StoreSource:
+    """`names`: the last words of the keys that give the path or the text."""
+    return StoreSource(
+        path=path,
+        text=text,
+        store_password=given.text(f"{store}.password"),
+        key_password=given.text("ssl.key.password") if store == "ssl.keystore" else None,
+        keys=StoreKeys(
+            location=" and ".join(given.key_of(f"{store}.{name}") for name in names),
+            store_password=given.key_of(f"{store}.password"),
+            key_password=given.key_of("ssl.key.password"),
+        ),
+    )
 
 
 def _check_type(given: SecurityValues, store: str) -> None:
-    kind = given.value(f"{store}.type")
-    if str(kind).upper() != "PEM":
+    if (given.text(f"{store}.type") or "JKS").upper() not in _STORE_TYPES:
         given.problem(
-            f"{store}.type",
-            f"It must be PEM; {kind} is read by Java only. A PKCS12 store is converted by `openssl pkcs12 -in STORE "
-            "-out FILE.pem -nodes`, a JKS store first by `keytool -importkeystore -deststoretype PKCS12`.",
+            f"{store}.type", "It must be PKCS12 or PEM. Java's security providers cannot be loaded."
         )
 
 
 def _versions(given: SecurityValues) -> tuple[str, ...]:
-    words = given.value("ssl.enabled.protocols")
-    versions = tuple(words) if isinstance(words, tuple | list) else ()
-    known = ("TLSv1.2", "TLSv1.3")
-    if not versions or any(word not in known for word in versions):
-        given.problem("ssl.enabled.protocols", f"It must be one or both of {', '.join(known)}.")
-        return known
-    return tuple(word for word in known if word in versions)
+    """An empty list gives the default, as in Kafka."""
+    key = "ssl.enabled.protocols"
+    words = [word.strip() for word in (given.text(key) or "").split(",") if word.strip()]
+    versions = tuple(version for version in _VERSIONS if version in words)
+    unknown = [word for word in words if word not in _VERSIONS + _OLD_VERSIONS]
+    if unknown:
+        given.problem(
+            key, f"{unknown[0]!r} is not a version of TLS. Use one or both of {', '.join(_VERSIONS)}."
+        )
+    elif words and not versions:
+        given.problem(key, f"Older versions are not supported. Add one or both of {', '.join(_VERSIONS)}.")
+    return versions or _VERSIONS
 
 
 def _rules(given: SecurityValues) -> PrincipalRules:

@@ -9,12 +9,15 @@ import pathlib
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from functools import cached_property
+from typing import Final, TypeVar
 
 import attrs
 
 from quorate.metadata import system
-from quorate.metadata.network.security.settings import Pem, TlsSettings
+from quorate.metadata.network.security.host_names import verify_host_names
+from quorate.metadata.network.security.settings import StoreSource, TlsSettings
+from quorate.metadata.network.security.store_formats import Block, UnusableStore, is_pkcs12, read_pem
 
 _MAX_STORE_BYTES: Final = 16 * 1024 * 1024
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
@@ -23,27 +26,84 @@ _CLIENT_AUTH: Final = {
     "requested": ssl.CERT_OPTIONAL,
     "required": ssl.CERT_REQUIRED,
 }
+_TOO_WEAK: Final = {
+    "EE_KEY_TOO_SMALL": "its key is too short",
+    "CA_KEY_TOO_SMALL": "the key of an issuer is too short",
+    "CA_MD_TOO_WEAK": "a certificate is signed with a weak hash, such as SHA-1 or MD5",
+}
 
 
 class TlsConfigError(Exception):
     """Unusable certificates or keys; the text has the file, the reason and the remedy."""
 
+    def __init__(self, what: str, why: str, remedy: str) -> None:
+        super().__init__(f"{what}\n  why: {why}\n  what to do: {remedy}")
+        self.what: Final = what
+        self.why: Final = why
+        self.remedy: Final = remedy
 
-@attrs.frozen(kw_only=True)
+
+@attrs.frozen(slots=False)
 class Store:
-    """The content of a keystore or a truststore."""
+    """The content of a keystore or a truststore. It is decoded on first use: a node reads it every second."""
 
-    where: str
-    pem: bytes = attrs.field(repr=False)
-    password: str | None = attrs.field(default=None, repr=False)
+    source: StoreSource
+    content: bytes = attrs.field(repr=False)
+
+    @property
+    def where(self) -> str:
+        return str(self.source.path or self.source.keys.location)
+
+    @cached_property
+    def pem(self) -> bytes:
+        """In the form that OpenSSL reads. Raises TlsConfigError."""
+        try:
+            if is_pkcs12(self.content):
+                return self._from_pkcs12()
+            return b"".join(block.pem for block in self.blocks())
+        except UnusableStore as fault:
+            raise self.error(fault) from None
+
+    def blocks(self) -> list[Block]:
+        """Of a store in PEM. Raises UnusableStore."""
+        return read_pem(self.content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
+
+    def error(self, fault: UnusableStore) -> TlsConfigError:
+        kind = "keystore" if isinstance(self, Keystore) else "truststore"
+        return TlsConfigError(f"Cannot read the {kind} in {self.where}", fault.why, fault.remedy)
+
+    def _from_pkcs12(self) -> bytes:
+        from quorate.metadata.network.security.store_decoding import keystore_as_pem, truststore_as_pem
+
+        if isinstance(self, Keystore):
+            return keystore_as_pem(self.content, self.source)
+        return truststore_as_pem(self.content, self.source)
+
+
+class Keystore(Store):
+    """A certificate with its chain and its key."""
+
+    def password(self) -> str:
+        """Of the key in `pem`. OpenSSL asks for it only if that is encrypted."""
+        if self.source.key_password is None:
+            why = "its key is encrypted, and there is no password for it"
+            raise self.error(UnusableStore(why, f"set {self.source.keys.key_password}"))
+        return self.source.key_password
+
+
+class Truststore(Store):
+    """The certificates that are trusted."""
 
 
 @attrs.frozen(kw_only=True)
 class Stores:
     """A keystore and a truststore; None: it is not configured."""
 
-    keystore: Store | None = None
-    truststore: Store | None = None
+    keystore: Keystore | None = None
+    truststore: Truststore | None = None
+
+
+_Store = TypeVar("_Store", bound=Store)
 
 
 def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
@@ -54,39 +114,37 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
     """
     in_use = in_use or Stores()
     return Stores(
-        keystore=_read(settings.identity, in_use.keystore),
-        truststore=_read(settings.trusted, in_use.truststore),
+        keystore=_read(Keystore, settings.identity, in_use.keystore),
+        truststore=_read(Truststore, settings.trusted, in_use.truststore),
     )
 
 
-def _read(pem: Pem | None, in_use: Store | None) -> Store | None:
-    if pem is None:
+def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
+    if source is None:
         return None
-    if pem.path is None:
-        return Store(where="the configuration", pem=(pem.text or "").encode(), password=pem.password)
+    if source.path is None:
+        return kind(source, (source.text or "").encode(errors="replace"))
     try:
-        if in_use is not None and _is_read_once(pem.path, in_use):
+        if in_use is not None and _is_read_once(source.path, in_use):
             return in_use
-        with pem.path.open("rb") as file:
+        with source.path.open("rb") as file:
             content = file.read(_MAX_STORE_BYTES + 1)
     except OSError as error:
-        raise _unreadable(str(pem.path), error.strerror) from None
+        raise _unreadable(source, error.strerror or str(error)) from None
     if len(content) > _MAX_STORE_BYTES:
-        raise _unreadable(str(pem.path), f"it has more than {_MAX_STORE_BYTES} bytes")
-    return Store(where=str(pem.path), pem=content, password=pem.password)
+        raise _unreadable(source, f"it has more than {_MAX_STORE_BYTES} bytes")
+    return kind(source, content)
 
 
 def _is_read_once(path: pathlib.Path, in_use: Store) -> bool:
-    return in_use.where == str(path) and (path.is_fifo() or path.is_char_device())
+    return in_use.source.path == path and (path.is_fifo() or path.is_char_device())
 
 
-def _unreadable(where: str, why: str | None) -> TlsConfigError:
-    return TlsConfigError(
-        f"Cannot read {where}\n"
-        f"  why: {why}\n"
-        "  what to do: make sure that the file exists and that this user may read it, or change "
-        "ssl.keystore.location / ssl.truststore.location"
+def _unreadable(source: StoreSource, why: str) -> TlsConfigError:
+    remedy = (
+        f"make sure that the file exists and that this user may read it, or change {source.keys.location}"
     )
+    return TlsConfigError(f"Cannot read {source.path}", why, remedy)
 
 
 def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.SSLContext:
@@ -101,44 +159,49 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     if serves:
         context.verify_mode = _CLIENT_AUTH[settings.client_auth]
     else:
-        context.check_hostname = settings.check_host
+        context.check_hostname = False
+        if settings.check_host:
+            verify_host_names(context)
+    # For Java every certificate of a truststore is a trust anchor, also one that is not a root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if stores.keystore is not None:
-        _load_keystore(context, stores.keystore)
+        with _as_file(stores.keystore) as chain, system.memory_file(stores.keystore.pem) as key:
+            context.load_cert_chain(chain, key, password=stores.keystore.password)
     if stores.truststore is not None:
-        with _as_file(stores.truststore, "CA certificates") as path:
+        with _as_file(stores.truststore) as path:
             context.load_verify_locations(cafile=path)
     if not serves and (stores.truststore is None or settings.trusts_system):
         context.load_default_certs()
     return context
 
 
-def _load_keystore(context: ssl.SSLContext, store: Store) -> None:
-    def ask() -> str:
-        raise TlsConfigError(
-            f"The key in {store.where} is encrypted, and there is no password for it\n"
-            "  what to do: set ssl.key.password"
-        )
-
-    with _as_file(store, "a certificate with its key") as chain, system.memory_file(store.pem) as key:
-        context.load_cert_chain(chain, key, password=ask if store.password is None else store.password)
-
-
 @contextmanager
-def _as_file(store: Store, what: str) -> Iterator[str]:
+def _as_file(store: Store) -> Iterator[str]:
     """A file in memory that can be opened once, for OpenSSL. Errors of the block become TlsConfigError."""
     try:
         with system.memory_file(store.pem) as path:
             yield path
+    except (ssl.SSLError, ValueError) as error:  # ValueError: a password that OpenSSL cannot take
+        raise store.error(_cause(store, error)) from None
     except OSError as error:
-        if isinstance(error, ssl.SSLError):
-            reason = error.reason or str(error)
-        elif error.errno == errno.ESPIPE:  # for a pipe, Python reports this instead of OpenSSL's error
-            reason = "the key is malformed, has another password, or belongs to another certificate"
-        else:
-            raise _unreadable(store.where, error.strerror) from None
-        raise TlsConfigError(
-            f"Cannot read {what} from {store.where}\n"
-            f"  why: {reason.replace('_', ' ').lower()}\n"
-            "  what to do: use PEM: -----BEGIN CERTIFICATE----- blocks, first the node's own and then its "
-            "issuers; a keystore also needs -----BEGIN PRIVATE KEY----- in the same file"
-        ) from None
+        if error.errno == errno.ESPIPE:  # for a pipe, Python reports this instead of OpenSSL's error
+            raise store.error(_cause(store, ssl.SSLError(ssl.SSL_ERROR_SSL, "unknown reason"))) from None
+        why = f"it cannot be passed to OpenSSL: {error.strerror}"
+        raise store.error(UnusableStore(why, "check the limit of open files")) from None
+
+
+def _cause(store: Store, error: Exception) -> UnusableStore:
+    """OpenSSL reports most faults as "PEM lib", so the store is examined."""
+    from quorate.metadata.network.security.store_decoding import certificate_fault, keystore_fault
+
+    reason: str = getattr(error, "reason", None) or str(error)
+    if reason in _TOO_WEAK:
+        return UnusableStore(_TOO_WEAK[reason], "get a certificate with SHA-256, and RSA of 2048 bits or EC")
+    fault = None
+    if isinstance(error, ssl.SSLError) and not is_pkcs12(store.content):
+        blocks = store.blocks()
+        fault = (
+            keystore_fault(blocks, store.source) if isinstance(store, Keystore) else certificate_fault(blocks)
+        )
+    why = f"OpenSSL rejects it: {reason.replace('_', ' ').lower()}"
+    return fault or UnusableStore(why, "export it again from its source")

@@ -7,11 +7,12 @@ in memory, and last with the servers that the node connects to. All of it blocks
 import contextlib
 import socket
 import ssl
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 from quorate.metadata.network.security.certificates import (
@@ -23,9 +24,11 @@ from quorate.metadata.network.security.certificates import (
     parse_certificates,
     usage_faults,
 )
-from quorate.metadata.network.security.principals import distinguished_name
-from quorate.metadata.network.security.settings import TlsSettings, TlsUse
-from quorate.metadata.network.security.tls import Store, Stores, make_context
+from quorate.metadata.network.security.host_names import host_mismatch
+from quorate.metadata.network.security.principals import ClientName
+from quorate.metadata.network.security.settings import StoreSource, TlsSettings, TlsUse
+from quorate.metadata.network.security.tls import Stores, Truststore, make_context
+from quorate.metadata.network.security.tls_stream import client_name
 
 _NO_CHECK_TIME: Final = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME. It reports only the first error, and wrong dates would hide the others."""
@@ -160,17 +163,17 @@ def _handshake_faults(
     own, keystore = path[0], found.stores.keystore
     # A peer that trusts the top of the path shows the faults that do not depend on any truststore.
     anchors = "".join(one.pem for one in path if one is path[-1] or one in found.authorities)
-    anchored = Stores(keystore=keystore, truststore=Store(where="its chain", pem=anchors.encode()))
-    trial = _Trial(settings, anchored, as_server=use.serves, as_client=presents, partial_chain=True)
+    anchored = Stores(keystore=keystore, truststore=Truststore(StoreSource(), anchors.encode()))
+    trial = _Trial(settings, anchored, as_server=use.serves, as_client=presents)
     if (why := trial.failure()) is not None:
         yield Fault(FaultKind.HANDSHAKE, f"a handshake with {own} fails: {why}")
         return
     if use.super_users and trial.client_name is not None:
         principal = use.rules.principal(trial.client_name)
-        if principal not in use.super_users:
+        if principal is None or use.super_users.isdisjoint(spellings(principal)):
             why = f"{own} gives the principal {principal or '(none)'}, which is not in super.users"
             yield Fault(FaultKind.PRINCIPAL, why)
-    if use.host and settings.check_host and trial.failure(use.host) is not None:
+    if use.serves and use.host and settings.check_host and host_mismatch(trial.server_certificate, use.host):
         yield Fault(FaultKind.HOST, f"{own} is not valid for the advertised host {use.host}")
     if use.connects:
         trial = _Trial(settings, found.stores, as_server=use.serves, as_client=presents)
@@ -181,15 +184,7 @@ def _handshake_faults(
 class _Trial:
     """A client and a server with the same stores. `as_server`, `as_client`: whose certificate is verified."""
 
-    def __init__(
-        self,
-        settings: TlsSettings,
-        stores: Stores,
-        *,
-        as_server: bool,
-        as_client: bool,
-        partial_chain: bool = False,
-    ) -> None:
+    def __init__(self, settings: TlsSettings, stores: Stores, *, as_server: bool, as_client: bool) -> None:
         settings = attrs.evolve(settings, client_auth="required" if as_client else "none", check_host=False)
         self._server = make_context(settings, stores, serves=True)
         self._client = make_context(settings, stores, serves=False)
@@ -198,17 +193,17 @@ class _Trial:
         if as_client and (stores.truststore is None or settings.trusts_system):
             self._server.load_default_certs(ssl.Purpose.CLIENT_AUTH)
         for context in (self._server, self._client):
-            context.verify_flags |= _NO_CHECK_TIME | (ssl.VERIFY_X509_PARTIAL_CHAIN if partial_chain else 0)
-        self.client_name: str | None = None
+            context.verify_flags |= _NO_CHECK_TIME
+        self.server_certificate: Mapping[str, Any] = {}
+        self.client_name: ClientName | None = None
         """The subject of the client's certificate, after a handshake."""
 
-    def failure(self, host: str | None = None) -> str | None:
-        """Why a handshake fails; None: it succeeds. `host`: the name that the server's certificate must have."""
-        self._client.check_hostname = host is not None
+    def failure(self) -> str | None:
+        """Why a handshake fails; None: it succeeds."""
         to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
         server = self._server.wrap_bio(to_server, to_client, server_side=True)
+        client = self._client.wrap_bio(to_client, to_server)
         try:
-            client = self._client.wrap_bio(to_client, to_server, server_hostname=host)
             for side in (client, server) * _HANDSHAKE_ROUNDS:
                 with contextlib.suppress(ssl.SSLWantReadError):
                     side.do_handshake()
@@ -216,10 +211,9 @@ class _Trial:
             return error.verify_message
         except ssl.SSLError as error:
             return explain_handshake(error)
-        except ValueError:
-            return f"{host} is not a host name"
-        if certificate := server.getpeercert():
-            self.client_name = distinguished_name(certificate["subject"])  # type: ignore[arg-type]
+        self.server_certificate = client.getpeercert() or {}
+        with contextlib.suppress(ValueError):  # the listener reports it
+            self.client_name = client_name(server)
         return None
 
 
@@ -230,12 +224,12 @@ def _refusal_by(peer: Address, context: ssl.SSLContext) -> str | None:
     """Why a handshake with a server fails; None: it succeeds.
 
     Raises:
-        OSError: the server does not response.
+        OSError: the server does not respond.
     """
     with socket.create_connection((peer.host, peer.port), _PEER_TIMEOUT_S) as plain:
         established = False
         try:
-            with context.wrap_socket(plain, server_hostname=peer.host) as secured:
+            with context.wrap_socket(plain, server_hostname=peer.host.removesuffix(".")) as secured:
                 established = True
                 # In TLS 1.3 a server rejects a certificate after the client's handshake: its alert precedes the end.
                 with contextlib.suppress(OSError):

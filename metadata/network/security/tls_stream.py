@@ -17,9 +17,21 @@ import trio
 
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.poller import READ_BYTES
+from quorate.metadata.network.security.principals import ClientName
 
 _RECORD_BYTES: Final = 16 * 1024
 """The plaintext size of one TLS record. Longer messages are worth a task switch."""
+
+
+def client_name(tls: ssl.SSLObject) -> ClientName | None:
+    """The subject of the other side's certificate, after the handshake; None: it has none.
+
+    Raises:
+        ValueError: the certificate is not in DER.
+    """
+    certificate = tls.getpeercert(binary_form=True)
+    fields: dict[str, Any] = tls.getpeercert() or {}
+    return None if certificate is None else ClientName.of(certificate, fields.get("subject", ()))
 
 
 class TlsStream(trio.abc.Stream):
@@ -63,9 +75,9 @@ class TlsStream(trio.abc.Stream):
                 await self._flush()
                 return
 
-    def getpeercert(self) -> dict[str, Any] | None:
-        """The other side's certificate in the ssl module's format; None: it has none."""
-        return self._tls.getpeercert()
+    def client_name(self) -> ClientName | None:
+        """See `client_name`."""
+        return client_name(self._tls)
 
     # ---- writing
 

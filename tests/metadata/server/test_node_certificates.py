@@ -133,7 +133,7 @@ def test_a_mounted_secret_is_renewed(tmp_path, settings, prefix):
 @pytest.mark.parametrize(
     ("files", "why"),
     [
-        ({"tls.crt": NEW.pem}, "mismatch"),
+        ({"tls.crt": NEW.pem}, "does not belong"),
         ({"tls.crt": "", "tls.key": ""}, "empty"),
         ({"key.properties": ""}, "no key"),
     ],

@@ -29,6 +29,7 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     ZooKeeperError,
 )
+from tests import pki
 
 PATIENCE_S: Final = 30.0
 
@@ -69,7 +70,6 @@ async def test_tls_connects_with_a_trusted_ca_and_fails_with_another(tmp_path: p
             tls=True,
             ca_file=str(tmp_path / "ca.pem"),
             cert_file=str(tmp_path / "mine.pem"),
-            key_file=str(tmp_path / "mine.pem"),
         )
         async with connected(good) as zookeeper:
             await zookeeper.create("/a", b"x" * 200_000)
@@ -78,6 +78,27 @@ async def test_tls_connects_with_a_trusted_ca_and_fails_with_another(tmp_path: p
         with pytest.raises(CannotConnect):
             async with connected(bad):
                 pass
+
+
+async def test_tls_reads_pkcs12_stores_and_names_a_wrong_password(tmp_path: pathlib.Path) -> None:
+    ca = pki.authority("ca")
+    (tmp_path / "server.pem").write_text(pki.issue("zookeeper", ca).keystore())
+    (tmp_path / "mine.p12").write_bytes(pki.p12(pki.issue("me", ca), password="mine"))
+    (tmp_path / "trust.p12").write_bytes(pki.p12(None, ca, password="trust"))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    context.load_verify_locations(cadata=ca.pem)
+    context.verify_mode = ssl.CERT_REQUIRED
+    async with running_server(tmp_path / "zk", tls=context) as running:
+        files = {"ca_file": str(tmp_path / "trust.p12"), "cert_file": str(tmp_path / "mine.p12")}
+        good = settings(running.address.port, tls=True, ca_password="trust", key_password="mine", **files)
+        async with connected(good) as zookeeper:
+            assert await zookeeper.exists("/") is not None
+        with pytest.raises(CannotConnect) as refusal:
+            async with connected(attrs.evolve(good, ca_password="mine")):
+                pass
+
+    assert refusal.value.why.startswith("zookeeper.ssl.truststore.password is not the password")
 
 
 def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
@@ -94,9 +115,10 @@ def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
         ):
             server.sendall(b"ab")
             client.recv(1)
-            assert _Handler(None).select([client], [], [], 0)[0] == [client]
+            handler = _Handler(settings(0), None)
+            assert handler.select([client], [], [], 0)[0] == [client]
             client.recv(1)
-            assert _Handler(None).select([client], [], [], 0)[0] == []
+            assert handler.select([client], [], [], 0)[0] == []
 
 
 async def test_znodes_with_a_digest_acl_reject_other_clients(tmp_path: pathlib.Path) -> None:

@@ -26,9 +26,9 @@ from quorate.metadata.network.security.principals import parse_rules
 from quorate.metadata.network.security.settings import (
     ClientSettings,
     ListenerSettings,
-    Pem,
     SaslClientSettings,
     SaslServerSettings,
+    StoreSource,
     TlsSettings,
 )
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
@@ -51,8 +51,8 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 
 @pytest.fixture(scope="module")
-def node(certificates: Certificates) -> Pem:
-    return Pem(path=certificates.issue("node.pem", "localhost", common_name="node"))
+def node(certificates: Certificates) -> StoreSource:
+    return StoreSource(path=certificates.issue("node.pem", "localhost", common_name="node"))
 
 
 def sasl(protocol: SecurityProtocol = SecurityProtocol.SASL_PLAINTEXT, **own: Any) -> ListenerSettings:
@@ -398,7 +398,7 @@ async def test_unauthenticated_client_gets_a_hint_about_sasl(
 # ---- TLS
 
 
-def tls_listener(identity: Pem, *, rules: str = "DEFAULT", **own: Any) -> ListenerSettings:
+def tls_listener(identity: StoreSource, *, rules: str = "DEFAULT", **own: Any) -> ListenerSettings:
     return ListenerSettings(
         name="EXTERNAL",
         protocol=SecurityProtocol.SSL,
@@ -408,9 +408,9 @@ def tls_listener(identity: Pem, *, rules: str = "DEFAULT", **own: Any) -> Listen
 
 
 async def test_tls_client_without_a_certificate_is_anonymous(
-    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
-    trusted = TlsSettings(trusted=Pem(path=certificates.authority))
+    trusted = TlsSettings(trusted=StoreSource(path=certificates.authority))
     async with serving(tls_listener(node)) as served, connected(served, tls=trusted) as connection:
         await connection.call(unregister(1), 1_000)
 
@@ -418,10 +418,10 @@ async def test_tls_client_without_a_certificate_is_anonymous(
 
 
 async def test_client_certificate_gives_the_principal(
-    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
-    alice = Pem(path=certificates.issue("alice.pem", "alice@example.org", common_name="alice"))
-    authority = Pem(path=certificates.authority)
+    alice = StoreSource(path=certificates.issue("alice.pem", "alice@example.org", common_name="alice"))
+    authority = StoreSource(path=certificates.authority)
     asks = tls_listener(node, rules="RULE:^CN=(.*?),.*$/$1/L", trusted=authority, client_auth="required")
     async with (
         serving(asks) as served,
@@ -432,11 +432,40 @@ async def test_client_certificate_gives_the_principal(
         assert served.service.calls[0].principal == "User:alice"
 
 
-async def test_certificate_without_a_matching_rule_is_refused(
-    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
+async def test_rule_for_the_former_spelling_matches_with_one_warning(
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
-    alice = Pem(path=certificates.issue("alice2.pem", "alice@example.org", common_name="alice"))
-    authority = Pem(path=certificates.authority)
+    team = StoreSource(path=certificates.issue("team.pem", "team@example.org", common_name="team=red"))
+    authority = StoreSource(path=certificates.authority)
+    asks = tls_listener(node, rules="RULE:^CN=team=(.*?),.*$/$1/", trusted=authority, client_auth="required")
+    with structlog.testing.capture_logs() as logs:
+        async with serving(asks) as served:
+            for _ in range(2):
+                async with connected(served, tls=TlsSettings(identity=team, trusted=authority)) as connection:
+                    await connection.call(unregister(1), 1_000)
+
+    assert [call.principal for call in served.service.calls] == ["User:red"] * 2
+    assert [line["new"].partition(",")[0] for line in logs if "new" in line] == [r"CN=team\=red"]
+
+
+async def test_mapping_rules_do_not_apply_to_a_client_that_logs_in_with_sasl(
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
+) -> None:
+    authority = StoreSource(path=certificates.authority)
+    tls = TlsSettings(identity=node, trusted=authority, client_auth="required")
+    asks = attrs.evolve(sasl(SecurityProtocol.SASL_SSL), tls=tls, rules=parse_rules("RULE:^CN=bob$/bob/"))
+    login = SaslClientSettings(mechanism="PLAIN", login=ALICE)
+    async with serving(asks) as served, connected(served, tls=tls, login=login) as connection:
+        await connection.call(unregister(1), 1_000)
+
+        assert served.service.calls[0].principal == "User:alice"
+
+
+async def test_certificate_without_a_matching_rule_is_refused(
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
+) -> None:
+    alice = StoreSource(path=certificates.issue("alice2.pem", "alice@example.org", common_name="alice"))
+    authority = StoreSource(path=certificates.authority)
     asks = tls_listener(node, rules="RULE:^CN=bob,.*$/bob/", trusted=authority, client_auth="required")
     async with serving(asks) as served:
         with pytest.raises(ConnectFailed):
@@ -450,13 +479,17 @@ async def test_client_without_a_trusted_certificate_is_refused(
     autojump_clock: trio.testing.MockClock,
     tmp_path: pathlib.Path,
     certificates: Certificates,
-    node: Pem,
+    node: StoreSource,
     whose: str,
 ) -> None:
-    stranger = Pem(path=Certificates(tmp_path).issue("eve.pem", "eve@example.org", common_name="alice"))
-    expired = Pem(path=certificates.issue("old.pem", "alice@example.org", common_name="alice", expired=True))
+    stranger = StoreSource(
+        path=Certificates(tmp_path).issue("eve.pem", "eve@example.org", common_name="alice")
+    )
+    expired = StoreSource(
+        path=certificates.issue("old.pem", "alice@example.org", common_name="alice", expired=True)
+    )
     identity = {"nobody's": None, "a stranger's": stranger, "an expired one": expired}[whose]
-    authority = Pem(path=certificates.authority)
+    authority = StoreSource(path=certificates.authority)
     asks = tls_listener(node, trusted=authority, client_auth="required")
     mine = TlsSettings(trusted=authority, identity=identity)
     async with serving(asks) as served:
@@ -474,13 +507,13 @@ async def test_client_without_a_trusted_certificate_is_refused(
 async def test_client_checks_the_host_name_of_the_server_certificate(
     autojump_clock: trio.testing.MockClock,
     certificates: Certificates,
-    node: Pem,
+    node: StoreSource,
     address: str,
     check_host: bool,
     why: str | None,
 ) -> None:
     """ssl.endpoint.identification.algorithm."""
-    way = TlsSettings(trusted=Pem(path=certificates.authority), check_host=check_host)
+    way = TlsSettings(trusted=StoreSource(path=certificates.authority), check_host=check_host)
     async with serving(tls_listener(node)) as served:
         stream = served.connect().stream
         greeting = negotiate(stream, Address(address, 1), security=ClientLogin(ClientSettings(tls=way)))
@@ -494,17 +527,17 @@ async def test_client_checks_the_host_name_of_the_server_certificate(
 async def test_client_refuses_an_expired_server_certificate(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
-    old = Pem(path=certificates.issue("node-old.pem", "localhost", common_name="node", expired=True))
+    old = StoreSource(path=certificates.issue("node-old.pem", "localhost", common_name="node", expired=True))
     async with serving(tls_listener(old)) as served:
         with pytest.raises(ConnectFailed, match="expired") as failed:
-            async with connected(served, tls=TlsSettings(trusted=Pem(path=certificates.authority))):
+            async with connected(served, tls=TlsSettings(trusted=StoreSource(path=certificates.authority))):
                 pass
         assert failed.value.failure.kind is FailureKind.AUTHENTICATION_FAILED
         assert served.service.calls == []
 
 
 async def test_plaintext_client_fails_at_a_tls_listener(
-    autojump_clock: trio.testing.MockClock, node: Pem
+    autojump_clock: trio.testing.MockClock, node: StoreSource
 ) -> None:
     async with serving(tls_listener(node)) as served:
         client = served.connect()
@@ -520,7 +553,7 @@ async def test_plaintext_client_fails_at_a_tls_listener(
 async def test_tls_client_fails_at_a_plaintext_listener(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
-    way = ClientLogin(ClientSettings(tls=TlsSettings(trusted=Pem(path=certificates.authority))))
+    way = ClientLogin(ClientSettings(tls=TlsSettings(trusted=StoreSource(path=certificates.authority))))
     async with serving(sasl()) as served:
         with pytest.raises(ConnectFailed, match="over TLS") as failed:
             await negotiate(served.connect().stream, HERE, security=way)
@@ -533,30 +566,30 @@ async def test_changed_certificates_are_used_for_the_next_connection(
     old, new = Certificates(tmp_path / "old"), Certificates(tmp_path / "new")
     file = tmp_path / "node.pem"
     file.write_bytes(old.issue("n.pem", "localhost").read_bytes())
-    async with serving(tls_listener(Pem(path=file))) as served:
-        async with connected(served, tls=TlsSettings(trusted=Pem(path=old.authority))):
+    async with serving(tls_listener(StoreSource(path=file))) as served:
+        async with connected(served, tls=TlsSettings(trusted=StoreSource(path=old.authority))):
             pass
         file.write_bytes(new.issue("n.pem", "localhost").read_bytes())
         await trio.sleep(1.5)
-        async with connected(served, tls=TlsSettings(trusted=Pem(path=new.authority))):
+        async with connected(served, tls=TlsSettings(trusted=StoreSource(path=new.authority))):
             pass
         file.write_text("nonsense")
         await trio.sleep(1.5)
         with structlog.testing.capture_logs() as logs:
-            async with connected(served, tls=TlsSettings(trusted=Pem(path=new.authority))):
+            async with connected(served, tls=TlsSettings(trusted=StoreSource(path=new.authority))):
                 pass
         assert any("the former ones stay" in line["event"] for line in logs)
 
 
 async def test_client_authenticates_with_sasl_over_tls(
-    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: Pem
+    autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
     asks = attrs.evolve(sasl(SecurityProtocol.SASL_SSL), tls=TlsSettings(identity=node))
     async with (
         serving(asks) as served,
         connected(
             served,
-            tls=TlsSettings(trusted=Pem(path=certificates.authority)),
+            tls=TlsSettings(trusted=StoreSource(path=certificates.authority)),
             login=SaslClientSettings(mechanism="PLAIN", login=ALICE),
         ) as connection,
     ):

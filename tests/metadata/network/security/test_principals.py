@@ -1,52 +1,73 @@
 """Distinguished names as Java writes them, and the rules that make principals of them."""
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding
 
-from quorate.metadata.network.security.principals import distinguished_name, parse_rules
-
-SUBJECT = (
-    (("countryName", "DE"),),
-    (("organizationName", "Example, Inc."),),
-    (("organizationalUnitName", "Ops"),),
-    (("commonName", "alice"),),
-)
-
-
-def test_distinguished_name_starts_with_the_most_specific_part() -> None:
-    """X500Principal.getName(), RFC 2253."""
-    assert distinguished_name(SUBJECT) == r"CN=alice,OU=Ops,O=Example\, Inc.,C=DE"
+from quorate.metadata.acls.spellings import spellings
+from quorate.metadata.network.security.distinguished_names import distinguished_name
+from quorate.metadata.network.security.principals import ClientName, parse_rules
+from quorate.metadata.network.security.settings import StoreSource, TlsSettings
+from quorate.metadata.network.security.tls import make_context, read_stores
+from quorate.metadata.network.security.tls_stream import client_name
+from tests.metadata.network.security.java_cases import ALICE, CA, CN, RULES, SUBJECTS, Type, subject
+from tests.pki import handshake, issue
 
 
-def test_distinguished_name_writes_multi_valued_parts_and_numeric_attributes() -> None:
-    subject = ((("commonName", "a"), ("userId", "b")), (("emailAddress", "a@b"),))
+def name_at_server(name):
+    keystore = StoreSource(text=issue(name, CA).keystore())
+    tls = TlsSettings(identity=keystore, trusted=StoreSource(text=CA.pem), client_auth="required")
+    _, server = handshake(*(make_context(tls, read_stores(tls), serves=serves) for serves in (False, True)))
+    return client_name(server)
 
-    assert distinguished_name(subject) == "1.2.840.113549.1.9.1=#1603614062,CN=a+UID=b"
+
+@pytest.mark.parametrize(("name", "java", "former"), SUBJECTS, ids=[repr(one[1][:40]) for one in SUBJECTS])
+def test_certificate_gives_javas_principal_and_keeps_its_former_spelling(name, java, former):
+    principal = parse_rules("").principal(name_at_server(name))
+
+    assert spellings(principal) == tuple(f"User:{one}" for one in (java, former) if one is not None)
 
 
-@pytest.mark.parametrize(("value", "written"), [("#x", r"\#x"), (" x ", r"\ x\ "), ('"<>', r"\"\<\>")])
-def test_distinguished_name_escapes_special_characters(value: str, written: str) -> None:
-    assert distinguished_name(((("commonName", value),),)) == f"CN={written}"
+def test_bmp_string_is_decoded_as_utf16():
+    """Java 25 does so. Java 17.0.15 takes its bytes for UTF-8."""
+    assert name_at_server(subject((CN, "Jürgen", Type.BMPString))).text == "CN=Jürgen"
+
+
+def test_certificate_that_is_cut_off_raises_value_error():
+    der = CA.certificate.public_bytes(Encoding.DER)
+
+    for length in range(len(der)):
+        with pytest.raises(ValueError):
+            distinguished_name(der[:length])
+
+
+@pytest.mark.parametrize(("rules", "name", "user"), RULES)
+def test_rules_give_the_user_that_kafka_gives(rules, name, user):
+    assert parse_rules(rules).in_kafka(ClientName(name, name)) == (None if user is None else f"User:{user}")
+
+
+POSTAL = ClientName("CN=jo,2.5.4.17=#0c0431323334", "CN=jo,postalCode=1234")
+UMLAUT = ClientName("CN=jürgen", "CN=jürgen")
 
 
 @pytest.mark.parametrize(
-    ("rules", "principal"),
+    ("rules", "name", "users"),
     [
-        ("DEFAULT", "User:CN=alice,OU=Ops,O=Example"),
-        ("", "User:CN=alice,OU=Ops,O=Example"),
-        ("RULE:^CN=(.*?),.*$/$1/", "User:alice"),
-        ("RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/U", "User:ALICE@OPS"),
-        ("RULE:^CN=(.*?),.*$/$1-X/L", "User:alice-x"),
-        ("RULE:^OU=.*$/none/,RULE:^CN=(.*?),.*$/second-$1/,DEFAULT", "User:second-alice"),
-        (r"RULE:^CN=(.*?),OU=Ops,O=Example$/a\/b/", "User:a/b"),
-        ("RULE:^CN=alice/short/", None),
-        ("RULE:^CN=bob,.*$/bob/", None),
+        ("RULE:^CN=(.*?),.*$/$1/", POSTAL, ["jo"]),
+        (r"RULE:^CN=(.*),postalCode=(\d+)$/$1-$2/U", POSTAL, ["JO-1234"]),
+        (r"RULE:^CN=(.*),postalCode=.*$/$1/,DEFAULT", POSTAL, [POSTAL.text, "jo"]),
+        (r"RULE:^CN=(.*),2\.5\.4\.17=.*$/$1/", POSTAL, ["jo"]),
+        (r"RULE:^OU=(?<unit>.*)$/$1/,DEFAULT", POSTAL, [POSTAL.text, POSTAL.former]),
+        (r"RULE:^CN=(\w+)$/$1/", UMLAUT, ["jürgen"]),
+        (r"RULE:^CN=(\w+)$/$1/,DEFAULT", UMLAUT, ["CN=jürgen", "jürgen"]),
+        (r"RULE:^CN=(?P<who>\w+),.*$/$1/", ClientName(ALICE, ALICE), ["alice"]),
     ],
 )
-def test_first_rule_that_matches_the_whole_name_gives_the_principal(
-    rules: str, principal: str | None
-) -> None:
-    """SslPrincipalMapper: a rule has to match all of the name (KIP-371)."""
-    assert parse_rules(rules).principal("CN=alice,OU=Ops,O=Example") == principal
+def test_rules_for_the_former_spelling_or_dialect_still_match(rules, name, users):
+    assert spellings(parse_rules(rules).principal(name)) == tuple(f"User:{user}" for user in users)
+
+
+def test_name_that_no_rule_matches_in_either_spelling_has_no_principal():
+    assert parse_rules("RULE:^CN=bob,.*$/bob/").principal(POSTAL) is None
 
 
 @pytest.mark.parametrize(
@@ -55,8 +76,16 @@ def test_first_rule_that_matches_the_whole_name_gives_the_principal(
         ("RULE:^CN=(.*?)$/$1", "not a rule"),
         ("RULE:^CN=(.*?)$/$1/X", "not a rule"),
         ("DEFAULT,nonsense", "nonsense"),
-        ("RULE:^CN=(.*?$/$1/", "not a valid regular expression"),
-        ("RULE:^CN=(.*?)$/$2/", "1 groups"),
+        ("RULE:^CN=(.*?$/$1/", r"not a valid regular expression: a \( has no \)"),
+        ("RULE:^CN=.*)$/x/", r"a \) has no \("),
+        ("RULE:^CN=[a-z$/x/", r"a \[ has no \]"),
+        ("RULE:^CN=[z-a]$/x/", "bad character range"),
+        (r"RULE:^CN=\p{IsGreek}$/x/", "IsGreek} is not supported"),
+        (r"RULE:^CN=\y$/x/", r"\\y is not supported"),
+        ("RULE:a{99999999999}/x/", "too large"),
+        pytest.param(f"RULE:{'(' * 2000}/x/", "nested too deeply", id="deep"),
+        ("RULE:^CN=.*$/$1/", r"uses \$1"),
+        ("RULE:^CN=(?<who>.*)$/${whom}/", r"uses \$\{whom\}"),
     ],
 )
 def test_parse_rules_rejects_malformed_rules(rules: str, why: str) -> None:

@@ -116,7 +116,7 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
     ("more", "key", "why"),
     [
         (TLS_MAP, "ssl.keystore.location", "needs a certificate"),
-        (TLS_MAP | {"ssl.keystore.location": "a.jks"}, "ssl.keystore.type", "read by Java only"),
+        (TLS_MAP | TLS | {"ssl.keystore.type": "PKCS11"}, "ssl.keystore.type", "PKCS12 or PEM"),
         (
             TLS_MAP | TLS | {"ssl.client.auth": "required"},
             "ssl.truststore.location",
@@ -221,9 +221,9 @@ def test_client_settings_are_read_from_a_client_file(tmp_path: pathlib.Path) -> 
         (["security.protocol=SASL_SSL", "sasl.mechanism=OAUTHBEARER"], "sasl.mechanism", "PLAIN"),
         (["security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"], "sasl.jaas.config", "missing"),
         (
-            ["security.protocol=SSL", "ssl.truststore.location=/a.jks"],
+            ["security.protocol=SSL", "ssl.truststore.location=/a", "ssl.truststore.type=BCFKS"],
             "ssl.truststore.type",
-            "openssl pkcs12",
+            "PKCS12 or PEM",
         ),
         (
             ["security.protocol=SSL", "ssl.truststor.location=/a.pem"],

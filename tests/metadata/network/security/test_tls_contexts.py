@@ -13,7 +13,7 @@ import trio
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.listener_security import ListenerSecurity
-from quorate.metadata.network.security.settings import ListenerSettings, Pem, TlsSettings, TlsUse
+from quorate.metadata.network.security.settings import ListenerSettings, StoreSource, TlsSettings, TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from tests.metadata.network.security.fake_credentials import FakeCredentials
@@ -39,8 +39,8 @@ class Node:
         self.keystore.write_text(keystore or OLD.keystore())
         self.truststore.write_text(truststore)
         tls = TlsSettings(
-            identity=Pem(path=self.keystore),
-            trusted=Pem(path=self.truststore),
+            identity=StoreSource(path=self.keystore),
+            trusted=StoreSource(path=self.truststore),
             **{"client_auth": "required", **settings},
         )
         self.contexts = TlsContexts(tls, use, reread=lambda: tls)
@@ -72,10 +72,10 @@ REFUSED_KEYSTORES = {
     "not valid for the advertised host 127.0.0.1": issue("node", CA, host="127.0.0.2").keystore(),
     "the chain lacks CN=intermediate": issue("node", INTERMEDIATE).keystore(OTHER_CA),
     "a handshake with the certificate CN=node fails": issue("node", NOT_A_CA).keystore(NOT_A_CA),
-    "key values mismatch": NEW.pem + OLD.key(),
-    "a certificate with its key": NEW.keystore()[:-100],
+    "the key does not belong to the certificate": NEW.pem + OLD.key(),
+    "it is cut off": NEW.keystore()[:-100],
     "is encrypted": NEW.pem + NEW.key("secret"),
-    "Cannot read": "",
+    "it is empty": "",
 }
 
 
@@ -161,8 +161,8 @@ def test_certificate_of_another_authority_is_rejected_if_peers_share_the_trustst
 @pytest.mark.parametrize(
     ("truststore", "why"),
     [
-        ("", "CA certificates"),
-        (CA.pem[:-100], "CA certificates"),
+        ("", "it is empty"),
+        (CA.pem[:-100], "it is cut off"),
         (authority("ca", days=(-9, -1)).pem, "no valid authority"),
         (OTHER_CA.pem, "does not trust"),
         (authority("ca").pem, "does not trust"),
@@ -250,7 +250,7 @@ def test_truststore_from_a_pipe_is_read_once():
     reading, writing = os.pipe()
     os.write(writing, CA.pem.encode())
     os.close(writing)
-    tls = TlsSettings(trusted=Pem(path=pathlib.Path(f"/dev/fd/{reading}")))
+    tls = TlsSettings(trusted=StoreSource(path=pathlib.Path(f"/dev/fd/{reading}")))
     contexts = TlsContexts(tls, AS_CLIENT, reread=lambda: tls)
 
     contexts.renew(NOW)
@@ -261,7 +261,7 @@ def test_truststore_from_a_pipe_is_read_once():
 
 def test_endless_store_file_is_rejected():
     with pytest.raises(TlsConfigError, match="more than 16777216 bytes"):
-        TlsContexts(TlsSettings(trusted=Pem(path=pathlib.Path("/dev/zero"))), AS_CLIENT)
+        TlsContexts(TlsSettings(trusted=StoreSource(path=pathlib.Path("/dev/zero"))), AS_CLIENT)
 
 
 # ---- with a peer
@@ -271,8 +271,8 @@ def test_endless_store_file_is_rejected():
 async def peer(node, *, keystore=None, truststore=CA.pem, client_auth="required", versions=("TLSv1.3",)):
     """A listener on a socket, which the node has connected to."""
     tls = TlsSettings(
-        identity=Pem(text=keystore or OLD.keystore()),
-        trusted=Pem(text=truststore),
+        identity=StoreSource(text=keystore or OLD.keystore()),
+        trusted=StoreSource(text=truststore),
         client_auth=client_auth,
         versions=versions,
     )

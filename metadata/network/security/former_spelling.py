@@ -1,0 +1,97 @@
+"""How release 0.1.0 made a principal of a certificate (pure).
+
+It differed from Java in some attribute names, in escaping, and in the dialect of mapping rules. Super users, ACLs,
+quotas and rules that were written for that spelling still match, so this module must keep its results.
+"""
+
+import re
+import warnings
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+Subject = Sequence[Sequence[tuple[str, str]]]
+"""A distinguished name from Python's ssl module: the most general part first."""
+
+_SHORT: Final = {
+    "commonName": "CN",
+    "countryName": "C",
+    "organizationName": "O",
+    "organizationalUnitName": "OU",
+    "localityName": "L",
+    "stateOrProvinceName": "ST",
+    "streetAddress": "STREET",
+    "domainComponent": "DC",
+    "userId": "UID",
+}
+"""The attribute types with a name in RFC 2253."""
+
+_NUMBERS: Final = {
+    "emailAddress": ("1.2.840.113549.1.9.1", 0x16),
+    "serialNumber": ("2.5.4.5", 0x13),
+    "surname": ("2.5.4.4", 0x0C),
+    "givenName": ("2.5.4.42", 0x0C),
+    "title": ("2.5.4.12", 0x0C),
+    "initials": ("2.5.4.43", 0x0C),
+    "generationQualifier": ("2.5.4.44", 0x0C),
+    "dnQualifier": ("2.5.4.46", 0x13),
+    "pseudonym": ("2.5.4.65", 0x0C),
+}
+"""Object id, and the ASN.1 type that usually encodes such a value."""
+
+_SPECIAL = re.compile(r'([,+"\\<>;])')
+
+
+def former_name(subject: Subject) -> str:
+    """The subject of a certificate as text."""
+    return ",".join("+".join(_attribute(kind, value) for kind, value in part) for part in reversed(subject))
+
+
+def _attribute(kind: str, value: str) -> str:
+    short = _SHORT.get(kind)
+    if short is not None:
+        return f"{short}={_escaped(value)}"
+    if kind in _NUMBERS:
+        number, tag = _NUMBERS[kind]
+        data = value.encode()
+        return f"{number}=#{(bytes([tag]) + _der_length(len(data)) + data).hex()}"
+    return f"{kind}={_escaped(value)}"
+
+
+def _der_length(length: int) -> bytes:
+    if length < 0x80:
+        return bytes([length])
+    digits = length.to_bytes((length.bit_length() + 7) // 8, "big")
+    return bytes([0x80 | len(digits)]) + digits
+
+
+def _escaped(value: str) -> str:
+    text = _SPECIAL.sub(r"\\\1", value)
+    if text.startswith(("#", " ")):
+        text = "\\" + text
+    if len(text) > 1 and text.endswith(" "):
+        text = text[:-1] + "\\ "
+    return text
+
+
+def former_rewriting(pattern: str, replacement: str) -> Callable[[str], str | None] | None:
+    """A mapping rule as a regular expression of Python; None: it is not one. The result gives None without a match."""
+    template = re.sub(r"\\(.)|\$(\d)", _python_replacement, replacement, flags=re.DOTALL)
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # of Java's nested classes
+            compiled = re.compile(pattern)
+        compiled.sub(template, "")
+    except (re.error, OverflowError, RecursionError):
+        return None
+    return partial(_rewritten, compiled, template)
+
+
+def _rewritten(pattern: re.Pattern[str], template: str, name: str) -> str | None:
+    return pattern.sub(template, name) if pattern.fullmatch(name) else None
+
+
+def _python_replacement(match: re.Match[str]) -> str:
+    """A part of Java's replacement text: `\\x` is x itself, `$1` a group."""
+    literal, group = match.groups()
+    return f"\\g<{group}>" if literal is None else literal.replace("\\", r"\\")

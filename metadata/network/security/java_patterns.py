@@ -1,0 +1,235 @@
+"""Translates Java's regular expressions for Python's `re` (pure; java.util.regex.Pattern).
+
+The two differ in syntax: named groups, properties, quoting, nested and intersected classes, flags in the middle of a
+pattern. They also differ in meaning: in Java the shorthand classes and `(?i)` know only ASCII unless a flag says
+otherwise. Each character or class is translated under the flags in force, so the result needs no flags of its own.
+"""
+
+import itertools
+import re
+import sys
+import unicodedata
+from functools import cache
+from typing import Final
+
+_MAX_DEPTH: Final = 50
+_ANY: Final = "(?s:.)"
+_LINE_ENDS: Final = r"\n\r\x85\u2028\u2029"
+_CONTROLS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
+_SHORTHANDS: Final = {
+    "d": "0-9",
+    "w": "a-zA-Z0-9_",
+    "s": r" \t-\r",
+    "h": r" \t\xa0\u1680\u180e\u2000-\u200a\u202f\u205f\u3000",
+    "v": r"\n-\r\x85\u2028\u2029",
+}
+_POSIX: Final = {
+    "Lower": "a-z",
+    "Upper": "A-Z",
+    "ASCII": r"\x00-\x7f",
+    "Alpha": "a-zA-Z",
+    "Digit": "0-9",
+    "Alnum": "a-zA-Z0-9",
+    "Punct": r"!-/:-@\[-`{-~",
+    "Graph": "!-~",
+    "Print": " -~",
+    "Blank": r" \t",
+    "Cntrl": r"\x00-\x1f\x7f",
+    "XDigit": "0-9a-fA-F",
+    "Space": _SHORTHANDS["s"],
+}
+_CATEGORIES: Final = {
+    "alpha": "L Nl",
+    "alphabetic": "L Nl",
+    "alnum": "L Nl Nd",
+    "letter": "L",
+    "letterordigit": "L Nd",
+    "digit": "Nd",
+    "lower": "Ll",
+    "lowercase": "Ll",
+    "upper": "Lu",
+    "uppercase": "Lu",
+    "punct": "P",
+    "punctuation": "P",
+}
+"""The general categories of `IsLetter`, `javaLetter` and the like, and of POSIX classes under `(?U)`."""
+_CATEGORY: Final = re.compile(r"L[ultmo]?|M[nce]?|N[dlo]?|P[cdseifo]?|S[mcko]?|Z[slp]?|C[cfson]?")
+_END: Final = rf"(?=(?:\r\n|[{_LINE_ENDS}])?\Z)"
+_ANCHORS: Final = {"A": r"\A", "z": r"\Z", "Z": _END, "R": rf"(?:\r\n|[{_SHORTHANDS['v']}])"}
+
+
+def compile_java(pattern: str) -> re.Pattern[str]:
+    """
+    Raises:
+        ValueError: the pattern is invalid, or has a construct that is not supported.
+    """
+    try:
+        return re.compile(_Translator(pattern).whole())
+    except re.error as error:
+        raise ValueError(error.msg) from None
+    except OverflowError as error:
+        raise ValueError(str(error)) from None
+
+
+class _Translator:
+    """A recursive descent over one pattern."""
+
+    def __init__(self, pattern: str) -> None:
+        self._text = re.sub(r"\\Q(.*?)(?:\\E|\Z)|\\.", _unquoted, pattern, flags=re.DOTALL)
+        self._at = 0
+        self._flags: frozenset[str] = frozenset()
+
+    def whole(self) -> str:
+        translated = self._sequence(0)
+        if self._at < len(self._text):
+            raise ValueError("a ) has no (")
+        return translated
+
+    def _take(self, syntax: str) -> re.Match[str] | None:
+        found = re.compile(syntax, re.DOTALL).match(self._text, self._at)
+        if found is not None:
+            self._at = found.end()
+        return found
+
+    def _skip_comments(self) -> None:
+        if "x" in self._flags:
+            self._take(r"(?:[ \t-\r]|#[^\n]*)*")
+
+    def _sequence(self, depth: int) -> str:
+        parts: list[str] = []
+        while True:
+            self._skip_comments()
+            if self._text[self._at : self._at + 1] in ("", ")"):
+                return "".join(parts)
+            parts.append(self._item(depth))
+
+    def _item(self, depth: int) -> str:
+        if found := self._take(r"[|*+?]|\{\d+(?:,\d*)?\}"):
+            return found[0]
+        if found := self._take(r"\(\?([idmsuxU]*)(?:-([idmsuxU]*))?\)"):
+            self._set_flags(found)
+            return ""
+        if self._take(r"\("):
+            return self._group(depth + 1)
+        if self._take(r"\["):
+            return self._cased(self._class(depth + 1))
+        if found := self._take(r"[.^$]"):
+            return self._by_lines(found[0])
+        if found := self._take(r"\\([AzZR])"):
+            return _ANCHORS[found[1]]
+        if found := self._take(r"\\[bB]"):
+            return found[0] if "U" in self._flags else f"(?a:{found[0]})"
+        if found := self._take(r"\\k<(\w+)>|\\([1-9])"):
+            return self._cased(f"(?P={found[1]})" if found[1] else f"(?:{found[0]})")
+        return self._cased(self._named_class() or re.escape(self._character()))
+
+    def _set_flags(self, found: re.Match[str]) -> None:
+        self._flags = self._flags.union(found[1]).difference(found[2] or "")
+
+    def _group(self, depth: int) -> str:
+        if depth > _MAX_DEPTH:
+            raise ValueError("its groups are nested too deeply")
+        outer, opening = self._flags, ""
+        if found := self._take(r"\?([idmsuxU]*)(?:-([idmsuxU]*))?:"):
+            self._set_flags(found)
+            opening = "?:"
+        elif found := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
+            opening = f"?P<{found[1]}>"
+        elif found := self._take(r"\?(?:<?[=!]|>)"):
+            opening = found[0]
+        elif self._take(r"\?"):
+            raise ValueError("(? begins no group that Java has")
+        inner = self._sequence(depth)
+        if not self._take(r"\)"):
+            raise ValueError("a ( has no )")
+        self._flags = outer
+        return f"({opening}{inner})"
+
+    def _by_lines(self, symbol: str) -> str:
+        ends = r"\n" if "d" in self._flags else _LINE_ENDS
+        if symbol == ".":
+            return _ANY if "s" in self._flags else f"[^{ends}]"
+        if "m" in self._flags:
+            return f"(?<![^{ends}])" if symbol == "^" else f"(?![^{ends}])"
+        return r"\A" if symbol == "^" else _END
+
+    def _cased(self, translated: str) -> str:
+        if "i" not in self._flags:
+            return translated
+        return f"(?i:{translated})" if self._flags & {"u", "U"} else f"(?ai:{translated})"
+
+    def _class(self, depth: int) -> str:
+        """After `[`. A union is an atomic group, so members that overlap cause no backtracking."""
+        if depth > _MAX_DEPTH:
+            raise ValueError("its classes are nested too deeply")
+        negated = self._take(r"\^")
+        unions: list[list[str]] = [[]]
+        while True:
+            self._skip_comments()
+            if any(unions) and self._take(r"\]"):
+                break
+            if self._at == len(self._text):
+                raise ValueError("a [ has no ]")
+            if self._take("&&"):
+                unions.append([])
+            elif self._take(r"\["):
+                unions[-1].append(self._class(depth + 1))
+            else:
+                unions[-1].append(self._named_class() or self._range())
+        *required, last = (f"(?>{'|'.join(members)})" for members in unions if members)
+        translated = "".join(f"(?={one})" for one in required) + last
+        return f"(?:(?!{translated}){_ANY})" if negated else f"(?:{translated})"
+
+    def _range(self) -> str:
+        first = re.escape(self._character())
+        return f"[{first}-{re.escape(self._character())}]" if self._take(r"-(?=[^\[\]])") else first
+
+    def _named_class(self) -> str | None:
+        if found := self._take(r"\\([dDwWsShHvV])"):
+            letter = found[1].lower()
+            members = rf"\{letter}" if "U" in self._flags and letter in "dws" else _SHORTHANDS[letter]
+        elif found := self._take(r"\\([pP])(?:\{([^}]*)\}|(\w))"):
+            members = _property(found[2] or found[3] or "", in_unicode="U" in self._flags)
+        else:
+            return None
+        return f"[^{members}]" if found[1].isupper() else f"[{members}]"
+
+    def _character(self) -> str:
+        if found := self._take(r"\\(?:x([0-9a-fA-F]{2})|x\{([0-9a-fA-F]{1,6})\}|u([0-9a-fA-F]{4}))"):
+            return chr(int(found[1] or found[2] or found[3], 16))
+        if found := self._take(r"\\0([0-3][0-7]{2}|[0-7]{1,2})"):
+            return chr(int(found[1], 8))
+        if found := self._take(r"\\c(.)"):
+            return chr(ord(found[1]) ^ 64)
+        if found := self._take(r"\\([tnrfae])"):
+            return _CONTROLS[found[1]]
+        if found := self._take(r"\\([^a-zA-Z0-9])|([^\\])"):
+            return found[1] or found[2]
+        raise ValueError(f"{self._text[self._at : self._at + 2]} is not supported")
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    return found[0] if found[1] is None else "".join(rf"\x{{{ord(char):x}}}" for char in found[1])
+
+
+def _property(name: str, *, in_unicode: bool) -> str:
+    """The members of `\\p{name}`, as the inside of a class."""
+    bare = re.sub(r"^(Is|java|gc=|general_category=)", "", name)
+    if _CATEGORY.fullmatch(bare):
+        return _in_categories(bare)
+    if bare.lower() in _CATEGORIES and (in_unicode or bare != name):
+        return _in_categories(_CATEGORIES[bare.lower()])
+    if name in _POSIX:
+        return _POSIX[name]
+    raise ValueError(rf"\p{{{name}}} is not supported; use a POSIX class, a general category or a range")
+
+
+@cache
+def _in_categories(names: str) -> str:
+    wanted, ranges, first = tuple(names.split()), [], 0
+    for category, run in itertools.groupby(map(unicodedata.category, map(chr, range(sys.maxunicode + 1)))):
+        count = len(list(run))
+        if category.startswith(wanted):
+            ranges.append(rf"\U{first:08x}-\U{first + count - 1:08x}")
+        first += count
+    return "".join(ranges)

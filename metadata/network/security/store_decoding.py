@@ -1,0 +1,138 @@
+"""Reads PKCS12 stores as Java does, and finds out why OpenSSL rejects a keystore (pure).
+
+`cryptography` does the decoding. Its import takes time, so a process with working PEM stores does without this module.
+"""
+
+import contextlib
+import math
+import warnings
+from collections.abc import Sequence
+
+from cryptography import x509
+from cryptography.exceptions import InternalError, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
+
+from quorate.metadata.network.security.certificates import certification_path, parse_certificates
+from quorate.metadata.network.security.distinguished_names import distinguished_name
+from quorate.metadata.network.security.settings import StoreSource
+from quorate.metadata.network.security.store_formats import Block, UnusableStore
+
+_UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, InternalError, x509.InvalidVersion)
+
+
+def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
+    """The first key of a PKCS12 store and its chain. Other entries are left out.
+
+    Raises:
+        UnusableStore: with the reason.
+    """
+    store = _open(content, source)
+    if store.key is None:
+        raise UnusableStore(
+            "this PKCS12 store has no private key; it may be a truststore",
+            f"set {source.keys.location} to the store with the key; keytool -list shows a PrivateKeyEntry there",
+        )
+    if store.cert is None:
+        raise UnusableStore(
+            "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
+        )
+    own = _pem([store.cert])
+    others = [one for one in parse_certificates(_pem(store.additional_certs)) if one is not None]
+    others.sort(key=lambda one: -one.not_after_s)  # of two issuers with one key, the renewed one
+    leaf = [one for one in parse_certificates(own) if one is not None]
+    issuers = "".join(one.pem for one in certification_path(leaf, others, math.inf)[1:])
+    encryption = serialization.NoEncryption()
+    return own + issuers.encode() + store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
+
+
+def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
+    """What Java trusts in a PKCS12 store: its certificate entries, and a key's certificate but not its issuers.
+
+    Raises:
+        UnusableStore: with the reason.
+    """
+    store = _open(content, source)
+    trusted = store.additional_certs
+    if store.cert is not None:
+        trusted = [store.cert, *filter(_has_alias, trusted)]
+    if not trusted:
+        raise UnusableStore(
+            "this PKCS12 store has no certificate", "import the authority's with keytool -importcert"
+        )
+    return _pem(trusted)
+
+
+def _has_alias(entry: pkcs12.PKCS12Certificate) -> bool:
+    """Java names the issuers in a key's chain by their subjects, and OpenSSL does not name them."""
+    subject = distinguished_name(entry.certificate.public_bytes(Encoding.DER))
+    return entry.friendly_name not in (None, subject.encode())
+
+
+def _pem(entries: Sequence[pkcs12.PKCS12Certificate]) -> bytes:
+    return b"".join(one.certificate.public_bytes(Encoding.PEM) for one in entries)
+
+
+def _open(content: bytes, source: StoreSource) -> pkcs12.PKCS12KeyAndCertificates:
+    """A PKCS12 store has one password, or none: Java's own `cacerts` opens with any."""
+    given = [one.encode(errors="replace") for one in (source.store_password, source.key_password) if one]
+    for password in dict.fromkeys([*given, None]):
+        with warnings.catch_warnings(), contextlib.suppress(*_UNREADABLE):
+            warnings.simplefilter("ignore")  # of BER, and of negative serial numbers
+            return pkcs12.load_pkcs12(content, password)
+    key = source.keys.store_password
+    if len(content) < _declared_length(content):
+        raise UnusableStore(
+            f"this PKCS12 store is cut off: it has {len(content)} of {_declared_length(content)} bytes",
+            "copy it again in full",
+        )
+    if source.store_password is None:
+        raise UnusableStore("this PKCS12 store needs a password", f"set {key}")
+    raise UnusableStore(
+        f"{key} is not the password of this PKCS12 store, or the file is damaged",
+        "correct the password; keytool -list tries it. The store and its key must have the same password",
+    )
+
+
+def _declared_length(der: bytes) -> int:
+    digits = max(0, der[1] - 0x80)
+    return 2 + digits + int.from_bytes(der[2 : 2 + digits])
+
+
+def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStore | None:
+    """What is wrong with the key and the certificates of a PEM keystore; None: nothing that shows here."""
+    block = next(one for one in blocks if one.is_key)
+    password = (source.key_password or "").encode(errors="replace") if block.is_encrypted else None
+    try:
+        key = serialization.load_pem_private_key(block.pem, password).public_key()
+    except _UNREADABLE:
+        if not block.is_encrypted:
+            return UnusableStore("its private key is damaged", "copy it again from its source")
+        return UnusableStore(
+            f"{source.keys.key_password} is not the password of its key, or the key's cipher is obsolete",
+            "correct the password; openssl pkey -noout tries it",
+        )
+    if fault := certificate_fault(blocks):
+        return fault
+    certificates = [one for one in blocks if not one.is_key]
+    with contextlib.suppress(*_UNREADABLE):
+        keys: list[object] = [x509.load_der_x509_certificate(one.data).public_key() for one in certificates]
+        if key not in keys:
+            return UnusableStore(
+                "the key does not belong to the certificate",
+                "use the key for which the certificate was issued",
+            )
+        if key != keys[0]:
+            return UnusableStore(
+                f"the key belongs to certificate {keys.index(key) + 1}, not to the first",
+                "put the key's own certificate first, and then its issuers",
+            )
+    return None
+
+
+def certificate_fault(blocks: Sequence[Block]) -> UnusableStore | None:
+    """The first certificate that cannot be decoded."""
+    for number, block in enumerate((one for one in blocks if not one.is_key), 1):
+        if parse_certificates(block.pem) == [None]:
+            return UnusableStore(f"certificate {number} is damaged", "copy it again from its source")
+    return None

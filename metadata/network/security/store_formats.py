@@ -1,0 +1,146 @@
+"""Recognizes the format of a keystore or a truststore by its content, and reads PEM as Kafka does (pure; KIP-651).
+
+OpenSSL needs PEM in lines. Kafka takes any white space between the markers, and its manual writes a whole key as one
+value of a properties file. So each block is written again in OpenSSL's form.
+"""
+
+import base64
+import codecs
+import re
+import shlex
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+_JAVA_FORMATS: Final = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
+_SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
+_PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03\x30", re.DOTALL)
+"""A sequence that begins with the version 3 (RFC 7292, section 4)."""
+_DER: Final = re.compile(rb"\x30[\x81-\x83]")
+_COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_MARKER: Final = re.compile(r"-(BEGIN|END)\s{1,80}([A-Z0-9][A-Z0-9\s]{0,200}+)-")
+_ENCRYPTION: Final = re.compile(r"\s*Proc-Type:\s*4,ENCRYPTED\s*DEK-Info:\s*([\w-]+,[0-9A-Fa-f]+)")
+"""The headers of an encrypted key in OpenSSL's traditional format (RFC 1421)."""
+_CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
+_KEYS: Final = tuple(f"{kind}PRIVATE KEY" for kind in ("", "ENCRYPTED ", "RSA ", "EC ", "DSA "))
+_LINE: Final = 64
+
+
+class UnusableStore(Exception):
+    """A store cannot be read. Neither text has any of its content."""
+
+    def __init__(self, why: str, remedy: str) -> None:
+        super().__init__(why)
+        self.why: Final = why
+        self.remedy: Final = remedy
+
+
+@attrs.frozen
+class Block:
+    """A certificate or a key in PEM."""
+
+    label: str
+    data: bytes = attrs.field(repr=False)
+    cipher: str | None = None
+    """The header DEK-Info."""
+
+    @property
+    def is_key(self) -> bool:
+        return self.label in _KEYS
+
+    @property
+    def is_encrypted(self) -> bool:
+        return self.cipher is not None or self.label.startswith("ENCRYPTED")
+
+    @property
+    def pem(self) -> bytes:
+        text = base64.b64encode(self.data).decode()
+        headers = [] if self.cipher is None else ["Proc-Type: 4,ENCRYPTED", f"DEK-Info: {self.cipher}", ""]
+        lines = [text[at : at + _LINE] for at in range(0, len(text), _LINE)]
+        begin, end = f"-----BEGIN {self.label}-----", f"-----END {self.label}-----\n"
+        return "\n".join([begin, *headers, *lines, end]).encode()
+
+
+def is_pkcs12(content: bytes) -> bool:
+    return _PKCS12.match(content) is not None
+
+
+def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
+    """The certificates of a store, and the key of a keystore. `file`: its name for the commands in an error.
+
+    Raises:
+        UnusableStore: it has another format, is damaged, or lacks one of them.
+    """
+    if kind := _JAVA_FORMATS.get(content[:4]):
+        raise UnusableStore(
+            f"it is a {kind} store, which only Java reads",
+            f"convert it to PKCS12, and use the new file: keytool -importkeystore -srckeystore {shlex.quote(file)} "
+            f"-destkeystore {shlex.quote(file.removesuffix('.jks') + '.p12')} -deststoretype PKCS12",
+        )
+    found = list(_bodies(_text(content)))
+    if not found:
+        raise _not_pem(content, shlex.quote(file))
+    labels = list(dict.fromkeys(label for label, _ in found))
+    only = f"only {', '.join(labels[:5])}"
+    if not any(label in _CERTIFICATES for label in labels):
+        remedy = "add the -----BEGIN CERTIFICATE----- blocks"
+        if "PKCS7" in labels:
+            remedy = f"extract the certificates: openssl pkcs7 -print_certs -in {shlex.quote(file)}"
+        raise UnusableStore(f"it has no certificate, {only}", remedy)
+    if with_key and not any(label in _KEYS for label in labels):
+        raise UnusableStore(
+            f"it has no private key, {only}", "add the certificate's -----BEGIN PRIVATE KEY----- block"
+        )
+    wanted = _CERTIFICATES + _KEYS if with_key else _CERTIFICATES
+    return [_block(label, body, at) for at, (label, body) in enumerate(found, 1) if label in wanted]
+
+
+def _text(content: bytes) -> str:
+    """Without comments. `\\n` stays unresolved in values from the environment, and base64 has no backslash."""
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
+    return _COMMENT.sub("", re.sub(r"\\[nr]|\r", "\n", text))
+
+
+def _bodies(text: str) -> Iterator[tuple[str, str]]:
+    """(label, the text between its markers)."""
+    markers = _MARKER.finditer(text)
+    for begin in markers:
+        if begin[1] == "END":
+            continue  # OpenSSL skips a block without its first line too
+        label, end = " ".join(begin[2].split()), next(markers, None)
+        if end is None or end[1] != "END":
+            raise UnusableStore(
+                f"it is cut off: -----BEGIN {label}----- has no -----END {label}-----",
+                "copy it again in full; in a properties file, end each line of the value but the last with \\",
+            )
+        yield label, text[begin.end() : end.start()].strip("-")
+
+
+def _block(label: str, body: str, number: int) -> Block:
+    headers = _ENCRYPTION.match(body)
+    try:
+        data = base64.b64decode("".join(body[headers.end() if headers else 0 :].split()), validate=True)
+    except ValueError:
+        raise UnusableStore(
+            f"block {number} ({label}) is damaged: it is not valid base64", "copy it again from its source"
+        ) from None
+    return Block(label, data, headers[1] if headers else None)
+
+
+def _not_pem(content: bytes, file: str) -> UnusableStore:
+    formats = "use a PKCS12 store, or PEM with -----BEGIN CERTIFICATE----- blocks"
+    if not content.strip():
+        return UnusableStore("it is empty", formats)
+    if _DER.match(content):
+        return UnusableStore(
+            "it is a single certificate or key in DER",
+            f"convert it to PEM: openssl x509 -inform DER -in {file}, or openssl pkey for a key",
+        )
+    if content.lstrip().startswith((b"LS0tLS1CRUdJTi", b"MII", b"/u3+7Q")):
+        return UnusableStore(
+            "it is base64 without -----BEGIN lines, as in the manifest of a Kubernetes secret",
+            "decode it with base64 -d",
+        )
+    return UnusableStore("it is neither PEM nor PKCS12", formats)

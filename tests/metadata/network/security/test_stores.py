@@ -1,0 +1,247 @@
+"""Keystores and truststores in the forms that Kafka takes, and the cause that an unusable one is rejected with."""
+
+import base64
+import ssl
+
+import pytest
+import structlog.testing
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
+
+from quorate.admin.cli.client_settings import load_client_settings
+from quorate.metadata import system
+from quorate.metadata.network.security.settings import TlsUse
+from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
+from quorate.metadata.network.security.tls_contexts import TlsContexts
+from quorate.metadata.server.config.settings import InvalidSettings
+from tests.pki import NOW, authority, handshake, issue, p12, presented_by
+
+ROOT, STRANGER = authority("root"), authority("stranger")
+ISSUING = authority("issuing", ROOT)
+NODE, OTHER = issue("node", ISSUING), issue("other", ISSUING)
+CHAIN = NODE.pem + ISSUING.pem
+SECRET = "sesame"
+
+
+def traditional(password=None):
+    encryption = serialization.BestAvailableEncryption(password) if password else serialization.NoEncryption()
+    return NODE.private_key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, encryption).decode()
+
+
+def settings(tmp_path, *lines, **files):
+    """Of a client's file. `files`: the contents of `keystore` and `truststore`."""
+    for store, content in files.items():
+        (tmp_path / store).write_bytes(content if isinstance(content, bytes) else content.encode())
+    locations = [f"ssl.{store}.location={tmp_path / store}" for store in files]
+    (tmp_path / "client.properties").write_text("\n".join(["security.protocol=SSL", *locations, *lines]))
+    return load_client_settings(tmp_path / "client.properties").security.tls
+
+
+def context(tls, *, serves):
+    made = make_context(tls, read_stores(tls), serves=serves)
+    made.verify_mode = ssl.CERT_REQUIRED
+    return made
+
+
+def connects(tls):
+    """Whether a client and a server with these settings accept each other as CN=node."""
+    sides = handshake(context(tls, serves=False), context(tls, serves=True))
+    return [side.getpeercert()["subject"] for side in sides] == [((("commonName", "node"),),)] * 2
+
+
+def trusted(tls):
+    return {one["subject"][0][0][1] for one in context(tls, serves=False).get_ca_certs()}
+
+
+INLINE = {
+    "continued after a blank": lambda pem: pem.strip().replace("\n", " \\\n"),
+    "continued without a blank": lambda pem: pem.strip().replace("\n", "\\\n    "),
+    "escaped line ends": lambda pem: pem.replace("\n", "\\n"),
+    "escaped and continued": lambda pem: pem.strip().replace("\n", "\\r\\n\\\n  "),
+    "escaped twice": lambda pem: pem.replace("\n", "\\\\n"),
+    "tabs": lambda pem: pem.replace("\n", "\t"),
+}
+
+
+@pytest.mark.parametrize("form", INLINE)
+@pytest.mark.parametrize("key", [NODE.key(), NODE.key(SECRET)], ids=["plain", "encrypted"])
+def test_inline_pem_is_read_with_any_white_space(tmp_path, form, key):
+    values = {
+        "keystore.key": key,
+        "keystore.certificate.chain": CHAIN,
+        "truststore.certificates": STRANGER.pem + ROOT.pem,
+    }
+    lines = [f"ssl.{name}={INLINE[form](pem)}" for name, pem in values.items()]
+
+    assert connects(settings(tmp_path, *lines, f"ssl.key.password={SECRET}"))
+
+
+STORE_PASSWORD, KEY_PASSWORD = f"ssl.keystore.password={SECRET}", f"ssl.key.password={SECRET}"
+KEYSTORES = {
+    "PEM": (CHAIN + NODE.key(), "ssl.keystore.type=pem"),
+    "PEM under the default type": (NODE.key() + CHAIN, ""),
+    "PEM from Windows": ("\ufeff" + (CHAIN + NODE.key()).replace("\n", "\r\n"), ""),
+    "PEM in UTF-16": ((CHAIN + NODE.key()).encode("utf-16"), ""),
+    "PEM indented": ((CHAIN + NODE.key()).replace("\n", "\n    "), ""),
+    "PEM joined without line ends": (NODE.pem.strip() + ISSUING.pem.strip() + NODE.key(), ""),
+    "PEM with bag attributes": (f"Bag Attributes\n  friendlyName: ü\n{CHAIN}subject=x\n{NODE.key()}", ""),
+    "PEM with a traditional key": (CHAIN + traditional(), ""),
+    "PEM with an encrypted traditional key": (CHAIN + traditional(SECRET.encode()), KEY_PASSWORD),
+    "PKCS12": (p12(NODE, ISSUING), f"{STORE_PASSWORD}\n{KEY_PASSWORD}\nssl.keystore.type=PKCS12"),
+    "PKCS12 as JKS": (p12(NODE, ISSUING), f"{STORE_PASSWORD}\nssl.keystore.type=JKS"),
+    "PKCS12 as PEM": (p12(NODE, ISSUING), f"{KEY_PASSWORD}\nssl.keystore.type=PEM"),
+    "PKCS12 of Java 8": (p12(NODE, ISSUING, legacy=True), STORE_PASSWORD),
+    "PKCS12 without a password": (p12(NODE, ISSUING, password=None), "ssl.keystore.password="),
+    "PKCS12 with a password beyond ASCII": (
+        p12(NODE, ISSUING, password="é"),
+        r"ssl.keystore.password=\u00e9",
+    ),
+    "PKCS12 with other entries": (p12(NODE, (b"x", STRANGER), ROOT, ISSUING), STORE_PASSWORD),
+}
+
+
+@pytest.mark.parametrize("case", KEYSTORES)
+def test_keystore_is_recognized_by_its_content(tmp_path, case):
+    content, lines = KEYSTORES[case]
+
+    assert connects(settings(tmp_path, lines, keystore=content, truststore=ROOT.pem))
+
+
+def test_pkcs12_keystore_gives_its_chain_in_order_without_other_entries(tmp_path):
+    tls = settings(tmp_path, STORE_PASSWORD, keystore=KEYSTORES["PKCS12 with other entries"][0])
+
+    assert read_stores(tls).keystore.pem.decode() == CHAIN + ROOT.pem + NODE.key()
+
+
+@pytest.mark.parametrize(
+    ("content", "names"),
+    [
+        (p12(None, (b"a", ROOT), (b"b", STRANGER)), {"root", "stranger"}),
+        (p12(None, ROOT, password=None), {"root"}),
+        (p12(ISSUING, (b"CN=root", ROOT), (b"caroot", STRANGER)), {"issuing", "stranger"}),
+        (p12(ISSUING, ROOT), {"issuing"}),
+        (ROOT.pem + "".join(f"# {line}\n" for line in STRANGER.pem.splitlines()), {"root"}),
+        (ROOT.pem + NODE.key(SECRET), {"root"}),
+    ],
+    ids=["entries", "no password", "keystore of Java", "keystore of OpenSSL", "comment", "with a key"],
+)
+def test_truststore_trusts_its_entries_and_nothing_else(tmp_path, content, names):
+    assert trusted(settings(tmp_path, f"ssl.truststore.password={SECRET}", truststore=content)) == names
+
+
+@pytest.mark.parametrize(
+    "anchor", [ROOT, ISSUING, NODE], ids=["root", "issuing authority", "the peer itself"]
+)
+def test_any_certificate_of_the_chain_is_a_trust_anchor(tmp_path, anchor):
+    assert connects(settings(tmp_path, keystore=NODE.keystore(ISSUING), truststore=anchor.pem))
+
+
+@pytest.mark.parametrize(
+    "anchor",
+    [OTHER, authority("sibling", ROOT), authority("issuing", ROOT)],
+    ids=["peer", "sibling", "namesake"],
+)
+def test_certificate_beside_the_chain_is_not_a_trust_anchor(tmp_path, anchor):
+    with pytest.raises(ssl.SSLCertVerificationError):
+        connects(settings(tmp_path, keystore=NODE.keystore(ISSUING, ROOT), truststore=anchor.pem))
+
+
+def block(label, body="AAAA"):
+    return f"-----BEGIN {label}-----\n{body}\n-----END {label}-----\n"
+
+
+KEYTOOL = "keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12"
+UNUSABLE = [  # the store, its content, further settings, words of the error
+    ("keystore", b"\xfe\xed\xfe\xed\0\0\0\2", "", KEYTOOL),
+    ("truststore", b"\xce\xce\xce\xce\0\0\0\2", "", "a JCEKS store"),
+    ("keystore", b" \n", "", "it is empty"),
+    ("keystore", b"junk\xff", "", "neither PEM nor PKCS12"),
+    ("truststore", ROOT.certificate.public_bytes(Encoding.DER), "", "openssl x509 -inform DER -in {0}"),
+    ("truststore", base64.b64encode(ROOT.pem.encode()), "", "base64 -d"),
+    ("truststore", block("PKCS7"), "", "openssl pkcs7 -print_certs -in {0}"),
+    (
+        "keystore",
+        block("CERTIFICATE REQUEST") + NODE.key(),
+        "",
+        "no certificate, only CERTIFICATE REQUEST, PRIV",
+    ),
+    ("keystore", CHAIN, "", "no private key, only CERTIFICATE"),
+    ("keystore", NODE.pem[:200] + "\n" + NODE.key(), "", "has no -----END CERTIFICATE-----"),
+    ("truststore", ROOT.pem + block("CERTIFICATE", "A?AA"), "", "block 2 (CERTIFICATE) is damaged"),
+    ("truststore", ROOT.pem + block("CERTIFICATE"), "", "certificate 2 is damaged"),
+    ("keystore", block("CERTIFICATE") + NODE.key(), "", "certificate 1 is damaged"),
+    ("keystore", CHAIN + block("PRIVATE KEY"), "", "its private key is damaged"),
+    ("keystore", CHAIN + NODE.key(SECRET), STORE_PASSWORD, "set ssl.key.password"),
+    ("keystore", CHAIN + NODE.key("other"), KEY_PASSWORD, "ssl.key.password is not the password"),
+    ("keystore", CHAIN + traditional(b"other"), KEY_PASSWORD, "ssl.key.password is not the password"),
+    ("keystore", CHAIN + NODE.key(SECRET), KEY_PASSWORD + "x" * 2000, "password cannot be longer"),
+    ("keystore", CHAIN + OTHER.key(), "", "the key does not belong to the certificate"),
+    ("keystore", ISSUING.pem + NODE.keystore(), "", "belongs to certificate 2, not to the first"),
+    ("keystore", p12(NODE), "", "needs a password\n  what to do: set ssl.keystore.password"),
+    ("truststore", p12(None, ROOT), STORE_PASSWORD, "set ssl.truststore.password"),
+    ("keystore", p12(NODE, password="other"), STORE_PASSWORD, "ssl.keystore.password is not the password"),
+    ("keystore", p12(NODE)[:300], STORE_PASSWORD, "cut off: it has 300 of"),
+    ("keystore", p12(None, ROOT), STORE_PASSWORD, "it may be a truststore"),
+]
+
+
+@pytest.mark.parametrize(("store", "content", "lines", "words"), UNUSABLE, ids=[one[3] for one in UNUSABLE])
+@pytest.mark.parametrize("through", ["memory file", "pipe"])
+def test_unusable_store_is_rejected_with_its_cause(
+    tmp_path, monkeypatch, through, store, content, lines, words
+):
+    if through == "pipe":  # as on macOS, where OpenSSL's own error is lost
+        monkeypatch.setattr(system, "_memory_descriptor", lambda: None)
+
+    with pytest.raises(TlsConfigError) as refusal:
+        context(settings(tmp_path, lines, **{store: content}), serves=False)
+
+    assert str(refusal.value).startswith(f"Cannot read the {store} in {tmp_path / store}\n")
+    assert words.format(tmp_path / store) in str(refusal.value)
+    assert SECRET not in str(refusal.value)
+
+
+def test_unusable_inline_store_is_named_by_its_key(tmp_path):
+    tls = settings(tmp_path, "ssl.truststore.certificates=-----BEGIN CERTIFICATE-----")
+
+    with pytest.raises(TlsConfigError, match=r"truststore in ssl\.truststore\.certificates\n.*cut off"):
+        context(tls, serves=False)
+
+
+def test_pkcs12_keystore_is_renewed_once_and_junk_leaves_it_in_use(tmp_path):
+    tls = settings(tmp_path, STORE_PASSWORD, keystore=p12(NODE, ISSUING))
+    contexts = TlsContexts(tls, TlsUse(name="X", serves=True), reread=lambda: tls)
+
+    (tmp_path / "keystore").write_bytes(p12(OTHER, ISSUING))
+    assert [contexts.renew(NOW), contexts.renew(NOW)] == [True, False]
+    (tmp_path / "keystore").write_text("junk")
+    with structlog.testing.capture_logs() as logs:
+        assert not contexts.renew(NOW)
+
+    assert presented_by(contexts.server()) == OTHER.pem
+    assert ["neither PEM nor PKCS12" in line["why"] for line in logs] == [True]
+
+
+@pytest.mark.parametrize(
+    ("listed", "version"),
+    [
+        ("TLSv1.2,TLSv1.1,TLSv1", "TLSv1.2"),
+        ("SSLv2Hello, SSLv3, TLSv1.3, TLSv1.2", "TLSv1.3"),
+        ("TLSv1.2,TLSv1.2,", "TLSv1.2"),
+        ("", "TLSv1.3"),
+    ],
+)
+def test_old_protocols_in_a_list_are_ignored(tmp_path, listed, version):
+    tls = settings(tmp_path, f"ssl.enabled.protocols={listed}", keystore=NODE.keystore(), truststore=NODE.pem)
+    client, server = context(tls, serves=False), context(tls, serves=True)
+
+    assert handshake(client, server)[0].version() == version
+    assert server.minimum_version == ssl.TLSVersion.TLSv1_2
+
+
+@pytest.mark.parametrize(
+    ("listed", "why"), [("TLSv1.1,TLSv1", "Older versions"), ("TLSv1.2,TLS1.3", "'TLS1.3' is not a version")]
+)
+def test_list_without_a_supported_protocol_or_with_an_unknown_one_is_rejected(tmp_path, listed, why):
+    with pytest.raises(InvalidSettings, match=why):
+        settings(tmp_path, f"ssl.enabled.protocols={listed}")
