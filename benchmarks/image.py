@@ -15,11 +15,9 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.steps import at_once
-from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.files import RealFiles
@@ -28,7 +26,6 @@ from quorate.metadata.raft.node import write_in_slices
 from quorate.metadata.raft.snapshot_writer import SnapshotWrite, snapshot_batches
 from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import FeatureLevelRecord, PartitionRecord, TopicRecord
-from quorate.metadata.server.image_cache import Cached, ImageCache
 
 _PARTITIONS_PER_TOPIC = 100
 _BROKERS = 100
@@ -63,7 +60,6 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
         longest_ms, at = max(longest_ms, (now - at) * 1000), now
     loaded = load.image()
     load_s = time.perf_counter() - began
-    cache = await _cache(directory, log, image)
     log.close()
     if loaded.topics.partition_count != image.topics.partition_count:
         raise RuntimeError("the loaded image is not the one that was written")
@@ -78,19 +74,7 @@ async def run(directory: pathlib.Path, *, partitions: int) -> dict[str, Any]:
         "snapshot_write_longest_stall_ms": stall_ms,
         "snapshot_load_s": load_s,
         "snapshot_load_longest_step_ms": longest_ms,
-        **cache,
     }
-
-
-async def _cache(directory: pathlib.Path, log: SegmentedLog, image: MetadataImage) -> dict[str, float]:
-    cache, began = ImageCache(RealFiles(), directory, "benchmark"), time.process_time()
-    await cache.write(Cached(image, 0))
-    write_cpu_s, began = time.process_time() - began, time.perf_counter()
-    loaded = at_once(cache.load(LogState.of(log.summary())))
-    load_s = time.perf_counter() - began
-    if loaded != Cached(image, 0):
-        raise RuntimeError("the cached image is not the one that was written")
-    return {"cache_write_cpu_s": write_cpu_s, "cache_load_s": load_s}
 
 
 def resident_mb_of_self() -> float:
@@ -152,7 +136,7 @@ async def _write(log: SegmentedLog, image: MetadataImage, snapshot_id: OffsetAnd
     began = time.perf_counter()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch)
-        source = SnapshotSource(snapshot_id, 0, snapshot_records(image))
+        source = SnapshotSource(snapshot_id, 0, packed_snapshot_records(image))
         batches = snapshot_batches(core.log.voters, source)
         await write_in_slices(SnapshotWrite(source, batches, log, FreeSpace(log.free_bytes, 0)))
         nursery.cancel_scope.cancel()

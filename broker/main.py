@@ -21,14 +21,17 @@ from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.clock import now_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol.brokers import BrokerRegistrationRequest
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import FeatureRange, features
 from quorate.metadata.server.bootstrap_check import check_bootstrap_servers
+from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.reported_quorums import SEVERAL_QUORUMS_REMEDY
 from quorate.metadata.server.startup import (
@@ -39,7 +42,6 @@ from quorate.metadata.server.startup import (
     Running,
     assemble,
     bound_sockets,
-    cached_start,
     make_listeners,
     open_node_directory,
     registered_features,
@@ -150,9 +152,9 @@ class _Broker:
             self._machine,
             is_controller=False,
             rng=rng,
-            warm_start=cached_start(config.quorum, directory, self._machine),
             login=login,
         )
+        self._machine.run_on(self._parts.node)
         self._server = BrokerServer(
             config=config,
             cluster_id=directory.meta.cluster_id,
@@ -176,6 +178,7 @@ class _Broker:
         nursery.start_soon(self._forwarder.run)
         nursery.start_soon(self._scheduler.run)
         nursery.start_soon(self._lifecycle.run)
+        supervise(nursery, "collecting garbage", freeze_as_topics_change, self._machine.complete_image)
         if self._metrics is not None:
             await nursery.start(
                 partial(
@@ -272,7 +275,7 @@ def _identity(
         cluster_id=directory.meta.cluster_id,
         incarnation_id=random_uuid(rng),
         listeners=registered_listeners(config, bound),
-        features=registered_features((*supported, lightweight)),
+        features=registered_features((*supported, lightweight, SNAPSHOT_FORMATS)),
         rack=config.rack,
         log_dirs=(directory.meta.directory_id,),
     )

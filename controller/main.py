@@ -31,10 +31,13 @@ from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
+from quorate.metadata.server.converted_snapshots import OlderReaderService
+from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.startup import (
     BoundListener,
@@ -43,7 +46,6 @@ from quorate.metadata.server.startup import (
     Running,
     assemble,
     bound_sockets,
-    cached_start,
     make_listeners,
     open_node_directory,
     registered_features,
@@ -121,23 +123,25 @@ async def _run(
         directory,
         machine,
         is_controller=True,
-        warm_start=cached_start(config.quorum, directory, machine),
         rng=rng,
         endpoints=_voter_endpoints(config, bound),
         auto_join=config.auto_join,
         login=certificates.login(),
     )
     machine.node = parts.node
+    machine.run_on(parts.node)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
     kafka = _kafka_broker_service(config, parts)
+    older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     server = ControllerServer(
         config=config,
         machine=machine,
         node=parts.node,
         scheduler=scheduler,
         kafka=kafka,
+        older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
     )
@@ -148,6 +152,8 @@ async def _run(
         await nursery.start(parts.node.run)
         nursery.start_soon(scheduler.run)
         supervise(nursery, "serving Kafka's brokers", kafka.run)
+        supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
+        supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
         if migration is not None:
             nursery.start_soon(migration.run)
         for listener, one in zip(listeners, bound, strict=True):
@@ -259,5 +265,5 @@ def _registration(
         incarnation_id=random_uuid(rng),
         zk_migration_ready=config.migration_enabled,
         listeners=registered_listeners(config, bound),
-        features=registered_features(features.supported_ranges()),
+        features=registered_features((*features.supported_ranges(), SNAPSHOT_FORMATS)),
     )

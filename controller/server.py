@@ -24,6 +24,7 @@ from quorate.metadata.protocol import brokers, cluster, configs, envelope, migra
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.log_levels import LOG_LEVELS
 from quorate.metadata.server.queries.api_versions import api_versions_response
@@ -69,12 +70,14 @@ class ControllerServer:
         scheduler: ReadScheduler,
         kafka: KafkaBrokerService,
         cluster_id: str,
+        older_readers: OlderReaderService | None = None,
         migration_requests: "MigrationRequests | None" = None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
         self._node = node
         self._kafka = kafka
+        self._older_readers = older_readers
         self._cluster_id = cluster_id
         self._authorizer = RequestAuthorizer(
             config.authorizer, lambda: machine.caught_up_image, at_controller=True
@@ -132,6 +135,8 @@ class ControllerServer:
             self._to_active_controller(call)
         elif self._kafka.handles(request):
             self._kafka.handle(call)
+        elif self._older_readers is not None and self._older_readers.handles(request):
+            self._older_readers.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest) and (
             why := self._voter_id_conflict(request.voter_id)
         ):

@@ -22,6 +22,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.snapshot_formats import in_format_1
 
 _Run = Sequence[tuple[int, r.AnyRecord]]
 """Records with their offsets."""
@@ -113,7 +114,7 @@ class History:
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         """Begins again at a snapshot."""
         image, quorum, time_ms = MetadataImage.EMPTY, Quorum(epoch=id.epoch), 0
-        for batch in batches:
+        for batch in in_format_1(batches):
             delta = MetadataDelta(image)
             for record in batch.records():
                 if isinstance(record, r.SnapshotHeaderRecord):

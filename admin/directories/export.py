@@ -18,6 +18,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.server.snapshot_formats import in_format_1
 
 
 def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str, Any]]:
@@ -39,7 +40,7 @@ def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str,
     files = LogFiles.at(directory)
     builder, count = ImageBuilder(), 0
     if newest.offset:
-        for batch in files.snapshot_batches(newest):
+        for batch in in_format_1(files.snapshot_batches(newest)):
             for offset, record in enumerate(batch.records(), batch.base_offset):
                 count += 1
                 yield {

@@ -27,8 +27,8 @@ class ImageBuilder:
         self._committed = CommittedImage()
         self._committed.load(start, Offset(start.offset + 1))
 
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
-        """Starts again from a snapshot.
+    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> int:
+        """Starts again from a snapshot. Returns the number of its data records.
 
         Raises:
             InvariantViolated: an unreadable or inconsistent record.
@@ -37,6 +37,7 @@ class ImageBuilder:
         for _ in load.steps(batches):
             pass
         self._committed.load(load.image(), snapshot_id.offset)
+        return load.record_count
 
     def add(self, batch: RecordBatch) -> None:
         """Replays one more batch of the log.

@@ -15,6 +15,7 @@ from quorate.admin.cli.quorum_view import NO_REPLICA, describe_quorum
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
@@ -75,6 +76,7 @@ class Leader:
                     snapshot_id=id,
                     position=len(data),
                     max_bytes=MAX_BATCH_BYTES,
+                    snapshot_format=RECORDS_FORMAT if self.is_kafka else PACKED_FORMAT,
                 )
                 response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
                 result = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))

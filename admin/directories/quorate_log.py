@@ -15,6 +15,7 @@ from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_a
 from quorate.metadata.raft.log.scan import Stop, scan
 from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+from quorate.metadata.server.snapshot_formats import in_format_1
 
 _FILES: Final = RealFiles()
 
@@ -50,14 +51,24 @@ def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Gene
 
 
 def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
-    with contextlib.closing(_FILES.open(path, "read")) as file:
-        end = 0
+    """The batches of format 2 are converted. Each has the position of the last stored batch that it needed."""
+    begin = end = 0
+    problem = None
+
+    def stored(file: File) -> Iterator[RecordBatch]:
+        nonlocal begin, end, problem
         try:
-            for position, batch in read_batches(file):
-                yield Piece(path, position, batch)
-                end = position + len(batch.data)
+            for begin, batch in read_batches(file):
+                end = begin + len(batch.data)
+                yield batch
         except CorruptBatch as error:
-            yield UnreadableTail(path, end, str(error))
+            problem = error
+
+    with contextlib.closing(_FILES.open(path, "read")) as file:
+        for batch in in_format_1(stored(file)):
+            yield Piece(path, begin, batch)
+    if problem is not None:
+        yield UnreadableTail(path, end, str(problem))
 
 
 def snapshot_batches(directory: pathlib.Path, id: OffsetAndEpoch) -> Iterator[RecordBatch]:

@@ -1,6 +1,6 @@
 """Backups: written by `snapshot save`, read by `storage restore`.
 
-A backup is a line of JSON that describes it, followed by a snapshot, byte for byte as replicas fetch it:
+A backup is a line of JSON that describes it, followed by a snapshot in format 1, which every release reads:
 
     {"quorate_backup": 1, "cluster_id": …, "snapshot_id": …, "sha256": …, "image_digest": …, …}
 
@@ -164,7 +164,8 @@ def read_backup(path: pathlib.Path) -> Backup:
     sha256 = hashlib.sha256(content).hexdigest()
     if sha256 != expected[0]:
         raise _bad(path, f"its SHA-256 is {sha256}, its header line has {expected[0]}")
-    image, batches = _loaded(path, snapshot_id, content)
+    load, batches = _loaded(path, snapshot_id, content)
+    image = load.image()
     found = digest(image).hex()
     if found != expected[1]:
         raise _bad(path, f"its records have the image digest {found}, its header line has {expected[1]}")
@@ -174,7 +175,7 @@ def read_backup(path: pathlib.Path) -> Backup:
         image=image,
         sha256=sha256,
         image_digest=found,
-        records=sum(batch.record_count for batch in batches if not batch.is_control),
+        records=load.record_count,
         batches=batches,
         size=len(content),
     )
@@ -182,7 +183,7 @@ def read_backup(path: pathlib.Path) -> Backup:
 
 def _loaded(
     path: pathlib.Path, snapshot_id: OffsetAndEpoch, content: bytes
-) -> tuple[MetadataImage, tuple[RecordBatch, ...]]:
+) -> tuple[SnapshotLoad, tuple[RecordBatch, ...]]:
     load, checker = SnapshotLoad(snapshot_id), SnapshotChecker(snapshot_id)
     try:
         batches = tuple(decode_batches(content))
@@ -193,7 +194,7 @@ def _loaded(
             pass
     except (CorruptBatch, BadSnapshot, InvariantViolated) as error:
         raise _bad(path, str(error)) from error
-    return load.image(), batches
+    return load, batches
 
 
 def _bad(path: pathlib.Path, why: str) -> Refused:

@@ -20,10 +20,12 @@ from quorate.admin.directories.kraft_snapshots import KafkaAllowances
 from quorate.admin.directories.offline_log import LogFiles, locate, read_consistently
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import is_index_exact
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.snapshot_formats import is_packed
 
 _SHOWN_DIFFERENCES: Final = 10
 
@@ -114,14 +116,25 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
                 at = batch.end_offset
             batch = next(batches, None)
         from_log = builder.image() if at >= id.offset else None
-        builder.load_snapshot(id, files.snapshot_batches(id))
+        records = builder.load_snapshot(id, files.snapshot_batches(id))
         own, at = digest(builder.image()), id.offset
-        records = sum(one.record_count for one in files.snapshot_batches(id) if not one.is_control)
+        _check_index(files, id, builder.image())
         if kafka is not None:
             from_log = from_log and kafka.expected(from_log, builder.image())
             kafka = KafkaAllowances(builder.image())
         verified = VerifiedSnapshot(id=id, records=records, digest=own.hex(), agrees=None)
         yield verified if from_log is None else _compared(verified, from_log, builder.image())
+
+
+def _check_index(files: LogFiles, id: OffsetAndEpoch, image: MetadataImage) -> None:
+    """Format 2 stores the index of replicas, and a node checks only its structure."""
+    if is_packed(files.snapshot_batches(id)) and not is_index_exact(image.topics):
+        raise Refused(
+            f"The index of snapshot {id} differs from its partitions.",
+            where=str(files.directory),
+            why="the file is intact, but a controller that loads it may miss partitions of a broker",
+            remedy="keep a copy and report this. `quorate storage downgrade` rewrites it without an index",
+        )
 
 
 def _replay(batch: RecordBatch, builder: ImageBuilder, kafka: KafkaAllowances | None) -> None:

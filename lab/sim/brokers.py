@@ -21,13 +21,14 @@ from quorate.lab.sim.wires import Connected, NoResponse, Respond, Wires
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import PACKED_FORMAT
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import timeout_of
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
+from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT, SNAPSHOT_FORMAT
 
 
 class SimBroker(BrokerMachine):
@@ -69,7 +70,7 @@ class SimBroker(BrokerMachine):
     # ---- Raft callbacks ----------------------------------------------------------------------------------
 
     def attach(self, replica: Replica) -> None:
-        """A broker asks nothing of its replica."""
+        self.run_on(replica)
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         super().load_image(end, image)
@@ -174,6 +175,9 @@ class SimBroker(BrokerMachine):
                 brokers.Feature(name=ELR_VERSION, min_supported_version=0, max_supported_version=1),
                 brokers.Feature(name="metadata.version", min_supported_version=1, max_supported_version=25),
                 brokers.Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1),
+                brokers.Feature(
+                    name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
+                ),
             ),
             log_dirs=self._directories,
         )

@@ -4,6 +4,7 @@ This module replaces the tasks and sockets of `quorate.controller`.
 """
 
 import random
+import uuid
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -23,7 +24,7 @@ from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, read_topic
 from quorate.lab.sim.wires import Connected, Respond
 from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.ids import FIRST_OFFSET, NodeId, Offset, OffsetAndEpoch
+from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
 from quorate.metadata.protocol.error_responses import error_response
@@ -31,6 +32,9 @@ from quorate.metadata.protocol.table import has_error, timeout_of
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import BatchLimit
+from quorate.metadata.records.features import supported_ranges
+from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
+from quorate.metadata.server.startup import registered_features
 
 TIMEOUT_MS: Final = 30_000
 HEARTBEAT_TIMEOUT_MS: Final = 1_000
@@ -94,6 +98,23 @@ class SimController(ControllerMachine):
 
     def attach(self, replica: Replica) -> None:
         self.node = replica
+        self.run_on(replica)
+
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
+        super().on_active(epoch, next_offset)
+        self._node.replica.after(0, self._register_voters)
+
+    def _register_voters(self) -> None:
+        """In place of each controller's own task. Snapshots have format 1 until all voters are registered."""
+        for voter in sorted(set(self.node.voters.last.ids) - set(self.image.cluster.controllers)):
+            request = brokers.ControllerRegistrationRequest(
+                controller_id=voter,
+                incarnation_id=uuid.UUID(int=1_000 + voter),
+                zk_migration_ready=False,
+                listeners=(),
+                features=registered_features((*supported_ranges(), SNAPSHOT_FORMATS)),
+            )
+            self._submit(request, lambda _: None, lambda: True)
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         super().load_image(end, image)

@@ -6,7 +6,7 @@ between any two steps. Some turns are delayed, as on a busy event loop.
 
 import random
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, Protocol
 
@@ -19,17 +19,16 @@ from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset
+from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Event, LogFlushed, Proposed
 from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.disk.free_space import NoRoom
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotWrite
-from quorate.metadata.raft.state_machine import Resumed
 
 TURN: Final = "its turn"
 """The trace text of a turn without an incoming event."""
@@ -93,20 +92,15 @@ class _DiskCall:
         return self.is_done
 
 
-@attrs.frozen
-class _SlowStart:
-    """A `StateCache` that takes until then to find nothing."""
+class _SlowApplier(Applier):
+    """Its start lasts until `until_ms`, like that of a node with a large state."""
 
-    process: Process
-    until_ms: int
+    until_ms = 0
 
-    def load(self, log: LogState) -> Generator[None, None, Resumed | None]:
-        while self.process.clock_ms < self.until_ms:
+    def _load_at_start(self) -> Iterator[None]:
+        while self._now_ms() < self.until_ms:
             yield
-        return None
-
-    def give_way(self) -> None:
-        """It takes no space."""
+        yield from super()._load_at_start()
 
 
 class SimReplica(Replica):
@@ -126,9 +120,18 @@ class SimReplica(Replica):
             retention_limits=RetentionLimits(
                 max_bytes=options.retention_bytes, max_age_ms=options.retention_ms
             ),
-            limits=attrs.evolve(limits, apply_ms=0) if slow_ms else limits,
-            cache=_SlowStart(process, self._slow_until_ms) if slow_ms else None,
+            limits=limits,
         )
+        if slow_ms:
+            slow = _SlowApplier(
+                core,
+                self.log,
+                machine,
+                self.snapshots.schedule,
+                attrs.evolve(limits, apply_ms=0),
+                self.now_ms,
+            )
+            self._applier, slow.until_ms = slow, self._slow_until_ms
         self._in_turn = self._again = self._turn_planned = False
         self._turns_at_once = (0, 0)
         self._timer_at: int | None = None

@@ -8,7 +8,7 @@ only an unsafe downgrade could leave.
 """
 
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from typing import Final, TypeVar
 
@@ -20,10 +20,11 @@ from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import BLOCK_BYTES, FORMAT_BLOCK, topic_blocks
 from quorate.metadata.image.row_codec import encode_chunk
 from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, chunk_content, rows_of, unpack_row
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
-from quorate.metadata.image.topics import TopicImage, TopicsImage
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyDataRecord,
@@ -35,6 +36,7 @@ from quorate.metadata.records import (
     FeatureRange,
     MigrationOrderRecord,
     MigrationState,
+    OpaqueRecord,
     PartitionRecord,
     ProducerIdsRecord,
     QuotaEntity,
@@ -61,16 +63,27 @@ _Record = TypeVar("_Record")
 
 def image_records(image: MetadataImage) -> Iterator[AnyDataRecord]:
     """The records that rebuild the image from the empty one."""
-    return _records_at(image, image.features.metadata_version, _topic)
+    version = image.features.metadata_version
+    return _records_at(image, version, (one for topic in image.topics for one in _topic(topic, version)))
 
 
 def snapshot_records(image: MetadataImage) -> Iterator[AnyDataRecord | EncodedRecords]:
-    """As `image_records`, with the partitions already encoded."""
-    return _records_at(image, image.features.metadata_version, _encoded_topic)
+    """The data of a snapshot in format 1: as `image_records`, with the partitions already encoded."""
+    version = image.features.metadata_version
+    topics = (one for topic in image.topics for one in _encoded_topic(topic, version))
+    return _records_at(image, version, topics)
+
+
+def packed_snapshot_records(
+    image: MetadataImage, block_bytes: int = BLOCK_BYTES
+) -> Iterator[AnyDataRecord | OpaqueRecord]:
+    """The data of a snapshot in format 2."""
+    yield FORMAT_BLOCK
+    yield from _records_at(image, image.features.metadata_version, topic_blocks(image.topics, block_bytes))
 
 
 def _records_at(
-    image: MetadataImage, version: int, of_topic: Callable[[TopicImage, int], Iterator[_Record]]
+    image: MetadataImage, version: int, of_topics: Iterable[_Record]
 ) -> Iterator[AnyDataRecord | _Record]:
     yield from _features(image.features)
     if image.migration is not MigrationState.NONE:
@@ -79,8 +92,7 @@ def _records_at(
         yield from _registration(broker_record(image.cluster.brokers[broker_id], version))
     for controller_id in sorted(image.cluster.controllers):
         yield controller_record(image.cluster.controllers[controller_id])
-    for topic in image.topics:
-        yield from of_topic(topic, version)
+    yield from of_topics
     yield from _small_parts(image)
 
 
@@ -171,8 +183,15 @@ def _topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord]:
 
 def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord | EncodedRecords]:
     yield TopicRecord(name=topic.name, topic_id=topic.id)
+    yield from encoded_partitions(topic, 0, metadata_version)
+
+
+def encoded_partitions(
+    topic: TopicImage, first_place: int, metadata_version: int
+) -> Iterator[PartitionRecord | EncodedRecords]:
+    """The Partition records of a topic, or of a part of it whose first chunk has this place."""
     version = record_version(PartitionRecord, metadata_version)
-    for place, chunk in enumerate(topic.chunks):
+    for place, chunk in enumerate(topic.chunks, first_place):
         first = place * CHUNK_SLOTS
         encoded = encode_chunk(chunk, topic.id, first, version)
         if encoded is None:
@@ -274,8 +293,8 @@ class DigestWork:
         """One step per topic or record. A step takes microseconds, unless a topic has thousands of partitions."""
         self._sum = 0
         self._done = False
-        without_topics = attrs.evolve(self._image, topics=TopicsImage.EMPTY)
-        for record in _records_at(without_topics, _DIGEST_LEVEL, _topic):
+        no_topics: tuple[AnyDataRecord, ...] = ()
+        for record in _records_at(self._image, _DIGEST_LEVEL, no_topics):
             self._add(b"record", encode_payload([record]))
             yield
         for topic in self._image.topics.unordered():

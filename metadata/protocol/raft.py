@@ -314,6 +314,8 @@ class FetchSnapshotRequest:
     replica_id: int = -1
     max_bytes: int = MAX_INT32
     topics: tuple[FetchSnapshotRequestTopicSnapshot, ...] = ()
+    snapshot_format: int = own_tag(10_000, "int16", default=1)
+    """The newest format of Quorate's snapshots that the sender reads."""
 
 
 @attrs.frozen(kw_only=True)

@@ -1,4 +1,4 @@
-"""Brings a state machine up to the high watermark: its cache or a snapshot first, then the log (pure).
+"""Brings a state machine up to the high watermark: a snapshot first, then the log (pure).
 
 The work is done in slices of a few milliseconds, whatever the size of the state or of a batch.
 """
@@ -11,7 +11,7 @@ from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
-from quorate.metadata.raft.state_machine import StateCache, StateMachine
+from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.records.batch import RecordBatch
 
 
@@ -27,7 +27,6 @@ class Applier:
         limits: ReplicaLimits,
         now_ms: Callable[[], int],
         *,
-        cache: StateCache | None = None,
         on_loaded_slice: Callable[[], None] = lambda: None,
     ) -> None:
         """`on_loaded_slice` is called after each slice of loading."""
@@ -42,13 +41,13 @@ class Applier:
         self._limits = limits
         self._now_ms = now_ms
         self._on_loaded_slice = on_loaded_slice
-        self._loading: Iterator[None] | None = self._load_at_start(cache)
+        self._loading: Iterator[None] | None = self._load_at_start()
         self._loading_end = self.snapshot_end
         self._applying: Iterator[None] | None = None
 
     @property
     def is_loading(self) -> bool:
-        """Whether the cache or a snapshot is not loaded completely yet."""
+        """Whether a snapshot is not loaded completely yet."""
         return self._loading is not None
 
     @property
@@ -92,12 +91,8 @@ class Applier:
             self._applying = None
         return False
 
-    def _load_at_start(self, cache: StateCache | None) -> Iterator[None]:
-        resumed = None if cache is None else (yield from cache.load(self._core.log))
-        if resumed is not None:
-            self._loading_end = resumed.applied
-            self._schedule.applied(resumed.bytes_since_snapshot)
-        elif (newest := self._core.log.newest_snapshot) is not None:
+    def _load_at_start(self) -> Iterator[None]:
+        if (newest := self._core.log.newest_snapshot) is not None:
             yield from self._load(newest)
 
     def _load(self, snapshot_id: OffsetAndEpoch) -> Iterator[None]:

@@ -284,7 +284,11 @@ def _fetch_snapshot_to_wire(request: raft.FetchSnapshotRequest, cluster_id: str)
     )
     topic = wire.FetchSnapshotRequestTopicSnapshot(name=QUORATE_TOPIC, partitions=(partition,))
     return wire.FetchSnapshotRequest(
-        cluster_id=cluster_id, replica_id=request.replica.id, max_bytes=request.max_bytes, topics=(topic,)
+        cluster_id=cluster_id,
+        replica_id=request.replica.id,
+        max_bytes=request.max_bytes,
+        topics=(topic,),
+        snapshot_format=request.snapshot_format,
     )
 
 
@@ -301,6 +305,7 @@ def _fetch_snapshot_from_wire(request: wire.FetchSnapshotRequest) -> raft.FetchS
         ),
         position=partition.position,
         max_bytes=request.max_bytes,
+        snapshot_format=request.snapshot_format,
     )
 
 

@@ -6,9 +6,8 @@ on the caller's stack instead, which saves a task switch for each step of a writ
 
 import gc
 import math
-from collections.abc import Awaitable, Callable
-from contextlib import closing
-from functools import partial
+from collections.abc import Callable
+from contextlib import closing, suppress
 from typing import Final, Protocol
 
 import structlog
@@ -30,7 +29,7 @@ from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotWrite
-from quorate.metadata.raft.state_machine import StateCache, StateMachine
+from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.slices import Slices
 
 _LONG_TURN_MS: Final = 5
@@ -38,11 +37,9 @@ _TURNS_OF_OTHERS: Final = 4
 """Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
 it would wait for as many turns of the node."""
 _DISK_CHECK_S: Final = 1.0
-_RETENTION_CHECK_S: Final = 60.0
-"""As in Kafka."""
-_SNAPSHOT_REST: Final = 24
-_SNAPSHOT_REST_IF_LATE: Final = 9
-"""After each slice, writing a snapshot pauses this many times as long: it takes 4 % of the event loop, or 10 %."""
+_RETENTION_CHECK_S: Final = 5.0
+_SNAPSHOT_REST: Final = 2
+"""After each slice, writing a snapshot pauses this many times as long. Its schedule bounds the total."""
 _ROUNDING_S: Final = 1e-5
 
 
@@ -58,18 +55,6 @@ class Transport(Protocol):
     """Sends requests to peers. ResponseReceived or RequestFailed reports the result."""
 
     def send(self, request: SendRequest) -> None: ...
-
-
-class WarmStart(StateCache, Protocol):
-    """Keeps a `StateCache` up to date."""
-
-    async def run(self, replica: Replica) -> None:
-        """Runs until cancelled."""
-        ...
-
-    def before_snapshot(self, replica: Replica) -> Callable[[], Awaitable[None]] | None:
-        """Called when a snapshot begins; its result is awaited before that snapshot gets its name."""
-        ...
 
 
 class RaftNode(Replica):
@@ -88,7 +73,6 @@ class RaftNode(Replica):
         retention_limits: RetentionLimits | None = None,
         limits: ReplicaLimits | None = None,
         disk_speed: DiskSpeed | None = None,
-        warm_start: WarmStart | None = None,
         check_files: Callable[[], None] = lambda: None,
     ) -> None:
         """`check_files` raises StorageFailed if the files of the log were removed or replaced."""
@@ -100,12 +84,10 @@ class RaftNode(Replica):
             free_space_floor_bytes=free_space_floor_bytes,
             retention_limits=retention_limits,
             limits=limits,
-            cache=warm_start,
         )
         self.flushes = FlushThread(log.flush, self._on_flushed, speed=disk_speed)
         self._elections = elections
         self._transport = transport
-        self._warm_start = warm_start
         self._check_files = check_files
         self._clock: Callable[[], float] = trio.current_time
         self._wake = trio.Event()
@@ -118,9 +100,7 @@ class RaftNode(Replica):
         self._failure: BaseException | None = None
         """Of a turn on another task's stack."""
         self._disk_call: DiskCall | None = None
-        self._snapshot_queue, self._queued_snapshots = trio.open_memory_channel[
-            Callable[[], Awaitable[None]]
-        ](1)
+        self._snapshot_queue, self._queued_snapshots = trio.open_memory_channel[SnapshotWrite](1)
         self._handed_over = trio.Event()
         self._stopped = trio.Event()
         self._notes = structlog.get_logger("raft").bind(node=core.id)
@@ -131,6 +111,13 @@ class RaftNode(Replica):
         Raises:
             Superseded: this node's copy of the log is worthless; it may restart without it.
         """
+        try:
+            await self._run(task_status)
+        finally:
+            with suppress(trio.WouldBlock):
+                self._queued_snapshots.receive_nowait().close()
+
+    async def _run(self, task_status: trio.TaskStatus[None]) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(self.flushes.run)
             self._clock = trio.lowlevel.current_clock().current_time
@@ -138,8 +125,6 @@ class RaftNode(Replica):
             self.start()
             for task in (self._write_snapshots, self._watch_disk, self._watch_retention):
                 nursery.start_soon(task)
-            if self._warm_start is not None:
-                nursery.start_soon(self._warm_start.run, self)
             task_status.started()
             while not self._stopped.is_set():
                 until, began = self._sleeps_until_ms, self.now_ms()
@@ -294,38 +279,29 @@ class RaftNode(Replica):
             await trio.sleep(_RETENTION_CHECK_S)
 
     def write_snapshot(self, write: SnapshotWrite) -> None:
-        before_finish = None if self._warm_start is None else self._warm_start.before_snapshot(self)
-        self._snapshot_queue.send_nowait(partial(self._attempt_snapshot, write, before_finish))
+        self._snapshot_queue.send_nowait(write)
 
     async def _write_snapshots(self) -> None:
         while True:
-            await (await self._queued_snapshots.receive())()
+            await self._attempt_snapshot(await self._queued_snapshots.receive())
 
-    async def _attempt_snapshot(
-        self, write: SnapshotWrite, before_finish: Callable[[], Awaitable[None]] | None
-    ) -> None:
+    async def _attempt_snapshot(self, write: SnapshotWrite) -> None:
         failure = None
         try:
-            await write_in_slices(write, lambda: self.snapshots.is_late, before_finish)
+            await write_in_slices(write)
         except Exception as error:  # noqa: BLE001  the replica reports it and tries again
             failure = error
         self.on_snapshot_ended(write.snapshot_id, failure)
 
 
-async def write_in_slices(
-    write: SnapshotWrite,
-    is_late: Callable[[], bool] = lambda: False,
-    before_finish: Callable[[], Awaitable[None]] | None = None,
-) -> None:
+async def write_in_slices(write: SnapshotWrite) -> None:
     """Writes a snapshot with pauses, which leave the event loop to elections and heartbeats."""
     with closing(write):
         slices = Slices()
         for flush in write.steps():
             if flush is None:
-                await slices.pause_if_due(_SNAPSHOT_REST_IF_LATE if is_late() else _SNAPSHOT_REST)
+                await slices.pause_if_due(_SNAPSHOT_REST)
             else:
                 await trio.to_thread.run_sync(flush)
                 slices.restart()
-        if before_finish is not None:
-            await before_finish()
         await trio.to_thread.run_sync(write.finish)

@@ -52,7 +52,7 @@ from quorate.metadata.raft.effects_executor import effect_steps
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, Snapshotter, SnapshotWrite
-from quorate.metadata.raft.state_machine import StateCache, StateMachine
+from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.raft.status.metrics import ReplicaMetrics, replica_metrics
 from quorate.metadata.raft.status.quorum import QuorumStatus, live_observers, quorum_status
 from quorate.metadata.raft.status.readiness import readiness_checks
@@ -93,7 +93,6 @@ class Replica(ABC):
         free_space_floor_bytes: int = 0,
         retention_limits: RetentionLimits | None = None,
         limits: ReplicaLimits | None = None,
-        cache: StateCache | None = None,
     ) -> None:
         self.id: NodeId = core.id
         self.config: QuorumConfig = core.config
@@ -103,19 +102,10 @@ class Replica(ABC):
         self._machine = machine
         self._limits = limits = limits or ReplicaLimits()
         self._retention_limits = retention_limits or RetentionLimits()
-        self.space = FreeSpace(
-            log.free_bytes, free_space_floor_bytes, None if cache is None else cache.give_way
-        )
+        self.space = FreeSpace(log.free_bytes, free_space_floor_bytes)
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
-            core,
-            log,
-            machine,
-            schedule,
-            limits,
-            self.now_ms,
-            cache=cache,
-            on_loaded_slice=self.on_loaded_slice,
+            core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
         )
         self._inbox: deque[Event] = deque()
         self._core_due_ms: int | None = None  # cached until the next step
@@ -288,7 +278,7 @@ class Replica(ABC):
 
     @property
     def is_catching_up(self) -> bool:
-        """A snapshot or a cache of the state would be old before it is written."""
+        """A snapshot of the state would be old before it is written."""
         return self._applier.is_loading or self._core.replaying
 
     @property
@@ -488,8 +478,10 @@ class Replica(ABC):
         )
 
     def check_retention(self) -> None:
-        """Has the snapshots and the log deleted that exceed the limits. The subclass calls it every minute."""
-        oldest = retention.oldest_kept(self.log.use(), self._retention_limits, self.wall_ms())
+        """Has the snapshots and the log deleted that exceed the limits. The subclass calls it regularly."""
+        use = self.log.use()
+        self.snapshots.schedule.snapshot_bytes = use.snapshots[-1].byte_count if use.snapshots else 0
+        oldest = retention.oldest_kept(use, self._retention_limits, self.wall_ms())
         if oldest is not None:
             self.submit(RetentionReached(oldest))
 

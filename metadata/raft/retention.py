@@ -3,12 +3,21 @@
 As in Kafka the oldest snapshots go first, and the log then starts at the end of the oldest remaining one. The newest
 snapshot and the records after it are always kept, whatever the limits. This module only proposes; the core knows which
 snapshots are being fetched, and decides (`snapshots.delete_before`).
+
+A large snapshot replaces the log only after about the time that a replica would need to fetch it. Otherwise each new
+snapshot would force every replica that lags by a second to fetch the whole state.
 """
+
+from typing import Final
 
 import attrs
 
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import LogUse, SnapshotUse
+
+_BYTES_PER_GRACE_S: Final = 5_000_000
+_MAX_SNAPSHOTS_IN_GRACE: Final = 3
+"""With more snapshots than this, the limits apply at once."""
 
 
 @attrs.frozen(kw_only=True)
@@ -34,7 +43,7 @@ def oldest_kept(use: LogUse, limits: RetentionLimits, wall_ms: int) -> OffsetAnd
     before = len(kept)
     while len(kept) > 1 and (
         kept[0].id.offset < use.start  # useless: the log after it is deleted
-        or _too_large(use, kept, limits)
+        or (_too_large(use, kept, limits) and not _is_in_grace(kept, wall_ms))
         or _too_old(kept[0], limits, wall_ms)
     ):
         kept.pop(0)
@@ -47,6 +56,12 @@ def _too_large(use: LogUse, kept: list[SnapshotUse], limits: RetentionLimits) ->
     start = use.start if len(kept) == len(use.snapshots) else kept[0].id.offset
     log = sum(part.byte_count for part in use.parts if part.end > start)
     return log + sum(one.byte_count for one in kept) > limits.max_bytes
+
+
+def _is_in_grace(kept: list[SnapshotUse], wall_ms: int) -> bool:
+    successor = kept[1]
+    grace_ms = successor.byte_count // _BYTES_PER_GRACE_S * 1000
+    return len(kept) <= _MAX_SNAPSHOTS_IN_GRACE and 0 <= wall_ms - successor.time_ms < grace_ms
 
 
 def _too_old(oldest: SnapshotUse, limits: RetentionLimits, wall_ms: int) -> bool:

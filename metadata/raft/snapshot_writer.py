@@ -24,11 +24,25 @@ from quorate.metadata.records.control import KRaftVersionRecord
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 """The wait doubles with each failure, up to this."""
+_LARGE_BYTES: Final = 5_000_000
+"""From this size on, snapshots are a second apart for each so many bytes…"""
+_PAUSE_PER_DURATION: Final = 4
+"""…and this many times as long as the last one took."""
+_MAX_DURATION_MS: Final = 30_000
+"""A stalled disk or a paused process must not delay the next snapshot for long."""
+_QUIET_MS: Final = 1_000
+_QUIET_BYTES: Final = 64 * 1024
+"""The log is quiet if it has grown by less in that time."""
 
 
 @attrs.define(eq=False)
 class SnapshotSchedule:
-    """When to create a snapshot: after this many bytes of log, or this much time with new records."""
+    """When to create a snapshot: after this many bytes of log, or this much time with new records.
+
+    A large state must restart quickly, and its snapshots must stay a small share of a node's work. So they are due
+    after a quarter of those bytes, but with a pause in proportion to their cost. When a burst of records has ended, a
+    sixteenth of the bytes and an eighth of the pause are enough.
+    """
 
     max_bytes: int
     max_interval_ms: int
@@ -38,6 +52,13 @@ class SnapshotSchedule:
     early_bytes: int = 0
     early_ms: int = 0
     """The first snapshot is due this much earlier."""
+    snapshot_bytes: int = 0
+    """The size of the newest snapshot."""
+    duration_ms: int = 0
+    """Of the last snapshot that this process wrote."""
+    _busy_ms: int = 0
+    _busy_bytes: int = 0
+    """The time and `bytes_since` when the log was last found not quiet."""
 
     @classmethod
     def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
@@ -53,10 +74,21 @@ class SnapshotSchedule:
         self.last_ms = now_ms
 
     def due(self, now_ms: int) -> bool:
-        if self.bytes_since >= self.max_bytes - self.early_bytes:
+        if self.snapshot_bytes >= _LARGE_BYTES:
+            if self._is_large_one_due(now_ms):
+                return True
+        elif self.bytes_since >= self.max_bytes - self.early_bytes:
             return True
         old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
         return self.bytes_since > 0 and old
+
+    def _is_large_one_due(self, now_ms: int) -> bool:
+        if abs(self.bytes_since - self._busy_bytes) >= _QUIET_BYTES:
+            self._busy_ms, self._busy_bytes = now_ms, self.bytes_since
+        pause_ms = max(self.snapshot_bytes * 1000 // _LARGE_BYTES, self.duration_ms * _PAUSE_PER_DURATION)
+        if now_ms - self._busy_ms >= _QUIET_MS:
+            return self.bytes_since > self.max_bytes // 16 and now_ms - self.last_ms >= pause_ms // 8
+        return self.bytes_since > self.max_bytes // 4 and now_ms - self.last_ms >= pause_ms
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
         """`bytes_after` were applied while it was written: they count for the next one."""
@@ -122,16 +154,11 @@ class Snapshotter:
         self._limit = limit
         self._covered_bytes: int | None = None
         """Of the log since the last snapshot, while the next one is written."""
-        self._not_before_ms = 0
+        self._began_ms = self._not_before_ms = 0
         self._backoff_ms = _RETRY_MS
 
     def is_due(self, now_ms: int) -> bool:
         return self._covered_bytes is None and now_ms >= self._not_before_ms and self.schedule.due(now_ms)
-
-    @property
-    def is_late(self) -> bool:
-        """Whether the log has grown so much during this snapshot that the next one is due."""
-        return self.schedule.bytes_since >= (self._covered_bytes or 0) + self.schedule.max_bytes
 
     def begin(self, source: SnapshotSource | None, now_ms: int) -> SnapshotWrite | None:
         """None: the state cannot be written now, and the snapshot stays due; or it exists already."""
@@ -141,7 +168,7 @@ class Snapshotter:
         elif source.snapshot_id in core.log.snapshots:
             self.schedule.taken(now_ms)
         else:
-            self._covered_bytes = self.schedule.bytes_since
+            self._covered_bytes, self._began_ms = self.schedule.bytes_since, now_ms
             batches = snapshot_batches(core.log.voters, source, self._limit)
             return SnapshotWrite(source, batches, self._log, self._space)
         if source is not None:
@@ -149,6 +176,7 @@ class Snapshotter:
         return None
 
     def on_written(self, now_ms: int) -> None:
+        self.schedule.duration_ms = min(now_ms - self._began_ms, _MAX_DURATION_MS)
         self.schedule.taken(now_ms, bytes_after=self.schedule.bytes_since - (self._covered_bytes or 0))
         self._covered_bytes, self._backoff_ms = None, _RETRY_MS
 

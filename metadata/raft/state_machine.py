@@ -1,13 +1,12 @@
 """What a replica needs of the state that it replicates (pure). Raft knows nothing else of that state."""
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Protocol
 
 import attrs
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import nothing_more
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords
@@ -63,24 +62,4 @@ class StateMachine(Protocol):
 
     def snapshot_source(self) -> SnapshotSource | None:
         """The current state; None if there is none yet, or inside a transaction."""
-        ...
-
-
-@attrs.frozen
-class Resumed:
-    """The position of a state machine that has loaded its own copy of the state."""
-
-    applied: Offset
-    bytes_since_snapshot: int
-
-
-class StateCache(Protocol):
-    """A node's own copy of its state, which loads faster than a snapshot. Nothing depends on it."""
-
-    def load(self, log: LogState) -> Generator[None, None, Resumed | None]:
-        """Loads the state machine in steps. None: there is no copy that this log continues."""
-        ...
-
-    def give_way(self) -> None:
-        """Deletes the copy, because the log or a snapshot needs its disk space."""
         ...

@@ -53,6 +53,9 @@ are in sync whenever it is unfenced. Never finalized."""
 UNREGISTERED: Final = "quorate.unregistered"
 """A mark, not a level: a controller's registration that lists this feature replaces one that was removed, at a
 metadata.version without UnregisterControllerRecord. Never finalized."""
+SNAPSHOT_FORMAT: Final = "quorate.snapshot.format"
+"""A mark, not a level: the highest version in a registration is the newest format of snapshots that the node reads.
+Its lowest is 0, which Kafka's controllers accept for a feature that they do not know. Never finalized."""
 
 # The first level with …
 FEATURE_RECORDS_SINCE: Final = 4

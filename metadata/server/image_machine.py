@@ -1,18 +1,50 @@
 """What the state machines of controllers and brokers share: their state is a metadata image (pure)."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, Protocol
 
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.writer import snapshot_records
+from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
+from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
+from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
+from quorate.metadata.records import FeatureRange, VersionRange
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.features import SNAPSHOT_FORMAT
+
+SNAPSHOT_FORMATS: Final = FeatureRange(
+    name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
+)
+"""Controllers and brokers add this to the features of their registration."""
+_NAMED_NODES: Final = 10
+
+
+class Host(Protocol):
+    """The part of a `Replica` that the choice of the snapshot format needs."""
+
+    @property
+    def voters(self) -> VoterHistory: ...
+
+    def note(self, text: str) -> None: ...
 
 
 class ImageMachine(StateMachine, ABC):
-    """A `StateMachine` that loads and writes its snapshots as images."""
+    """A `StateMachine` that loads and writes its snapshots as images.
+
+    It writes format 2 while all voters and registered nodes read it. So a node can return to an earlier release with
+    its directory as it is, until the last node is upgraded.
+    """
+
+    _host: Host | None = None
+    _format: int | None = None
+    """Of the last snapshot."""
+
+    def run_on(self, host: Host) -> None:
+        """Names the machine's replica. Without one the voters are unknown, and it writes format 1."""
+        self._host = host
 
     @abstractmethod
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
@@ -29,13 +61,55 @@ class ImageMachine(StateMachine, ABC):
 
     def snapshot_source(self) -> SnapshotSource | None:
         image = self.complete_image()
-        return None if image is None else snapshot_source_of(image)
+        if image is None or image.offset < 0:
+            return None
+        return snapshot_source_of(image, self._choose_format(image))
+
+    def _choose_format(self, image: MetadataImage) -> int:
+        if self._host is None:
+            return RECORDS_FORMAT
+        older = nodes_without_packed_format(image, self._host.voters.last.ids)
+        chosen = RECORDS_FORMAT if older else PACKED_FORMAT
+        if chosen != self._format and older:
+            self._host.note(
+                f"writes snapshots in format {chosen}: {', '.join(older[:_NAMED_NODES])}"
+                f"{' and others' if older[_NAMED_NODES:] else ''} did not register as reading format {PACKED_FORMAT}"
+            )
+        elif chosen != self._format:
+            self._host.note(f"writes snapshots in format {chosen}: all voters and registered nodes read it")
+        self._format = chosen
+        return chosen
 
 
-def snapshot_source_of(image: MetadataImage) -> SnapshotSource | None:
+def nodes_without_packed_format(image: MetadataImage, voters: Iterable[NodeId]) -> list[str]:
+    """The voters and registered nodes that may not read format 2.
+
+    Kafka's brokers and brokers in ZooKeeper mode do not count: they read neither format.
+    """
+    controllers, brokers = image.cluster.registered_controllers, image.cluster.brokers
+    return [
+        *(
+            f"controller {one}"
+            for one in sorted({*controllers, *voters})
+            if one not in controllers or not _reads_packed(controllers[one].features)
+        ),
+        *(
+            f"broker {one}"
+            for one, broker in sorted(brokers.items())
+            if broker.is_lightweight and not (broker.is_migrating_zk_broker or _reads_packed(broker.features))
+        ),
+    ]
+
+
+def _reads_packed(features: Mapping[str, VersionRange]) -> bool:
+    return SNAPSHOT_FORMAT in features and features[SNAPSHOT_FORMAT].max_supported_version >= PACKED_FORMAT
+
+
+def snapshot_source_of(image: MetadataImage, snapshot_format: int = RECORDS_FORMAT) -> SnapshotSource | None:
     """None for the empty image."""
     at = image.provenance
     if at.offset < 0:
         return None
     end = OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch))
-    return SnapshotSource(end, at.append_time_ms, snapshot_records(image))
+    records = packed_snapshot_records(image) if snapshot_format == PACKED_FORMAT else snapshot_records(image)
+    return SnapshotSource(end, at.append_time_ms, records)

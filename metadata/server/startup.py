@@ -17,6 +17,7 @@ import trio
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import PACKED_FORMAT
 from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
@@ -33,9 +34,9 @@ from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
-from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.layout import IMAGE_CACHE
 from quorate.metadata.raft.log.segments import LogConfig
-from quorate.metadata.raft.node import RaftNode, WarmStart
+from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.raft.retention import RetentionLimits
@@ -47,8 +48,6 @@ from quorate.metadata.records.features import SUPPORTED
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
-from quorate.metadata.server.image_cache import CachedStart, ImageCache
-from quorate.metadata.server.image_machine import ImageMachine
 from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
@@ -163,6 +162,9 @@ def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirec
     )
     for line in opened.report.lines():
         _log.info(line, directory=str(config.metadata_log_dir))
+    with contextlib.suppress(OSError):  # nothing reads it
+        (config.metadata_log_dir / IMAGE_CACHE).unlink()
+        _log.info(f"deleted {IMAGE_CACHE} of an earlier release", directory=str(config.metadata_log_dir))
     return opened
 
 
@@ -175,7 +177,6 @@ def assemble(
     rng: random.Random,
     endpoints: tuple[Endpoint, ...] = (),
     auto_join: bool = False,
-    warm_start: WarmStart | None = None,
     login: ClientLogin,
 ) -> NodeParts:
     """Builds the Raft node and its peer links on an open directory. `endpoints`: where other voters reach it."""
@@ -201,6 +202,7 @@ def assemble(
         fetch_max_wait_ms=fetch_max_wait_ms(config.fetch_timeout_ms, config.request_timeout_ms),
         fetch_max_bytes=config.fetch_max_bytes,
         snapshot_max_bytes=config.fetch_snapshot_max_bytes,
+        snapshot_format=PACKED_FORMAT,
     )
     links = PeerLinks(
         node_id=config.node_id,
@@ -220,18 +222,9 @@ def assemble(
         free_space_floor_bytes=config.free_space_floor_bytes,
         disk_speed=DiskSpeed(config.slow_flush_ms),
         retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
-        warm_start=warm_start,
         check_files=directory.check_files,
     )
     return NodeParts(directory=directory, node=node, links=links, login=login)
-
-
-def cached_start(config: QuorumSettings, directory: OpenDirectory, machine: ImageMachine) -> WarmStart:
-    """The image cache in this directory."""
-    meta = directory.meta
-    owner = f"{quorum_name(meta.cluster_id, meta.recovery_id)} in {uuid_to_text(meta.directory_id)}"
-    cache = ImageCache(RealFiles(), config.metadata_log_dir, owner, config.free_space_floor_bytes)
-    return CachedStart(cache, machine)
 
 
 def make_listeners(

@@ -66,8 +66,8 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         "controller.main.warn_of_other_quorums",
         "controller.partition_health.PartitionHealth.run",
         "metadata.server.kafka_brokers.snapshots.KafkaSnapshots.run",
-        "metadata.server.image_cache.ImageCache.keep_current",
-        "metadata.server.image_cache.freeze_as_topics_change",
+        "metadata.server.converted_snapshots.OlderReaderService.run",
+        "controller.main.freeze_as_topics_change",
     ]
     planted = [plant(monkeypatch, name) for name in names]
 

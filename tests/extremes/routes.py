@@ -6,13 +6,12 @@ import uuid
 import attrs
 
 from quorate.admin.directories import kraft_import, restore
+from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_export import export_dynamic, export_static
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.packed import pack_image, unpack_image
-from quorate.metadata.image.steps import at_once
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.raft.log.initial_voters import InitialVoter
@@ -22,6 +21,7 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES
 from quorate.metadata.server.image_machine import snapshot_source_of
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.admin.disks import CLUSTER
 from tests.metadata.raft.node_rig import core_over
 
@@ -60,11 +60,11 @@ def restart_from_log(directory, batches):
     return restart(directory)
 
 
-def restart_from_snapshot(directory, image):
+def restart_from_snapshot(directory, image, snapshot_format=1):
     opened = open_directory(directory, node_id=NODE, is_controller=True)
     try:
         core = core_over(opened.log)
-        source = snapshot_source_of(image)
+        source = snapshot_source_of(image, snapshot_format)
         writer = opened.log.new_snapshot(source.snapshot_id)
         for batch in snapshot_batches(core.log.voters, source):
             writer.append(batch)
@@ -74,8 +74,10 @@ def restart_from_snapshot(directory, image):
     return restart(directory)
 
 
-def image_cache(image):
-    return at_once(unpack_image(pack_image(image), image.provenance))
+def older_nodes_snapshot(directory):
+    files, builder = LogFiles.at(directory), ImageBuilder()
+    builder.load_snapshot(files.snapshots[-1], in_format_1(files.snapshot_batches(files.snapshots[-1])))
+    return builder.image()
 
 
 def kafkas_log(batches):

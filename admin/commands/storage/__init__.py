@@ -34,6 +34,11 @@ app = lazy_group(
             "Restores a metadata directory from a backup.",
             "storage.recovery:restore_storage",
         ),
+        Entry(
+            "downgrade",
+            "Rewrites a stopped node's snapshots for release 0.1.0.",
+            "storage.downgrade:downgrade_storage",
+        ),
         Entry("random-uuid", "Generates a random UUID.", "storage.ids:random_id"),
         Entry(
             "version-mapping",

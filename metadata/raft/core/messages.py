@@ -141,6 +141,8 @@ class FetchSnapshotRequest:
     snapshot_id: OffsetAndEpoch
     position: int
     max_bytes: int
+    snapshot_format: int = attrs.field(default=1, repr=False)
+    """The newest format that the sender reads. A server converts newer ones before the core sees the request."""
 
 
 @attrs.frozen

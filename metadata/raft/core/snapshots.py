@@ -56,6 +56,7 @@ def fetch(core: CoreState, snapshot: SnapshotFetch, peer: Peer, now_ms: int) -> 
         snapshot_id=snapshot.snapshot_id,
         position=snapshot.position,
         max_bytes=core.config.snapshot_max_bytes,
+        snapshot_format=core.config.snapshot_format,
     )
     core.send(peer, request, now_ms)
 

@@ -92,6 +92,8 @@ class QuorumConfig:
     fetch_max_wait_ms: int = 500
     fetch_max_bytes: int = 8 * 1024 * 1024
     snapshot_max_bytes: int = 1024 * 1024
+    snapshot_format: int = 1
+    """The newest format of snapshots that the state machine reads; it is announced in FetchSnapshot."""
     response_max_bytes: int = 8 * 1024 * 1024
     """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
     observer_response_max_bytes: int = 1024 * 1024

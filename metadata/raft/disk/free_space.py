@@ -10,22 +10,18 @@ class NoRoom(Exception):
 class FreeSpace:
     """Below the floor a node does not fetch, and a leader resigns if it can; it recovers at a quarter above it."""
 
-    def __init__(
-        self, measure: Callable[[], int], floor_bytes: int, make_room: Callable[[], None] | None = None
-    ) -> None:
-        """`make_room` deletes files that the node can do without."""
+    def __init__(self, measure: Callable[[], int], floor_bytes: int) -> None:
         self.floor_bytes = floor_bytes
         self.free_bytes: int | None = None
         """At the last `check`."""
         self.is_low = False
         self._measure = measure
-        self._make_room = make_room
 
     def check(self) -> bool:
         """Measures again. True: `is_low` has changed."""
         was_low = self.is_low
         needed = self.floor_bytes * 5 // 4 if was_low else self.floor_bytes
-        self.free_bytes = self._free_for(needed)
+        self.free_bytes = self._measure()
         self.is_low = self.free_bytes < needed
         return self.is_low != was_low
 
@@ -38,16 +34,9 @@ class FreeSpace:
             NoRoom: it may not.
         """
         kept = self.floor_bytes // 2 if self.is_low else self.floor_bytes
-        free = self._free_for(kept + size)
+        free = self._measure()
         if free < kept + size:
             raise NoRoom(
                 f"the disk has {free} bytes free, and {kept} are kept for the log (quorate.free.space.floor.bytes); "
                 "make room on this file system"
             )
-
-    def _free_for(self, needed: int) -> int:
-        free = self._measure()
-        if free >= needed or self._make_room is None:
-            return free
-        self._make_room()
-        return self._measure()

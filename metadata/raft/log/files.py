@@ -38,7 +38,7 @@ _FREE_PAUSE_S: Final = 0.2
 _FREEING: Final = threading.BoundedSemaphore(8)
 """Each of these threads holds a descriptor. Further files are freed at once."""
 MAX_UNFLUSHED_BYTES: Final = 1024 * 1024
-"""Of a snapshot or an image cache. A flush of the log may have to wait for the flush of another file."""
+"""Of a snapshot. A flush of the log may have to wait for the flush of another file."""
 
 
 class File(Protocol):

@@ -7,7 +7,6 @@
     <20-digit base offset>.log                      a segment: (prefix, batch), (prefix, batch), …, zeros
     <20-digit end offset>-<10-digit epoch>.checkpoint   a snapshot: batches, with the same bytes as on the wire
     flushed                                         the flushed end offset; a lower bound, never fsynced
-    image.cache                                     a large image, for a quick start; may be deleted
     reserve                                         disk space for a controlled shutdown when the disk is full
 
 Prefix: `magic u32 · flushed_to i64 · crc32c u32`. `flushed_to` is the flushed end offset when the batch was written. So
@@ -31,6 +30,7 @@ QUORUM_STATE: Final = "quorum-state"
 BOOTSTRAP: Final = "bootstrap.checkpoint"
 FLUSHED: Final = "flushed"
 IMAGE_CACHE: Final = "image.cache"
+"""Earlier releases wrote it. A starting node deletes it."""
 RESERVE: Final = "reserve"
 TEMPORARY_SUFFIX: Final = ".tmp"
 OWN_PART_SUFFIX: Final = ".own.part"

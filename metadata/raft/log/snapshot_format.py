@@ -6,8 +6,8 @@ A snapshot is a stream of batches with their own offsets, from 0, all with the s
     data      …
     control   SnapshotFooter: the number of data records before it, SHA-256 of every byte before its batch
 
-Replicas send these bytes unchanged. A batch's CRC proves that the batch is intact; only the footer proves that the
-snapshot is complete.
+The state machine defines the data records. A batch's CRC proves that the batch is intact; only the footer proves that
+the snapshot is complete.
 """
 
 import hashlib
@@ -60,6 +60,11 @@ class SnapshotComposer:
         ]
         records.extend(record for record in (kraft_version, voters) if record is not None)
         return self._seal(len(records), encode_payload(records), is_control=True)
+
+    def same_header(self, header: RecordBatch) -> RecordBatch:
+        """Begins with the header of another snapshot that has the same id."""
+        check(self._next == 0, "a snapshot has one header, at its beginning")
+        return self._seal(header.record_count, bytes(header.payload), is_control=True)
 
     def data(
         self, records: Iterable[Record | EncodedRecords], limit: BatchLimit = SNAPSHOT_BATCH

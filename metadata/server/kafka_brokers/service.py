@@ -44,8 +44,6 @@ from quorate.metadata.slices import in_slices
 
 _KINDS: Final = (raft.FetchRequest, raft.FetchSnapshotRequest)
 _PAUSE_S: Final = 0.1
-_LEAST_BYTES: Final = 1
-"""Read from the original snapshot, to check that it exists."""
 RECORDS_AT_ONCE: Final = 256
 """Converted inside a turn of the node: a few milliseconds."""
 RECORDS_PER_RESPONSE: Final = 5_000
@@ -144,35 +142,11 @@ class KafkaBrokerService:
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)
-        # Positions in Kafka's format mean nothing to the core, which only checks whether the snapshot may be read.
-        check = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
-        self._node.receive(
-            check, self._quorum_name(call), call.guard(partial(self._on_snapshot_checked, call, asked))
-        )
-
-    def _on_snapshot_checked(
-        self, call: Call, asked: FetchSnapshotRequest, response: Response | None
-    ) -> None:
-        if not isinstance(response, FetchSnapshotResponse):
-            self._reject_cluster(call)
-        elif response.error is not ErrorCode.none:
-            self._send_chunk(call, asked, response)
-        else:
-            on_chunk = call.guard(partial(self._read, call, asked, response))
-            most = min(max(asked.max_bytes, _LEAST_BYTES), self._node.config.observer_response_max_bytes)
-            self._snapshots.read(asked.snapshot_id, asked.position, most, on_chunk, call.connected)
-
-    def _read(
-        self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse, size: int, data: bytes
-    ) -> None:
-        error = ErrorCode.none
-        if not data:
-            error = ErrorCode.position_out_of_range if size else ErrorCode.snapshot_not_found
-        self._send_chunk(call, asked, attrs.evolve(response, error=error, size=size, data=data))
+        respond = partial(self._send_chunk, call, asked)
+        self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
 
     def _send_chunk(self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
-        leader = self._leader_at(call, response.leader)
-        chunk = attrs.evolve(response, leader=leader, position=asked.position)
+        chunk = attrs.evolve(response, leader=self._leader_at(call, response.leader))
         call.respond(snapshot_to_kafka(chunk, asked.replica.id))
 
     def _leader_at(self, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:

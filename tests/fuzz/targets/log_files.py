@@ -18,11 +18,7 @@ from quorate.admin.directories.restore import read_backup
 from quorate.admin.directories.verify import verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
-from quorate.metadata.image.packed import FORM, pack_image
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.steps import at_once
-from quorate.metadata.raft.core.log_interface import EpochStart, LogSummary
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
@@ -33,7 +29,6 @@ from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import SnapshotFooterRecord
 from quorate.metadata.records.batch import HEADER_BYTES, CorruptBatch, RecordBatch, decode_batches
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
-from quorate.metadata.server.image_cache import ImageCache
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.cbor_mutation import mutated_rows
 from tests.fuzz.targets.samples import released_files, with_checksums, without_checksums
@@ -89,19 +84,6 @@ def meta_properties(data: bytes, directory: Path) -> None:
     meta = read_meta(RealFiles(), directory)
     path.write_bytes(meta.encode())
     assert read_meta(RealFiles(), directory) == meta
-
-
-def image_cache(data: bytes, directory: Path) -> None:
-    """A cache has no error: one that cannot be read is not used."""
-    content, crc = b"", 0
-    for block in (*data.split(SEPARATOR), b""):
-        crc = crc32c(block, crc)
-        content += struct.pack(">II", len(block), crc) + block
-    (directory / layout.IMAGE_CACHE).write_bytes(content)
-    end = _backup_id()
-    log = LogState.of(LogSummary(end.offset, end, (EpochStart(end.epoch, end.offset),), (end,), ()))
-    if at_once(ImageCache(RealFiles(), directory, "owner").load(log)) is None:
-        raise Refused("The cache is not used.")
 
 
 def _verify_and_open(directory: Path, files: dict[str, bytes]) -> None:
@@ -183,13 +165,6 @@ def _segment_seeds() -> list[bytes]:
     return [without_checksums(batches[:count]) for count in (1, 3, len(batches))]
 
 
-def _cache_seeds() -> list[bytes]:
-    end = _backup_id()
-    header = struct.pack(">qiqqq", end.offset - 1, end.epoch, 0, 0, 0) + f"form {FORM} of owner".encode()
-    with _released_log() as log:
-        return [SEPARATOR.join([header, *pack_image(log.image())])]
-
-
 def _mutate(data: bytes, rng: random.Random) -> bytes | None:
     """Changes the records of one batch."""
     pieces, head = data[1:].split(SEPARATOR), HEADER_BYTES - 8
@@ -216,14 +191,12 @@ TARGET: Final = Target(
         Parser(backup_header, (Refused,), lambda: [json.dumps(_backup()[0]).encode()]),
         Parser(quorum_state, (StorageRefused,), lambda: _of_both_nodes(layout.QUORUM_STATE)),
         Parser(meta_properties, (StorageRefused,), lambda: _of_both_nodes(layout.META_PROPERTIES)),
-        Parser(image_cache, (Refused,), _cache_seeds),
     ),
     (
         "metadata/raft/log/",
         "metadata/raft/core/voters.py",
-        "metadata/server/image_cache.py",
         "metadata/records/batch.py",
-        *(f"metadata/image/{name}.py" for name in ("packed", "loading", "committed", "transactions")),
+        *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions")),
         *(f"admin/directories/{name}.py" for name in ("restore", "verify", "offline_log", "quorate_log")),
     ),
     _mutate,

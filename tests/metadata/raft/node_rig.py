@@ -34,7 +34,6 @@ from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, snapshot_bat
 from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import AnyRecord, ConfigRecord, KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.image_cache import CachedStart, ImageCache
 from tests.metadata.raft.log.building import point
 from tests.metadata.raft.log.building import voters as members_of
 from tests.paper.rig import KEYS, endpoint
@@ -329,7 +328,6 @@ async def running(
     snapshot_bytes: int = 1 << 40,
     floor_bytes: int = 0,
     limits: ReplicaLimits | None = None,
-    cache: ImageCache | None = None,
     check_files: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[NodeRig]:
     """Node 1 of these voters, over a log with these batches, already durable."""
@@ -360,7 +358,6 @@ async def running(
         schedule=SnapshotSchedule(snapshot_bytes, 0),
         free_space_floor_bytes=floor_bytes,
         limits=limits,
-        warm_start=None if cache is None else CachedStart(cache, machine),
         check_files=check_files,
     )
     rig = NodeRig(clock, node, core, log, elections, peers, machine)

@@ -48,6 +48,17 @@ def test_retention_by_size_deletes_the_oldest_snapshots_and_keeps_the_newest(
     assert end_of(THREE, RetentionLimits(max_bytes=max_bytes)) == kept
 
 
+@pytest.mark.parametrize(
+    ("count", "wall_ms", "kept"),
+    [(2, 20_999, None), (2, 21_000, 20), (2, 999, 20), (3, 1_000, None), (4, 1_000, 20)],
+)
+def test_a_large_snapshot_replaces_the_log_after_the_time_to_fetch_it(
+    count: int, wall_ms: int, kept: int | None
+) -> None:
+    use = held(*(snapshot(10 * number, 100_000_000, 1_000) for number in range(1, count + 1)))
+    assert end_of(use, RetentionLimits(max_bytes=100_000_000), wall_ms) == kept
+
+
 @pytest.mark.parametrize(("wall_ms", "kept"), [(11_000, None), (11_001, 20), (12_001, 30), (99_000, 30)])
 def test_retention_by_age_deletes_snapshots_whose_last_record_is_too_old(
     wall_ms: int, kept: int | None

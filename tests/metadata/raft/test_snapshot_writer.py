@@ -12,6 +12,8 @@ from quorate.metadata.clock import now_ms
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
@@ -53,12 +55,10 @@ async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
         await until_held(rig, snapshot_id)
 
 
-@pytest.mark.parametrize(
-    ("log_bytes", "slowdown"), [(0, 25), (1, 10)], ids=["in time", "the next one is due"]
-)
 async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
-    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch, log_bytes: int, slowdown: int
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    slowdown = 3
     monkeypatch.setattr("time.thread_time", mock_clock.current_time)
     monkeypatch.setattr("quorate.metadata.slices.MAX_PAUSE_S", math.inf)
     async with running(mock_clock, snapshot_bytes=1) as rig:
@@ -67,7 +67,6 @@ async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
         times: list[int] = []
 
         def records() -> Iterator[AnyRecord]:
-            rig.node.snapshots.schedule.applied(log_bytes)
             for _ in range(5 * batch_ms):
                 times.append(now_ms())
                 rig.clock.jump(0.001)
@@ -152,3 +151,55 @@ async def test_a_snapshot_waits_for_room_above_the_free_space_floor(mock_clock: 
         assert not rig.core.disk_low
         rig.log.room = 20_000
         await until_held(rig, snapshot_id)
+
+
+async def test_a_queued_snapshot_source_is_closed_when_the_node_is_cancelled(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(RaftNode, "_write_snapshots", lambda node: trio.Event().wait())
+    closed: list[bool] = []
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
+        end = point(rig.log.end_offset, rig.epoch)
+        rig.machine.source = SnapshotSource(end, 0, iter([NoOpRecord()]), lambda: closed.append(True))
+        for _ in range(2):
+            await rig.pass_ms(1_000)
+            rig.node.request_turn()
+        assert not closed
+    assert closed == [True]
+
+
+def first_due_ms(schedule: SnapshotSchedule, burst_bytes: int, bytes_per_s: int) -> int | None:
+    schedule.applied(burst_bytes)
+    for at_ms in range(0, 120_000, 100):
+        if schedule.due(at_ms):
+            return at_ms
+        schedule.applied(bytes_per_s // 10)
+    return None
+
+
+@pytest.mark.parametrize(
+    ("snapshot_bytes", "duration_ms", "burst_bytes", "bytes_per_s", "due_ms"),
+    [
+        pytest.param(4_000_000, 0, 0, 10_000_000, 2_000, id="small: after the configured bytes"),
+        pytest.param(4_000_000, 0, 19_000_000, 0, None, id="small: not earlier"),
+        pytest.param(100_000_000, 0, 0, 10_000_000, 20_000, id="large, busy: in proportion to the size"),
+        pytest.param(100_000_000, 15_000, 0, 10_000_000, 60_000, id="large, busy: and to the duration"),
+        pytest.param(100_000_000, 0, 0, 200_000, 25_100, id="large, busy: after a quarter of the bytes"),
+        pytest.param(100_000_000, 0, 1_300_000, 100, 2_500, id="large: soon after a burst"),
+        pytest.param(100_000_000, 0, 1_200_000, 100, None, id="large: not after a small burst"),
+    ],
+)
+def test_snapshots_of_a_large_state_follow_the_log_at_a_bounded_cost(
+    snapshot_bytes: int, duration_ms: int, burst_bytes: int, bytes_per_s: int, due_ms: int | None
+) -> None:
+    schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=snapshot_bytes, duration_ms=duration_ms)
+    assert first_due_ms(schedule, burst_bytes, bytes_per_s) == due_ms
+
+
+async def test_the_schedule_knows_the_size_of_the_newest_snapshot(mock_clock: Clock) -> None:
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
+        await until_held(rig, snapshot_of(rig, rig.log.end_offset, records=[NoOpRecord()] * 100))
+        rig.node.check_retention()
+        assert rig.node.snapshots.schedule.snapshot_bytes == rig.log.use().snapshots[-1].byte_count > 300

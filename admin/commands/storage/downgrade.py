@@ -1,0 +1,56 @@
+"""`quorate storage downgrade`: prepares a stopped node's directory for an earlier release."""
+
+import pathlib
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.make_command import offline_command
+from quorate.admin.cli.node_files import load_either
+from quorate.admin.cli.output import Printer, plural
+from quorate.admin.directories.offline_log import described, refuse_kafka_directory
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
+from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
+from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
+
+
+@offline_command
+def downgrade_storage(
+    printer: Printer,
+    path: Annotated[
+        pathlib.Path,
+        typer.Argument(metavar="CONFIG|DIRECTORY", help="A node's configuration, or a metadata directory."),
+    ],
+) -> None:
+    """Rewrites a stopped node's snapshots in format 1, which release 0.1.0 reads.
+
+    The metadata stays the same. Each snapshot is replaced atomically, so an interrupted command can be run again.
+    """
+    directory = path if path.is_dir() else load_either(path).metadata_log_dir
+    refuse_kafka_directory(directory)
+    files = RealFiles()
+    described(directory)  # before the lock file is created in a directory that is not a node's
+    lock = DirectoryLock.take(files, directory)
+    try:
+        reader = SnapshotReader(files, directory)
+        packed = [one for one in described(directory).log.snapshots if is_packed(reader.batches(one))]
+        for snapshot_id in packed:
+            _rewrite(files, directory, snapshot_id)
+    finally:
+        lock.release()
+    printer.show(
+        {"directory": str(directory), "converted": [str(one) for one in packed]},
+        f"Converted {plural(len(packed), 'snapshot')}. All snapshots in {directory} have format 1.",
+    )
+
+
+def _rewrite(files: Files, directory: pathlib.Path, snapshot_id: OffsetAndEpoch) -> None:
+    writer = FileSnapshotWriter(files, directory, snapshot_id, lambda held: None, failing_storage)
+    try:
+        for batch in in_format_1(SnapshotReader(files, directory).batches(snapshot_id)):
+            writer.append(batch)
+        writer.finish()
+    finally:
+        writer.abort()

@@ -1,0 +1,231 @@
+"""Serves snapshots in another form than the stored one: Kafka's for its brokers, format 1 for earlier releases (shell).
+
+The first request converts the stored snapshot with the same id, in slices that do not block the event loop, into an
+unnamed file in the metadata directory: it cannot outlive the process, so a crash leaves nothing to clean up. The
+conversion is deterministic, so the bytes never change, and the file may be deleted with the snapshot: a reader that
+returns later continues at its position.
+
+A conversion that fails, or that has no disk space, is reported. The reader is told that the snapshot is gone, and asks
+again.
+"""
+
+import contextlib
+import os
+import tempfile
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import IO, Any, Final, cast
+
+import attrs
+import structlog
+import trio
+
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.packed import PACKED_FORMAT
+from quorate.metadata.network.call import Call
+from quorate.metadata.protocol import raft
+from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
+from quorate.metadata.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, Response
+from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
+from quorate.metadata.slices import Slices
+
+_SHARE: Final = 4
+"""After each slice the conversion pauses this many times as long: it takes a fifth of the event loop at most."""
+_FILES: Final = 2
+"""How many are cached, by last use: a newer one may be requested while a reader still fetches the previous one."""
+_RETRY_S: Final = 10.0
+"""After a failure no conversion begins for this long: readers ask again without a backoff."""
+_LEAST_BYTES: Final = 1
+"""Read from the stored snapshot, to check that it exists."""
+
+_log = structlog.get_logger("raft")
+
+Convert = Callable[[Iterable[RecordBatch]], Iterator[bytes]]
+"""Takes the batches of a stored snapshot. Each part of the result is a short step."""
+OnChunk = Callable[[int, bytes], None]
+"""Takes the size of the whole snapshot and the bytes at the requested position. Size 0: there is no such snapshot. No
+bytes: the position is outside the snapshot."""
+
+
+@attrs.frozen
+class _ChunkRequest:
+    snapshot_id: OffsetAndEpoch
+    position: int
+    max_bytes: int
+    on_chunk: OnChunk
+    connected: Callable[[], bool]
+
+
+@attrs.frozen
+class _Converted:
+    file: IO[bytes]
+    size: int
+
+
+class ConvertedSnapshots:
+    """`run` converts; `read` only queues."""
+
+    def __init__(self, log: Log, directory: Path, space: FreeSpace, convert: Convert, readers: str) -> None:
+        """`readers` names them in log lines."""
+        self._conversion = convert
+        self._readers = readers
+        self._log = log
+        self._space = space
+        self._directory = directory
+        self._converted: dict[OffsetAndEpoch, _Converted] = {}
+        """Ordered by last read, the latest last."""
+        self._waiting: deque[_ChunkRequest] = deque()
+        self._wanted = trio.lowlevel.ParkingLot()
+
+    def fetch(
+        self,
+        node: RaftNode,
+        call: Call,
+        asked: FetchSnapshotRequest,
+        quorum_name: str | None,
+        respond: Callable[[FetchSnapshotResponse], None],
+    ) -> None:
+        """Handles a FetchSnapshot whose position is one in the converted snapshot.
+
+        That position means nothing to the core, which only checks whether the snapshot may be read.
+        """
+
+        def on_checked(response: Response | None) -> None:
+            if not isinstance(response, FetchSnapshotResponse):
+                call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {node.config.cluster_id}")
+            elif response.error is not ErrorCode.none:
+                respond(attrs.evolve(response, position=asked.position))
+            else:
+                most = min(max(asked.max_bytes, _LEAST_BYTES), node.config.observer_response_max_bytes)
+                deliver = call.guard(partial(on_chunk, response))
+                self.read(asked.snapshot_id, asked.position, most, deliver, call.connected)
+
+        def on_chunk(response: FetchSnapshotResponse, size: int, data: bytes) -> None:
+            error = ErrorCode.none
+            if not data:
+                error = ErrorCode.position_out_of_range if size else ErrorCode.snapshot_not_found
+            respond(attrs.evolve(response, position=asked.position, error=error, size=size, data=data))
+
+        check = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
+        node.receive(check, quorum_name, call.guard(on_checked))
+
+    def read(
+        self,
+        snapshot_id: OffsetAndEpoch,
+        position: int,
+        max_bytes: int,
+        on_chunk: OnChunk,
+        connected: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Passes a chunk of a snapshot to the callback: immediately, or later if its client is still connected."""
+        request = _ChunkRequest(snapshot_id, position, max_bytes, on_chunk, connected)
+        converted = self._cached(snapshot_id)
+        if converted is not None:
+            _deliver(request, converted)
+            return
+        self._waiting = deque(one for one in self._waiting if one.connected())
+        self._waiting.append(request)
+        self._wanted.unpark()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        try:
+            while True:
+                if not self._waiting:
+                    await self._wanted.park()
+                    continue
+                await self._serve(self._waiting.popleft())
+        finally:
+            while self._converted:  # it may run again after an error
+                self._converted.popitem()[1].file.close()
+
+    def _cached(self, snapshot_id: OffsetAndEpoch) -> _Converted | None:
+        converted = self._converted.pop(snapshot_id, None)
+        if converted is not None:
+            self._converted[snapshot_id] = converted
+        return converted
+
+    async def _serve(self, request: _ChunkRequest) -> None:
+        await trio.lowlevel.checkpoint()
+        try:
+            converted = self._cached(request.snapshot_id) or await self._convert(request.snapshot_id)
+        except SnapshotNotFound:
+            request.on_chunk(0, b"")
+        except (OSError, NoRoom, CorruptBatch, MalformedRecord) as error:
+            _log.error(
+                f"snapshot {request.snapshot_id} could not be converted for {self._readers}", why=str(error)
+            )
+            request.on_chunk(0, b"")
+            await trio.sleep(_RETRY_S)
+        else:
+            _deliver(request, converted)
+
+    async def _convert(self, snapshot_id: OffsetAndEpoch) -> _Converted:
+        file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115  kept until it leaves the cache
+        try:
+            size, slices = 0, Slices()
+            for part in self._conversion(self._log.snapshot_records(snapshot_id)):
+                self._space.require(len(part))
+                size += file.write(part)
+                await slices.pause_if_due(_SHARE)
+            file.flush()
+        except BaseException:
+            with contextlib.suppress(OSError):  # closing writes the buffer again
+                file.close()
+            raise
+        converted = self._converted[snapshot_id] = _Converted(file, size)
+        while len(self._converted) > _FILES:
+            self._converted.pop(next(iter(self._converted))).file.close()
+        return converted
+
+
+class OlderReaderService:
+    """Handles the FetchSnapshot of a node or command that does not read the format of the stored snapshot."""
+
+    def __init__(self, node: RaftNode, directory: Path) -> None:
+        self._node = node
+        self._snapshots = ConvertedSnapshots(
+            node.log, directory, node.space, _as_format_1, "an earlier release"
+        )
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        await self._snapshots.run()
+
+    def handles(self, request: Any) -> bool:
+        """Whether this class handles the request. `RaftService` handles all others, invalid ones included."""
+        if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= PACKED_FORMAT:
+            return False
+        try:
+            return is_packed(self._node.log.snapshot_records(_asked(request).snapshot_id))
+        except (RequestRejected, SnapshotNotFound):
+            return False
+
+    def handle(self, call: Call) -> None:
+        def respond(response: FetchSnapshotResponse) -> None:
+            call.respond(response_to_wire(response))
+
+        self._snapshots.fetch(self._node, call, _asked(call.request), call.request.cluster_id, respond)
+
+
+def _asked(request: raft.FetchSnapshotRequest) -> FetchSnapshotRequest:
+    return cast(FetchSnapshotRequest, request_from_wire(request))
+
+
+def _as_format_1(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
+    return (batch.data for batch in in_format_1(batches))
+
+
+def _deliver(request: _ChunkRequest, converted: _Converted) -> None:
+    data = b""
+    if 0 <= request.position < converted.size:
+        data = os.pread(converted.file.fileno(), request.max_bytes, request.position)
+    request.on_chunk(converted.size, data)
