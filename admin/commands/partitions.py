@@ -28,7 +28,7 @@ from quorate.admin.cli.partition_files import (
     read_topics,
 )
 from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
-from quorate.controller.handlers.placement import Candidate, place
+from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,
@@ -119,9 +119,7 @@ async def generate(
                 "No assignment was generated.",
                 why=f"topic {topic} has {factor} replicas, but --broker-list has {plural(len(candidates), 'broker')}",
             )
-        spread = place(
-            candidates, partition_count=len(places), replication_factor=factor, rng=random.Random()
-        )
+        spread = Placer(candidates).place(len(places), factor, random.Random())
         proposed.update(zip(places, spread, strict=True))
     now, then = assignments_document(current), assignments_document(proposed)
     session.printer.show(

@@ -56,7 +56,12 @@ from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest
+from quorate.metadata.protocol.brokers import (
+    AlterPartitionRequest,
+    BrokerHeartbeatRequest,
+    BrokerRegistrationRequest,
+)
+from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -70,6 +75,7 @@ _REJECTED_PER_UNIT: Final = 10
 """The elements of an error response that cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
+_OF_RETURN: Final = (AlterPartitionRequest, ElectLeadersRequest)
 _IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
 
 
@@ -129,6 +135,12 @@ class _Leadership(Operations[UncommittedState]):
                     one.delta.image, one.image, one.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
                 )
         return groups
+
+    def may_start(self, long_request: Any, now_ms: int) -> bool:
+        """Tasks wait for a long request. New leaders never wait for the requests that bring a broker back."""
+        if self.tasks.is_moving_leaders and isinstance(long_request, _OF_RETURN):
+            return False
+        return not self.tasks.is_failing_over or now_ms >= self.long_requests_wait_until_ms
 
     def start_long_request(self, outcome: Outcome) -> None:
         """Leaves the first request of the queue to a worker thread."""
@@ -462,10 +474,7 @@ class ActiveController:
                 continue
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
-                if (
-                    not leadership.tasks.is_failing_over
-                    or outcome.now_ms >= leadership.long_requests_wait_until_ms
-                ):
+                if leadership.may_start(pending.request, outcome.now_ms):
                     leadership.start_long_request(outcome)
                 return
             outcome.cost += cost

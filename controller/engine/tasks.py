@@ -2,13 +2,14 @@
 
 They exist only while a node is the active controller. A failed task is retried.
 
-Work on many partitions is cut into slices. Each turn takes one slice of each of three queues: failures (fenced brokers,
-failed directories), planned changes (brokers that return or shut down), and unclean elections. So a failure never waits
-for other work. The jobs of one queue take turns.
+Work on many partitions is cut into slices, and each turn takes one slice of each queue. The jobs of a queue take turns.
+Clients wait for the partitions that a fenced broker leads. While there are any, only brokers that shut down get a slice
+too. ISR shrinks, failed directories, brokers that return and all other elections wait.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
+from itertools import chain
 from typing import Final
 from uuid import UUID
 
@@ -18,7 +19,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.handlers import elections, isr
-from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.isr import Slice
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
@@ -33,7 +34,6 @@ FENCED_PER_TURN: Final = 1
 """Fencing a broker may change all of its partitions, so the other expired sessions wait for the next turn."""
 RETRY_MS: Final = 1_000
 """Backoff after a task that failed because of a bug: it is still due, and would otherwise run in every turn."""
-_UNCLEAN: Final = "unclean.leader.election.enable"
 
 
 @attrs.frozen
@@ -91,6 +91,8 @@ class _Job:
     change: Callable[[Context, Slice], ControllerResult[None]]
     settles: int | None = None
     """The broker whose partitions match its state when the job ends."""
+    then: "_Job | None" = None
+    """Follows in the queue of failures."""
 
 
 _Jobs = dict[Hashable, _Job]
@@ -127,9 +129,11 @@ class Tasks:
         self._tokens_interval_ms = config.delegation_token_expiry_check_interval_ms
         has_tokens = config.delegation_token_secret_key is not None
         self._tokens_due_ms = now_ms + self._tokens_interval_ms if has_tokens else None
+        self._leaders: _Jobs = {}
         self._failures: _Jobs = {}
-        self._planned: _Jobs = {}
-        self._unclean: _Jobs = {}
+        self._stopping: _Jobs = {}
+        self._elections: _Jobs = {}
+        """For brokers that return, and for topics that allow unclean elections now."""
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
@@ -138,7 +142,10 @@ class Tasks:
         """The tasks that are due."""
         if now_ms < self._not_before_ms:
             return
-        for jobs in (self._failures, self._planned, self._unclean):
+        urgent = self._next_slice(self._leaders, image, now_ms) if self._leaders else None
+        if urgent is not None:
+            yield urgent
+        for jobs in (self._stopping,) if urgent else (self._failures, self._stopping, self._elections):
             if jobs and (task := self._next_slice(jobs, image, now_ms)) is not None:
                 yield task
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
@@ -149,7 +156,7 @@ class Tasks:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
                 yield Task("remove expired delegation tokens", self._remove_expired_tokens)
-        for scan in self._scans:
+        for scan in self._scans if urgent is None else ():
             task = scan.next_task(image, now_ms)
             if task is not None:
                 yield task
@@ -157,21 +164,28 @@ class Tasks:
     def add_remaining_partitions(self, broker_id: int, image: MetadataImage) -> None:
         """Changes all partitions of a broker for its current state, a slice per turn."""
         broker = image.cluster.broker(broker_id)
-        self._failures.pop(broker_id, None)
-        self._planned.pop(broker_id, None)
-        jobs = self._failures if broker is None or broker.fenced else self._planned
-        jobs[broker_id] = _Job(
-            f"change partitions of broker {broker_id}",
-            isr.find_partitions(image, broker_id),
-            partial(_change_partitions, broker_id),
-            settles=broker_id,
-        )
+        for jobs in (self._leaders, self._failures, self._stopping, self._elections):
+            jobs.pop(broker_id, None)
+        led, others = isr.find_partitions(image, broker_id)
+        name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
+        if broker is None or broker.fenced:
+            self._leaders[broker_id] = _Job(
+                name, led, change, then=_Job(name, others, change, settles=broker_id)
+            )
+        else:
+            jobs = self._stopping if broker.in_controlled_shutdown else self._elections
+            jobs[broker_id] = _Job(name, chain(led, others), change, settles=broker_id)
         self._sessions.partitions_pending(broker_id)
 
     @property
     def is_failing_over(self) -> bool:
         """Whether partitions of a fenced broker or a failed directory are still to be changed."""
-        return bool(self._failures)
+        return bool(self._leaders or self._failures)
+
+    @property
+    def is_moving_leaders(self) -> bool:
+        """Whether a fenced broker may still lead partitions."""
+        return bool(self._leaders)
 
     def _next_slice(self, jobs: _Jobs, image: MetadataImage, now_ms: int) -> Task | None:
         """The next slice of the first job, which then goes to the end of the queue."""
@@ -182,6 +196,8 @@ class Tasks:
             if found is not None:
                 jobs[subject] = job
                 return Task(job.name, partial(_elect, job.change, found))
+            if job.then is not None:
+                self._failures[subject] = job.then
             if job.settles is not None:
                 self._sessions.partitions_done(job.settles, image.offset, now_ms)
         return None
@@ -226,18 +242,18 @@ class Tasks:
     ) -> None:
         """Elects leaders at once where unclean elections may be enabled now."""
         for (type_, name), keys in changed.items():
-            if _UNCLEAN not in keys:
+            if UNCLEAN_ELECTION not in keys:
                 continue
             if type_ != ResourceType.TOPIC:
                 self._leaderless.restart(now_ms)
             elif image.topics.has_key(LEADERLESS) and (topic := image.topics.by_name(name)) is not None:
-                self._unclean[name] = _Job(
-                    f"elect leaders for {name}", elections.partitions_of(topic), elections.elect_leaderless
+                self._elections[name] = _Job(
+                    f"elect leaders for {name}", isr.slices_of(topic), elections.elect_leaderless
                 )
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
-        has_work = self._failures or self._planned or self._unclean
+        has_work = self._leaders or self._failures or self._stopping or self._elections
         next_ms = now_ms if has_work else self._leaderless.due_ms
         dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._scans])
         for due_ms in dues_ms:

@@ -9,23 +9,25 @@ operation does not fit. A loss of leadership drops this object.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
-from quorate.controller.handlers.result import reject
+from quorate.controller.handlers.result import Part, Records, parts_of, reject
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.row_codec import encode_run
+from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import (
     MAX_PAYLOAD,
-    cut_into_batches,
+    BatchLimit,
     fits_one_batch,
     kafka_size,
 )
@@ -157,19 +159,19 @@ class UncommittedState:
         if not records:
             return []
         image, end = self.image, self.next_offset
-        if atomic or len(records) == 1:
-            return [self._replay(records, encode_records(records), image, end, wall_ms)]
+        if type(records) is not Records and (atomic or len(records) == 1):
+            return [self._replay(records, records, encode_records(records), image, end, wall_ms)]
+        limit = None if atomic else self._limits.record_group
         groups: list[RecordGroup] = []
-        start = 0
-        for count, encoded in cut_into_batches(records, self._limits.record_group):
-            groups.append(self._replay(records[start : start + count], encoded, image, end + start, wall_ms))
-            image = groups[-1].image
-            start += count
+        for group, encoded in _in_groups(records, limit):
+            groups.append(self._replay(group, group.parts, encoded, image, end, wall_ms))
+            image, end = groups[-1].image, Offset(end + len(group))
         return groups
 
     def _replay(
         self,
         records: Sequence[AnyDataRecord],
+        parts: Sequence[Part],
         encoded: bytes,
         image: MetadataImage,
         offset: int,
@@ -186,10 +188,38 @@ class UncommittedState:
             )
         delta = MetadataDelta(image)
         transactional = False
-        for record in records:
+        for record in parts:
             if is_marker(record):
                 transactional = True
             else:
                 delta.replay(record)
         provenance = Provenance(offset=offset + count - 1, epoch=self._epoch, append_time_ms=wall_ms)
         return RecordGroup(count, encoded, size, delta, delta.apply(provenance), transactional)
+
+
+def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit | None) -> Iterator[tuple[Records, bytes]]:
+    """The records and their bytes, in groups within the limit. A record above the limit is a group of its own."""
+    group, size = Records(), 0
+    pieces: list[bytes] = []
+    for part, count, data in _encoded(parts_of(records), limit):
+        if pieces and limit is not None and not limit.admits(len(group) + count, size + len(data)):
+            yield group, b"".join(pieces)
+            group, size, pieces = Records(), 0, []
+        group.append(part)
+        size += len(data)
+        pieces.append(data)
+    yield group, b"".join(pieces)
+
+
+def _encoded(parts: Iterable[Part], limit: BatchLimit | None) -> Iterator[tuple[Part, int, bytes]]:
+    for part in parts:
+        if not isinstance(part, PartitionRows):
+            yield part, 1, encode_records((part,))
+            continue
+        count, data = encode_run(part)
+        if limit is None or count == 1 or limit.admits(count, len(data)):
+            yield part, count, data
+        else:
+            rows = [*part.rows.items()]
+            halves = (rows[: count // 2], rows[count // 2 :])
+            yield from _encoded([attrs.evolve(part, rows=dict(half)) for half in halves], limit)

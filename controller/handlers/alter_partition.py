@@ -7,13 +7,14 @@ resigns as leader, waits for newer metadata, or leaves out an ineligible replica
 from typing import Final
 from uuid import UUID
 
-from quorate.controller.handlers import isr
+import attrs
+
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.isr import Electorate
+from quorate.controller.handlers.decisions import Decision, Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target
-from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.rows import PartitionRegistration, unpack_row
 from quorate.metadata.image.topics import TopicImage, merge
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
@@ -23,10 +24,23 @@ from quorate.metadata.protocol.brokers import (
     AlterPartitionResponsePartitionData,
     AlterPartitionResponseTopicData,
 )
-from quorate.metadata.records import RECOVERED, RECOVERING, AnyDataRecord
+from quorate.metadata.records import RECOVERED, RECOVERING, UNCHANGED, PartitionChangeRecord
 
 _EPOCH_UNKNOWN: Final = -1
 """The leader does not know the broker epoch of a member: it is not checked."""
+
+
+@attrs.define
+class _Alteration:
+    """The state of one request."""
+
+    context: Context
+    sender: int
+    decisions: Decisions
+    records: Records = attrs.Factory(Records)
+    seen: dict[UUID, set[int]] = attrs.Factory(dict)
+    admitted: set[tuple[int, int]] = attrs.Factory(set)
+    """(broker id, broker epoch) of the members that passed their check."""
 
 
 def alter_partition(
@@ -43,78 +57,79 @@ def alter_partition(
             ErrorCode.stale_broker_epoch,
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
-    records: list[AnyDataRecord] = []
-    seen: set[tuple[UUID, int]] = set()
-    topics = tuple([
-        _alter_topic(context, request.broker_id, topic, records, seen) for topic in request.topics
-    ])  # fmt: skip
-    return ControllerResult(records, AlterPartitionResponse(topics=topics), atomic=False)
+    alteration = _Alteration(context, request.broker_id, Decisions(Electorate(context)))
+    topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
+    return ControllerResult(alteration.records, AlterPartitionResponse(topics=topics), atomic=False)
 
 
 def _alter_topic(
-    context: Context,
-    sender: int,
-    requested: AlterPartitionRequestTopicData,
-    records: list[AnyDataRecord],
-    seen: set[tuple[UUID, int]],
+    alteration: _Alteration, requested: AlterPartitionRequestTopicData
 ) -> AlterPartitionResponseTopicData:
-    topic = context.image.topics.by_id(requested.topic_id)
+    topic = alteration.context.image.topics.by_id(requested.topic_id)
+    seen = alteration.seen.setdefault(requested.topic_id, set())
     results = []
+    changes: dict[int, Decision] = {}
     for wanted in requested.partitions:
-        key = (requested.topic_id, wanted.partition_index)
         try:
-            if key in seen:
+            if wanted.partition_index in seen:
                 # The second one would not see the record of the first.
                 reject(ErrorCode.invalid_request, "The request names this partition twice.")
-            seen.add(key)
-            results.append(_alter(context, sender, topic, wanted, records))
+            seen.add(wanted.partition_index)
+            results.append(_alter(alteration, topic, wanted, changes))
         except RequestRejected as rejection:
             results.append(
                 AlterPartitionResponsePartitionData(
                     partition_index=wanted.partition_index, error_code=rejection.code
                 )
             )
+    if topic is not None:
+        alteration.decisions.add(alteration.records, topic, changes)
     return AlterPartitionResponseTopicData(topic_id=requested.topic_id, partitions=tuple(results))
 
 
 def _alter(
-    context: Context,
-    sender: int,
+    alteration: _Alteration,
     topic: TopicImage | None,
     wanted: AlterPartitionRequestPartitionData,
-    records: list[AnyDataRecord],
+    changes: dict[int, Decision],
 ) -> AlterPartitionResponsePartitionData:
     if topic is None:
         reject(ErrorCode.unknown_topic_id, "No such topic id.")
-    partition = topic.partition(wanted.partition_index)
-    if partition is None:
-        reject(
-            ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{wanted.partition_index}."
+    index, decisions = wanted.partition_index, alteration.decisions
+    if not (row := topic.row(index)):
+        reject(ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{index}.")
+    partition = unpack_row(row)
+    isr, recovery = tuple([one.broker_id for one in wanted.new_isr_with_epochs]), wanted.leader_recovery_state
+    _check_epochs(alteration.sender, partition, wanted)
+    _check_isr(partition, isr, recovery)
+    _check_members(alteration, wanted)
+    if recovery == partition.leader_recovery_state:
+        decision = decisions.decide(topic, row, isr)
+    else:
+        decision = decisions.decide_alone(topic, partition, Target(isr=isr, leader_recovery_state=recovery))
+    changes[index] = decision
+    if isinstance(decision, PartitionChangeRecord):
+        after = merge(partition, decision)
+        isr, recovery, has_new_epoch = (
+            after.isr,
+            after.leader_recovery_state,
+            decision.leader is not UNCHANGED,
         )
-    _check_epochs(sender, partition, wanted)
-    _check_isr(partition, wanted)
-    _check_members(context, wanted)
-    target = Target(
-        isr=tuple([member.broker_id for member in wanted.new_isr_with_epochs]),
-        leader_recovery_state=wanted.leader_recovery_state,
-    )
-    after = partition
-    for record in isr.elect(
-        context, [(topic, wanted.partition_index, partition)], Electorate(context), lambda _: target
-    ):
-        records.append(record)
-        after = merge(partition, record)
-    if after.leader != partition.leader or after.leader_epoch != partition.leader_epoch:
+    else:
+        isr = partition.isr if decision is None or decision.isr is None else decision.isr
+        recovery = partition.leader_recovery_state
+        has_new_epoch = decision is not None and decision.leader is not None
+    if has_new_epoch:
         # The change ended a reassignment that removes the sender as leader. It IS written; after this code the sender
         # waits for the metadata.
         reject(ErrorCode.new_leader_elected, "The change made another replica the leader.")
     return AlterPartitionResponsePartitionData(
-        partition_index=wanted.partition_index,
-        leader_id=after.leader,
-        leader_epoch=after.leader_epoch,
-        isr=after.isr,
-        leader_recovery_state=after.leader_recovery_state,
-        partition_epoch=after.partition_epoch,
+        partition_index=index,
+        leader_id=partition.leader,
+        leader_epoch=partition.leader_epoch,
+        isr=isr,
+        leader_recovery_state=recovery,
+        partition_epoch=partition.partition_epoch + (decision is not None),
     )
 
 
@@ -132,13 +147,11 @@ def _check_epochs(
         reject(ErrorCode.invalid_update_version, f"The partition epoch is {partition.partition_epoch}.")
 
 
-def _check_isr(partition: PartitionRegistration, wanted: AlterPartitionRequestPartitionData) -> None:
-    members = [member.broker_id for member in wanted.new_isr_with_epochs]
-    if len(set(members)) != len(members) or not set(members) <= set(partition.replicas):
+def _check_isr(partition: PartitionRegistration, members: tuple[int, ...], state: int) -> None:
+    if len(set(members).intersection(partition.replicas)) != len(members):
         reject(ErrorCode.invalid_request, "The ISR has a duplicate, or a broker that is not a replica.")
     if partition.leader not in members:
         reject(ErrorCode.invalid_request, "The leader must be in the ISR.")
-    state = wanted.leader_recovery_state
     if state not in (RECOVERED, RECOVERING):
         reject(ErrorCode.invalid_request, f"Unknown leader recovery state {state}.")
     if state == RECOVERING and len(members) > 1:
@@ -147,11 +160,14 @@ def _check_isr(partition: PartitionRegistration, wanted: AlterPartitionRequestPa
         reject(ErrorCode.invalid_request, "A recovered leader cannot return to the state RECOVERING.")
 
 
-def _check_members(context: Context, wanted: AlterPartitionRequestPartitionData) -> None:
+def _check_members(alteration: _Alteration, wanted: AlterPartitionRequestPartitionData) -> None:
     for member in wanted.new_isr_with_epochs:
-        broker = context.broker(member.broker_id)
+        if (key := (member.broker_id, member.broker_epoch)) in alteration.admitted:
+            continue
+        broker = alteration.context.broker(member.broker_id)
         if broker is None or broker.fenced or broker.in_controlled_shutdown:
             reject(ErrorCode.ineligible_replica, f"Broker {member.broker_id} is not active.")
         if member.broker_epoch not in (_EPOCH_UNKNOWN, broker.epoch):
             # The leader knows a previous incarnation of this broker, whose log may have had more records.
             reject(ErrorCode.ineligible_replica, f"Broker {member.broker_id} has epoch {broker.epoch}.")
+        alteration.admitted.add(key)

@@ -4,15 +4,18 @@ Lightweight brokers get replicas only while no broker with data is registered: a
 not depend on a broker that stores no topic data.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from functools import cached_property
 from uuid import UUID
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.isr import default_directory
-from quorate.controller.handlers.placement import Candidate, place
+from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.records import RECOVERED, PartitionRecord
+from quorate.metadata.image.rows import new_row
+from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.records import PartitionRecord
 
 
 def check_manual_assignment(context: Context, replicas: Sequence[int], expected_replicas: int | None) -> None:
@@ -55,44 +58,52 @@ def require_active(context: Context, replicas: Sequence[int], partition_id: int)
         )
 
 
-def place_partitions(context: Context, count: int, replication_factor: int) -> list[tuple[int, ...]]:
-    """Replicas for new partitions, chosen by the controller.
+class NewPartitions:
+    """Places the new partitions of one request, and makes their records."""
 
-    Raises:
-        RequestRejected: INVALID_REPLICATION_FACTOR.
-    """
-    only_with_data = context.image.cluster.has_data
-    candidates = (
-        Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced)
-        for broker in context.image.cluster.brokers.values()
-        if not broker.in_controlled_shutdown
-        and not broker.is_fully_cordoned
-        and not (only_with_data and broker.is_lightweight)
-    )
-    return place(candidates, partition_count=count, replication_factor=replication_factor, rng=context.rng)
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._rows: dict[tuple[int, ...], bytes] = {}
 
+    def place(self, count: int, replication_factor: int) -> list[tuple[int, ...]]:
+        """Replicas for new partitions, chosen by the controller.
 
-def partition_records(
-    context: Context, topic_id: UUID, first_partition: int, assignments: Iterable[tuple[int, ...]]
-) -> Iterator[PartitionRecord]:
-    """The records of new partitions: the active replicas form the ISR, the first of them is the leader."""
-    version = context.version_of(PartitionRecord)
-    brokers = context.image.cluster.brokers
-    active = {b.id for b in brokers.values() if not b.fenced and not b.in_controlled_shutdown}
-    directories: dict[int, UUID] = {b.id: default_directory(b) for b in brokers.values()}
-    for partition_id, replicas in enumerate(assignments, first_partition):
-        isr = tuple([r for r in replicas if r in active])
-        yield PartitionRecord(
-            version=version,
-            partition_id=partition_id,
-            topic_id=topic_id,
-            replicas=replicas,
-            isr=isr,
-            leader=isr[0],
-            leader_recovery_state=RECOVERED,
-            leader_epoch=0,
-            partition_epoch=0,
-            directories=tuple([directories[r] for r in replicas]),
+        Raises:
+            RequestRejected: INVALID_REPLICATION_FACTOR.
+        """
+        return self._placer.place(count, replication_factor, self._context.rng)
+
+    def records(
+        self, topic_id: UUID, first_partition: int, assignments: Iterable[tuple[int, ...]]
+    ) -> PartitionRows:
+        """The active replicas form the ISR, and the first of them is the leader."""
+        known = self._rows.get
+        rows = {index: known(one) or self._row(one) for index, one in enumerate(assignments, first_partition)}
+        return PartitionRows(topic_id, rows, self._context.version_of(PartitionRecord))
+
+    def _row(self, replicas: tuple[int, ...]) -> bytes:
+        isr = tuple(filter(self._active.__contains__, replicas))
+        row = self._rows[replicas] = new_row(replicas, isr, map(self._directories.__getitem__, replicas))
+        return row
+
+    @cached_property
+    def _active(self) -> set[int]:
+        return set(filter(self._context.is_active, self._context.image.cluster.brokers))
+
+    @cached_property
+    def _directories(self) -> dict[int, bytes]:
+        return {one.id: default_directory(one).bytes for one in self._context.image.cluster.brokers.values()}
+
+    @cached_property
+    def _placer(self) -> Placer:
+        cluster = self._context.image.cluster
+        only_with_data = cluster.has_data
+        return Placer(
+            Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced)
+            for broker in cluster.brokers.values()
+            if not broker.in_controlled_shutdown
+            and not broker.is_fully_cordoned
+            and not (only_with_data and broker.is_lightweight)
         )
 
 

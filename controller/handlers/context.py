@@ -29,6 +29,7 @@ from quorate.metadata.values import value_class
 
 NEWEST_API_VERSION: Final = 32767
 MIN_ISR: Final = "min.insync.replicas"
+UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
 
 
 class SessionView(Protocol):
@@ -135,10 +136,9 @@ class Context:
         if not self.keeps_eligible_leaders:
             return None
         overrides = self.image.configs.of(ResourceType.TOPIC, topic.name)
-        first = topic.partition(0)
-        check(first is not None, f"topic {topic.name} has no partition 0")
-        replicas = 0 if first is None else len(first.replicas)
-        return min(_as_integer(effective_topic_value(MIN_ISR, overrides, self.node_configs())), replicas)
+        check(bool(topic.row(0)), f"topic {topic.name} has no partition 0")
+        wanted = _as_integer(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
+        return min(wanted, topic.replication_factor)
 
     def unclean_election_allowed(self, topic: str) -> bool:
         """The effective unclean.leader.election.enable of a topic."""
@@ -162,7 +162,7 @@ def node_configs(image: MetadataImage, config: ControllerConfig) -> NodeConfigs:
 def unclean_election_allowed(image: MetadataImage, config: ControllerConfig, topic: str) -> bool:
     """The topic's override, else this node's dynamic value, else the cluster's, else the file's, else false."""
     overrides = image.configs.of(ResourceType.TOPIC, topic)
-    value = effective_topic_value("unclean.leader.election.enable", overrides, node_configs(image, config))
+    value = effective_topic_value(UNCLEAN_ELECTION, overrides, node_configs(image, config))
     return _is_true(value)
 
 

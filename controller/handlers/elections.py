@@ -9,12 +9,19 @@ from typing import Final
 
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.isr import Electorate, Slice, newest
-from quorate.controller.handlers.partition_change import Election
-from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
-from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.controller.handlers.decisions import Decision, Decisions, Electorate, Rule
+from quorate.controller.handlers.isr import Slice, newest
+from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, Target
+from quorate.controller.handlers.result import ControllerResult, Records, reject
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import LEADERLESS, NOT_PREFERRED, PartitionRegistration
+from quorate.metadata.image.rows import (
+    LEADERLESS,
+    NOT_PREFERRED,
+    PartitionRegistration,
+    row_leaders,
+    unpack_row,
+)
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
@@ -22,7 +29,7 @@ from quorate.metadata.protocol.topics import (
     PartitionResult,
     ReplicaElectionResult,
 )
-from quorate.metadata.records import NO_LEADER, AnyDataRecord
+from quorate.metadata.records import NO_LEADER
 
 MAX_PARTITIONS_ELECTED_AT_ONCE: Final = 100_000
 """ElectLeaders without a list means every partition; above this number it would block the controller for seconds."""
@@ -45,17 +52,17 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
             f"Unknown election type {request.election_type}: 0 elects preferred leaders, 1 elects uncleanly.",
         )
     election = Election.PREFERRED if request.election_type == PREFERRED else Election.UNCLEAN
-    records: list[AnyDataRecord] = []
+    decisions = _Requested(context, election)
     requested = _every_partition(context) if request.topic_partitions is None else _named(request)
     results = []
     for topic, partitions in requested:
-        outcomes = [_elect_one(context, topic, partition, election, records) for partition in partitions]
+        outcomes = decisions.elect(topic, partitions)
         if request.topic_partitions is None:
             outcomes = [o for o in outcomes if o.error_code is not ErrorCode.election_not_needed]
         if outcomes or request.topic_partitions is not None:
             results.append(ReplicaElectionResult(topic=topic, partition_result=tuple(outcomes)))
     response = ElectLeadersResponse(replica_election_results=tuple(results))
-    return ControllerResult(records, response, atomic=False)
+    return ControllerResult(decisions.records, response, atomic=False)
 
 
 def _every_partition(context: Context) -> Iterator[tuple[str, Iterable[int]]]:
@@ -78,55 +85,64 @@ def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
     yield from partitions.items()
 
 
-def _elect_one(
-    context: Context, name: str, partition_id: int, election: Election, records: list[AnyDataRecord]
-) -> PartitionResult:
-    try:
-        record = _decide(context, name, partition_id, election)
-        context.check_record_limit(records, 1, "this election")
-    except TooLarge:
-        raise
-    except RequestRejected as rejection:
-        return PartitionResult(
-            partition_id=partition_id, error_code=rejection.code, error_message=rejection.message
+class _Requested(Decisions):
+    """The elections of one request."""
+
+    def __init__(self, context: Context, election: Election) -> None:
+        electorate = Electorate(context)
+        # Kafka would elect another leader if the preferred one may not lead and the current one may not stay.
+        rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
+        super().__init__(electorate, rule, election=election)
+        self.records = Records()
+
+    def elect(self, name: str, partitions: Iterable[int]) -> list[PartitionResult]:
+        topic, results = self._context.image.topics.by_name(name), []
+        changes: dict[int, Decision] = {}
+        for index in partitions:
+            row = b"" if topic is None else topic.row(index)
+            if topic is not None and row and (decision := self.decide(topic, row)) is not None:
+                changes[index] = decision
+                self._context.check_record_limit(self.records, len(changes), "this election")
+                results.append(PartitionResult(partition_id=index))
+            else:
+                code, message = self._why_not(topic, name, index)
+                results.append(PartitionResult(partition_id=index, error_code=code, error_message=message))
+        if topic is not None:
+            self.add(self.records, topic, changes)
+        return results
+
+    def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
+        if topic is None:
+            return ErrorCode.unknown_topic_or_partition, f"No such topic as {name}"
+        if not (row := topic.row(index)):
+            return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
+        leader, preferred = row_leaders(row)
+        if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
+            return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
+        partition = unpack_row(row)
+        if self._election is Election.PREFERRED:
+            return ErrorCode.preferred_leader_not_available, (
+                f"The preferred leader, broker {preferred}, is fenced, shutting down or not in the ISR "
+                f"{list(partition.isr)}."
+            )
+        return (
+            ErrorCode.eligible_leaders_not_available,
+            f"None of the replicas {list(partition.replicas)} is on an active broker.",
         )
-    records.append(record)
-    return PartitionResult(partition_id=partition_id)
 
 
-def _decide(context: Context, name: str, partition_id: int, election: Election) -> AnyDataRecord:
-    topic = context.image.topics.by_name(name)
-    if topic is None:
-        reject(ErrorCode.unknown_topic_or_partition, f"No such topic as {name}")
-    partition = topic.partition(partition_id)
-    if partition is None:
-        reject(ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{partition_id}")
-    if partition.leader != NO_LEADER and (
-        election is Election.UNCLEAN or partition.leader == partition.preferred_replica
-    ):
-        reject(ErrorCode.election_not_needed, "Leader election not needed for topic partition.")
-    electorate = Electorate(context)
-    if election is Election.PREFERRED and not _can_lead(electorate, partition, partition.replicas[0]):
-        # Kafka would elect another leader if the current one may not stay, and report success.
-        reject(
-            ErrorCode.preferred_leader_not_available,
-            f"The preferred leader, broker {partition.replicas[0]}, is fenced, shutting down or not in the ISR "
-            f"{list(partition.isr)}.",
-        )
-    for record in isr.elect(
-        context, [(topic, partition_id, partition)], electorate, election=lambda _: election
-    ):
-        return record
-    raise RequestRejected(
-        ErrorCode.eligible_leaders_not_available,
-        f"None of the replicas {list(partition.replicas)} is on an active broker.",
-    )
+def _if_preferred_can_lead(electorate: Electorate) -> Rule:
+    def target(partition: PartitionRegistration) -> Target | None:
+        preferred = partition.preferred_replica
+        is_complete = preferred in (partition.isr or partition.eligible_leader_replicas)
+        can_lead = partition.leader != preferred and is_complete and electorate.admits(preferred, partition)
+        return UNCHANGED_TARGET if can_lead else None
+
+    return target
 
 
-def _can_lead(electorate: Electorate, partition: PartitionRegistration, replica: int) -> bool:
-    return replica in (partition.isr or partition.eligible_leader_replicas) and electorate.admits(
-        replica, partition
-    )
+def _if_leaderless(partition: PartitionRegistration) -> Target | None:
+    return UNCHANGED_TARGET if partition.leader == NO_LEADER else None
 
 
 # --- the periodic tasks -------------------------------------------------------------------------------------
@@ -134,25 +150,19 @@ def _can_lead(electorate: Electorate, partition: PartitionRegistration, replica:
 
 def find_not_preferred(image: MetadataImage) -> Iterator[Slice]:
     """The partitions whose leader is not the preferred replica although that one is in the ISR, a slice at a time."""
-    return isr.in_slices(image.topics.partitions_with_key(NOT_PREFERRED))
+    return isr.in_slices(image.topics.rows_with_key(NOT_PREFERRED))
 
 
 def find_leaderless(image: MetadataImage) -> Iterator[Slice]:
     """The leaderless partitions, a slice at a time."""
-    return isr.in_slices(image.topics.partitions_with_key(LEADERLESS))
+    return isr.in_slices(image.topics.rows_with_key(LEADERLESS))
 
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
     electorate = Electorate(context)
-    partitions = (
-        located
-        for located in newest(context, candidates)
-        if located[2].leader != located[2].replicas[0]
-        and _can_lead(electorate, located[2], located[2].replicas[0])
-    )
-    records = isr.elect(context, partitions, electorate, election=lambda _: Election.PREFERRED)
-    return ControllerResult([*records], None, atomic=False)
+    decisions = Decisions(electorate, _if_preferred_can_lead(electorate), election=Election.PREFERRED)
+    return ControllerResult(decisions.for_all(newest(context, candidates)), None, atomic=False)
 
 
 def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[None]:
@@ -160,10 +170,5 @@ def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[No
 
     Clean elections are needed here if a controller failed between unfencing a broker and the elections after it.
     """
-    partitions = (located for located in newest(context, candidates) if located[2].leader == NO_LEADER)
-    return ControllerResult([*isr.elect(context, partitions, Electorate(context))], None, atomic=False)
-
-
-def partitions_of(topic: TopicImage) -> Iterator[Slice]:
-    """All partitions of one topic, a slice at a time."""
-    return isr.in_slices((topic.id, index) for index in topic.indexes())
+    decisions = Decisions(Electorate(context), _if_leaderless)
+    return ControllerResult(decisions.for_all(newest(context, candidates)), None, atomic=False)

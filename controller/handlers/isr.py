@@ -11,76 +11,57 @@ broker with data rejoins through the leader's AlterPartition, as in Kafka.
 
 One operation changes a limited number of partitions: a hundred thousand at once would block the controller for seconds,
 longer than an election timeout. The others follow in slices (`continue_change`); until then the broker is not unfenced.
-A new active controller completes the changes that the previous one has started.
+Clients wait for the partitions that the broker led, so these come first. A new active controller completes the changes
+that the previous one has started.
 """
 
-import functools
 import itertools
-from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Final, TypeAlias
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, TypeAlias, TypeVar
 from uuid import UUID
 
 import attrs
 
 from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import (
     UNCHANGED_TARGET,
-    Election,
     Target,
-    change_partition,
     without,
 )
-from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.result import ControllerResult, Records
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import ELIGIBLE, IN_SYNC, LEADERLESS, OUT_OF_SYNC, PartitionRegistration
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.rows import (
+    ELIGIBLE,
+    IN_SYNC,
+    LEADERLESS,
+    OUT_OF_SYNC,
+    PartitionRegistration,
+    row_leaders,
+    unpack_row,
+)
+from quorate.metadata.image.topics import Rows, TopicImage
 from quorate.metadata.records import (
     NO_LEADER,
     UNCHANGED,
     AnyDataRecord,
     BrokerRegistrationChangeRecord,
-    PartitionChangeRecord,
     Unchanged,
     UnregisterBrokerRecord,
 )
 
+_K = TypeVar("_K")
+_V = TypeVar("_V")
+
 PARTITIONS_AT_ONCE: Final = 2_000
 """How many partitions of a broker one operation checks."""
-PARTITIONS_PER_SLICE: Final = 250
-"""How many partitions a task of the controller changes in one turn; requests are served between the turns."""
+PARTITIONS_PER_SLICE: Final = 1_000
+"""How many partitions a task of the controller checks in one turn; requests are served between the turns."""
 
-Slice: TypeAlias = list[tuple[UUID, int]]
-"""(topic id, partition) of partitions to check."""
-
-Located: TypeAlias = tuple[TopicImage, int, PartitionRegistration]
-"""A partition: topic, number, state."""
-
-
-@attrs.frozen
-class Electorate:
-    """Which replicas may become leader in one operation.
-
-    The image does not have the operation's own records yet: `joining` counts as active although the image has it as
-    fenced, `leaving` does not although the image has it as active.
-    """
-
-    context: Context
-    joining: int | None = None
-    leaving: int | None = None
-
-    def admits(self, replica: int, partition: PartitionRegistration) -> bool:
-        """Whether a replica may lead this partition."""
-        if replica == self.leaving:
-            return False
-        broker = self.context.broker(replica)
-        if broker is None:
-            return False
-        if replica != self.joining and (broker.fenced or broker.in_controlled_shutdown):
-            return False
-        directory = partition.directory(replica)
-        return directory is not None and broker.has_online_directory(directory)
+Slice: TypeAlias = list[tuple[UUID, list[int]]]
+"""Partitions to check: topic ids, each with partition numbers."""
 
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
@@ -90,42 +71,11 @@ def default_directory(broker: BrokerRegistration | None) -> UUID:
     return broker.log_dirs[0] if len(broker.log_dirs) == 1 else UNASSIGNED_DIRECTORY
 
 
-def elect(
-    context: Context,
-    partitions: Iterable[Located],
-    electorate: Electorate,
-    target: Callable[[PartitionRegistration], Target] = lambda _: UNCHANGED_TARGET,
-    election: Callable[[str], Election] | None = None,
-    stopped_uncleanly: Collection[int] = (),
-) -> Iterator[PartitionChangeRecord]:
-    """A change for each partition that needs one. `election`: by topic; the default follows the topic's config."""
-    version = context.version_of(PartitionChangeRecord)
-    modes: dict[str, tuple[Election, int | None]] = {}
-    for topic, index, partition in partitions:
-        known = modes.get(topic.name)
-        if known is None:
-            mode = (election or _allowed(context))(topic.name)
-            known = modes[topic.name] = mode, context.effective_min_isr(topic)
-        record = change_partition(
-            partition,
-            topic_id=topic.id,
-            partition_id=index,
-            version=version,
-            may_lead=functools.partial(electorate.admits, partition=partition),
-            election=known[0],
-            target=target(partition),
-            min_isr=known[1],
-            stopped_uncleanly=stopped_uncleanly,
-        )
-        if record is not None:
-            yield record
-
-
 @attrs.frozen
 class BrokerChange:
     """Records that change a broker and its first `PARTITIONS_AT_ONCE` partitions."""
 
-    records: list[AnyDataRecord]
+    records: Sequence[AnyDataRecord]
     more_partitions_of: int | None = None
     """The broker, if it has more partitions; `continue_change` changes these."""
 
@@ -137,38 +87,36 @@ def fence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Fences a broker and removes it from its ISRs; no change if it is fenced already."""
     if broker.fenced:
         return NO_CHANGE
-    first, more_partitions_of = _first_partitions(context, broker.id)
-    change = _registration_change(context, broker, fenced=True)
-    return BrokerChange([*_taken_from(context, broker.id, first), change], more_partitions_of)
+    records, more_partitions_of = _first_taken_from(context, broker.id)
+    records.append(_registration_change(context, broker, fenced=True))
+    return BrokerChange(records, more_partitions_of)
 
 
 def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unfences a broker, which may then become the leader of leaderless partitions."""
-    first, more_partitions_of = _first_partitions(context, broker.id)
+    first, has_more = _first(context.image.topics.rows_with_replica(broker.id))
     change = _registration_change(context, broker, fenced=False)
-    return BrokerChange([change, *_given_to(context, broker, first)], more_partitions_of)
+    return BrokerChange(Records([change], _given_to(context, broker, first)), broker.id if has_more else None)
 
 
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Puts a broker into controlled shutdown and moves its leaderships."""
-    first, more_partitions_of = _first_partitions(context, broker.id)
+    records, more_partitions_of = _first_taken_from(context, broker.id)
     change = _registration_change(context, broker, in_controlled_shutdown=True)
-    return BrokerChange([change, *_taken_from(context, broker.id, first)], more_partitions_of)
+    return BrokerChange(Records([change], records), more_partitions_of)
 
 
 def unregister(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unregisters a broker and removes it from its ISRs. It stays in the replica lists."""
-    first, more_partitions_of = _first_partitions(context, broker.id)
-    gone = UnregisterBrokerRecord(
-        version=context.version_of(UnregisterBrokerRecord), broker_id=broker.id, broker_epoch=broker.epoch
-    )
-    return BrokerChange([*_taken_from(context, broker.id, first), gone], more_partitions_of)
+    records, more_partitions_of = _first_taken_from(context, broker.id)
+    version = context.version_of(UnregisterBrokerRecord)
+    records.append(UnregisterBrokerRecord(version=version, broker_id=broker.id, broker_epoch=broker.epoch))
+    return BrokerChange(records, more_partitions_of)
 
 
 def remove_previous_incarnation(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Removes a broker from its ISRs before its new incarnation is registered."""
-    first, more_partitions_of = _first_partitions(context, broker.id)
-    return BrokerChange([*_taken_from(context, broker.id, first)], more_partitions_of)
+    return BrokerChange(*_first_taken_from(context, broker.id))
 
 
 def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange:
@@ -176,31 +124,77 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
     The registration erases the evidence of the unclean shutdown, so it has to wait while `more_partitions_of` is set.
     """
-    affected = _in_sync_or_eligible(context, broker_id)
-    first = [*itertools.islice(affected, PARTITIONS_AT_ONCE)]
-    records = _data_lost(context, broker_id, first)
-    return BrokerChange([*records], broker_id if next(affected, None) is not None else None)
+    first, has_more = _first(_in_sync_or_eligible(context, broker_id))
+    return BrokerChange(_data_lost(context, broker_id, first), broker_id if has_more else None)
 
 
 def continue_change(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
     """Changes further partitions of a broker for its current state: active or not."""
-    located = newest(context, candidates)
-    if context.is_active(broker_id):
-        broker = context.broker(broker_id)
-        records = [] if broker is None else [*_given_to(context, broker, located)]
-    else:
-        records = [*_taken_from(context, broker_id, located)]
-    return ControllerResult(records, None, atomic=False)
+    broker, partitions = context.broker(broker_id), newest(context, candidates)
+    if broker is not None and context.is_active(broker_id):
+        return ControllerResult(_given_to(context, broker, partitions), None, atomic=False)
+    return ControllerResult(_taken_from(context, broker_id, partitions), None, atomic=False)
 
 
-def find_partitions(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
-    """The partitions that may have to change for the broker's state, a slice at a time."""
-    partitions = image.topics.partitions_with_replica(broker_id, *_pending_keys(image, broker_id))
-    return in_slices((topic.id, index) for topic, index, _ in partitions)
+def find_partitions(image: MetadataImage, broker_id: int) -> tuple[Iterator[Slice], Iterator[Slice]]:
+    """The partitions that may have to change for the broker's state, a slice at a time, in two stages.
+
+    The first stage has those that an inactive broker leads, and must be finished before the second begins.
+    """
+    if image.cluster.is_active(broker_id):
+        return iter(()), in_slices(
+            image.topics.rows_with_replica(broker_id, *_pending_keys(image, broker_id))
+        )
+    followed: Slice = []
+
+    def led() -> Iterator[Slice]:
+        for part in _limited(image.topics.rows_with_key(IN_SYNC + broker_id), _slice_size()):
+            found: Slice = []
+            for topic, rows in part:
+                leads: list[int] = []
+                follows: list[int] = []
+                for index, row in rows:
+                    (leads if row_leaders(row)[0] == broker_id else follows).append(index)
+                if leads:
+                    found.append((topic.id, leads))
+                if follows:
+                    followed.append((topic.id, follows))
+            yield found
+
+    return led(), _limited(followed, _slice_size())
 
 
-def in_slices(partitions: Iterator[tuple[UUID, int]]) -> Iterator[Slice]:
-    while part := [*itertools.islice(partitions, min(PARTITIONS_PER_SLICE, PARTITIONS_AT_ONCE))]:
+def in_slices(partitions: Iterable[Rows]) -> Iterator[Slice]:
+    return _limited(((topic.id, [index for index, _ in rows]) for topic, rows in partitions), _slice_size())
+
+
+def slices_of(topic: TopicImage) -> Iterator[Slice]:
+    """All partitions of one topic."""
+    indexes = topic.indexes()
+    while part := [*itertools.islice(indexes, _slice_size())]:
+        yield [(topic.id, part)]
+
+
+def _slice_size() -> int:
+    return min(PARTITIONS_PER_SLICE, PARTITIONS_AT_ONCE)
+
+
+def _limited(groups: Iterable[tuple[_K, list[_V]]], limit: int) -> Iterator[list[tuple[_K, list[_V]]]]:
+    """The groups in parts of at most `limit` members. An empty group counts as one: finding it was work too."""
+    part: list[tuple[_K, list[_V]]] = []
+    room = limit
+    for key, members in groups:
+        at = 0
+        while at == 0 or at < len(members):
+            if not room:
+                yield part
+                part, room = [], limit
+            taken = members[at : at + room]
+            if taken:
+                part.append((key, taken))
+            size = len(taken) or 1
+            at, room = at + size, room - size
+    if part:
         yield part
 
 
@@ -228,13 +222,12 @@ def _pending_keys(image: MetadataImage, broker_id: int) -> tuple[int, ...]:
     return (LEADERLESS, OUT_OF_SYNC + broker_id) if broker.is_lightweight else (LEADERLESS,)
 
 
-def newest(context: Context, candidates: Slice) -> Iterator[Located]:
+def newest(context: Context, candidates: Slice) -> Iterator[Rows]:
     """The current state of those partitions that still exist."""
-    for topic_id, index in candidates:
-        topic = context.image.topics.by_id(topic_id)
-        partition = None if topic is None else topic.partition(index)
-        if topic is not None and partition is not None:
-            yield topic, index, partition
+    topics = context.image.topics
+    for topic_id, indexes in candidates:
+        if (topic := topics.by_id(topic_id)) is not None:
+            yield topic, [(index, row) for index in indexes if (row := topic.row(index))]
 
 
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:
@@ -254,41 +247,44 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    first = itertools.islice(_in_sync_or_eligible(context, broker.id), PARTITIONS_AT_ONCE)
-    records = _data_lost(context, broker.id, (one for one in first if one[2].directory(broker.id) in lost))
+    first, _ = _first(_in_sync_or_eligible(context, broker.id))
+    records = _data_lost(context, broker.id, _where(first, lambda one: one.directory(broker.id) in lost))
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
-    return BrokerChange([*records, _registration_change(context, broker, log_dirs=remaining)])
+    records.append(_registration_change(context, broker, log_dirs=remaining))
+    return BrokerChange(records)
 
 
 def find_replicas(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
     """All partitions with a replica on the broker, a slice at a time."""
-    return in_slices((topic.id, index) for topic, index, _ in image.topics.partitions_with_replica(broker_id))
+    return in_slices(image.topics.rows_with_replica(broker_id))
 
 
 def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
     """Removes the broker's replicas in unregistered directories from the ISRs of these partitions."""
     broker = context.broker(broker_id)
-    affected = (
-        (topic, index, partition)
-        for topic, index, partition in newest(context, candidates)
-        if broker is not None
-        and broker_id in (*partition.isr, *partition.eligible_leader_replicas)
-        and not broker.has_online_directory(partition.directory(broker_id) or UNASSIGNED_DIRECTORY)
-    )
-    return ControllerResult([*_data_lost(context, broker_id, affected)], None, atomic=False)
+
+    def is_offline(partition: PartitionRegistration) -> bool:
+        return (
+            broker is not None
+            and broker_id in (*partition.isr, *partition.eligible_leader_replicas)
+            and not broker.has_online_directory(partition.directory(broker_id) or UNASSIGNED_DIRECTORY)
+        )
+
+    affected = _where(newest(context, candidates), is_offline)
+    return ControllerResult(_data_lost(context, broker_id, affected), None, atomic=False)
 
 
-def _data_lost(
-    context: Context, broker_id: int, partitions: Iterable[Located]
-) -> Iterator[PartitionChangeRecord]:
+def _where(partitions: Iterable[Rows], wanted: Callable[[PartitionRegistration], bool]) -> Iterator[Rows]:
+    return ((topic, [one for one in rows if wanted(unpack_row(one[1]))]) for topic, rows in partitions)
+
+
+def _data_lost(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
     """The broker leaves the ISRs and is not eligible: it stopped uncleanly, or an empty disk may replace its own."""
-    return elect(
-        context,
-        partitions,
+    return Decisions(
         Electorate(context, leaving=broker_id),
         lambda partition: Target(isr=without(partition.isr, broker_id)),
         stopped_uncleanly=(broker_id,),
-    )
+    ).for_all(partitions)
 
 
 def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[UUID]) -> BrokerChange:
@@ -299,60 +295,57 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
 
 def leads_something(context: Context, broker_id: int) -> bool:
     """Whether the broker leads any partition; also True if it has more than `PARTITIONS_AT_ONCE` partitions."""
-    partitions = context.image.topics.partitions_with_replica(broker_id)
-    first = itertools.islice(partitions, PARTITIONS_AT_ONCE)
-    return any(partition.leader == broker_id for _, _, partition in first) or any(True for _ in partitions)
+    first, has_more = _first(context.image.topics.rows_with_replica(broker_id))
+    return has_more or any(row_leaders(row)[0] == broker_id for _, rows in first for _, row in rows)
 
 
-def _in_sync_or_eligible(context: Context, broker_id: int) -> Iterator[Located]:
+def _in_sync_or_eligible(context: Context, broker_id: int) -> Iterator[Rows]:
     """The partitions that have the broker in their ISR or as an eligible leader."""
-    return context.image.topics.partitions_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
+    found = context.image.topics.rows_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
+    return (one for one in found if one[1])
 
 
-def _first_partitions(context: Context, broker_id: int) -> tuple[list[Located], int | None]:
-    """(the first partitions with a replica on the broker, the broker if it has more)"""
-    partitions = context.image.topics.partitions_with_replica(broker_id)
-    first = [*itertools.islice(partitions, PARTITIONS_AT_ONCE)]
-    return first, broker_id if next(partitions, None) is not None else None
+def _first(partitions: Iterator[Rows]) -> tuple[list[Rows], bool]:
+    """The first `PARTITIONS_AT_ONCE` partitions, and whether there are more."""
+    first: list[Rows] = []
+    room = PARTITIONS_AT_ONCE
+    for topic, rows in partitions:
+        first.append((topic, rows[:room]))
+        room -= len(rows)
+        if room < 0:
+            return first, True
+    return first, False
 
 
-def _taken_from(
-    context: Context, broker_id: int, partitions: Iterable[Located]
-) -> Iterator[PartitionChangeRecord]:
+def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | None]:
+    """The changes of a leaving broker's first partitions, and the broker if it has more; then only leaders change."""
+    first, has_more = _first(context.image.topics.rows_with_replica(broker_id))
+    if has_more:
+        first = [
+            (topic, [one for one in rows if row_leaders(one[1])[0] == broker_id]) for topic, rows in first
+        ]
+    return _taken_from(context, broker_id, first), broker_id if has_more else None
+
+
+def _taken_from(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
     """A change for each partition that has the broker in its ISR."""
-    affected = (located for located in partitions if broker_id in located[2].isr)
-    return elect(
-        context,
-        affected,
-        Electorate(context, leaving=broker_id),
-        lambda partition: Target(isr=without(partition.isr, broker_id)),
-    )
+
+    def target(partition: PartitionRegistration) -> Target | None:
+        return Target(isr=without(partition.isr, broker_id)) if broker_id in partition.isr else None
+
+    return Decisions(Electorate(context, leaving=broker_id), target).for_all(partitions)
 
 
-def _given_to(
-    context: Context, broker: BrokerRegistration, partitions: Iterable[Located]
-) -> Iterator[PartitionChangeRecord]:
+def _given_to(context: Context, broker: BrokerRegistration, partitions: Iterable[Rows]) -> Records:
     """A change for each partition that the active broker may lead or whose ISR it rejoins."""
     rejoins = broker.is_lightweight
 
-    def target(partition: PartitionRegistration) -> Target:
-        if not rejoins or broker.id in partition.isr:
-            return UNCHANGED_TARGET
-        return Target(isr=tuple([r for r in partition.replicas if r == broker.id or r in partition.isr]))
+    def target(partition: PartitionRegistration) -> Target | None:
+        if rejoins and broker.id not in partition.isr:
+            return Target(isr=tuple([r for r in partition.replicas if r == broker.id or r in partition.isr]))
+        return UNCHANGED_TARGET if partition.leader == NO_LEADER else None
 
-    affected = (
-        located
-        for located in partitions
-        if located[2].leader == NO_LEADER or (rejoins and broker.id not in located[2].isr)
-    )
-    return elect(context, affected, Electorate(context, joining=broker.id), target)
-
-
-def _allowed(context: Context) -> Callable[[str], Election]:
-    def mode(topic: str) -> Election:
-        return Election.UNCLEAN if context.unclean_election_allowed(topic) else Election.ONLINE
-
-    return mode
+    return Decisions(Electorate(context, joining=broker.id), target).for_all(partitions)
 
 
 def _registration_change(

@@ -4,17 +4,16 @@ from collections import Counter
 from collections.abc import Sequence
 
 from quorate.controller.handlers.assignments import (
+    NewPartitions,
     check_manual_assignment,
-    partition_records,
-    place_partitions,
     require_active,
 )
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.partition_change import without
-from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
+from quorate.controller.handlers.result import ControllerResult, Records, TooLarge, reject
 from quorate.metadata.acls.permissions import Operation, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.topics import PartitionRows, TopicImage
 from quorate.metadata.protocol.topics import (
     CreatePartitionsAssignment,
     CreatePartitionsRequest,
@@ -22,7 +21,6 @@ from quorate.metadata.protocol.topics import (
     CreatePartitionsTopic,
     CreatePartitionsTopicResult,
 )
-from quorate.metadata.records import AnyDataRecord
 
 
 def create_partitions(
@@ -30,7 +28,7 @@ def create_partitions(
 ) -> ControllerResult[CreatePartitionsResponse]:
     """Adds partitions to each valid topic; `validate_only`: only returns the results."""
     counts = Counter(topic.name for topic in request.topics)
-    records: list[AnyDataRecord] = []
+    records, partitions = Records(), NewPartitions(context)
     results = []
     for topic in {topic.name: topic for topic in request.topics}.values():
         try:
@@ -38,7 +36,7 @@ def create_partitions(
                 reject(ErrorCode.invalid_request, "Duplicate topic name.")
             if not context.permits(Operation.ALTER, Resource.TOPIC, topic.name):
                 reject(ErrorCode.topic_authorization_failed, f"Not authorized to alter topic '{topic.name}'.")
-            records += _grow(context, topic, records)
+            records.append(_grow(context, topic, records, partitions))
         except TooLarge:
             raise
         except RequestRejected as rejection:
@@ -54,8 +52,8 @@ def create_partitions(
 
 
 def _grow(
-    context: Context, wanted: CreatePartitionsTopic, before: Sequence[AnyDataRecord]
-) -> list[AnyDataRecord]:
+    context: Context, wanted: CreatePartitionsTopic, before: Records, partitions: NewPartitions
+) -> PartitionRows:
     topic = context.image.topics.by_name(wanted.name)
     if topic is None:
         reject(ErrorCode.unknown_topic_or_partition, f"This server does not host topic '{wanted.name}'.")
@@ -78,11 +76,11 @@ def _grow(
     context.check_record_limit(before, additional, f"growing topic '{wanted.name}' and those before it")
     factor = _replication_factor(topic)
     if wanted.assignments is None:
-        assigned = place_partitions(context, additional, factor)
+        assigned = partitions.place(additional, factor)
     else:
         assigned = _checked(context, wanted.assignments, existing, factor)
     context.budget.take(additional)
-    return [*partition_records(context, topic.id, existing, assigned)]
+    return partitions.records(topic.id, existing, assigned)
 
 
 def _replication_factor(topic: TopicImage) -> int:

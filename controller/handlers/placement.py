@@ -8,17 +8,22 @@ As in Kafka, disks, load and the replicas of other topics have no influence. The
 3. Leaders rotate over the racks, and every unfenced broker leads once before any leads twice. Kafka advances racks and
    the brokers within them in step; if the two counts share a divisor (3 racks of 3), it repeats the same few leaders
    until the next shuffle.
-4. When every unfenced broker has led once, all orders are shuffled again, so that a broker's followers vary. Brokers
-   with the fewest followers come first, so that the numbers stay even.
+4. When every unfenced broker has led once, all orders are shuffled again, so that a broker's followers vary. The
+   numbers of followers stay even.
 """
 
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import chain
+from math import gcd
+from typing import TypeVar
 
 import attrs
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
+
+_T = TypeVar("_T")
 
 
 @attrs.frozen(kw_only=True)
@@ -30,22 +35,60 @@ class Candidate:
     fenced: bool
 
 
-def place(
-    candidates: Iterable[Candidate],
-    *,
-    partition_count: int,
-    replication_factor: int,
-    rng: random.Random,
-) -> list[tuple[int, ...]]:
-    """The replicas of each partition, the preferred leader first.
+class Placer:
+    """Places partitions on these candidates."""
 
-    Raises:
-        RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
+    def __init__(self, candidates: Iterable[Candidate]) -> None:
+        self._brokers = sorted(candidates, key=lambda broker: broker.id)
+        by_rack: dict[str, list[int]] = {}
+        for broker in self._brokers:
+            by_rack.setdefault(broker.rack or "", []).extend(() if broker.fenced else (broker.id,))
+        self._racks = [*by_rack.values()]
+        """The unfenced brokers of each rack."""
+
+    def place(
+        self, partition_count: int, replication_factor: int, rng: random.Random
+    ) -> list[tuple[int, ...]]:
+        """The replicas of each partition, the preferred leader first.
+
+        Raises:
+            RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
+        """
+        _require_enough(self._brokers, replication_factor)
+        sizes = [*map(len, self._racks)]
+        if min(sizes) == max(sizes) and replication_factor <= sum(sizes):
+            return _on_rings(self._racks, partition_count, replication_factor, rng)
+        stripes = _Stripes(self._brokers, rng)
+        return [stripes.next_partition(replication_factor) for _ in range(partition_count)]
+
+
+def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Random) -> list[tuple[int, ...]]:
+    """For racks of equal size: each round shuffles the brokers onto a ring on which the racks alternate.
+
+    The leaders are consecutive on the ring, and each further replica is one stride ahead. With the number of leaders as
+    the stride, the replicas of a round cover the ring evenly.
     """
-    brokers = sorted(candidates, key=lambda broker: broker.id)
-    _require_enough(brokers, replication_factor)
-    stripes = _Stripes(brokers, rng)
-    return [stripes.next_partition(replication_factor) for _ in range(partition_count)]
+    placed: list[tuple[int, ...]] = []
+    while len(placed) < count:
+        shuffled = [_shuffled(rack, rng) for rack in _shuffled(racks, rng)]
+        ring = [*chain.from_iterable(zip(*shuffled, strict=True))]
+        size = len(ring)
+        leaders = min(size, count - len(placed))
+        stride = _stride(leaders, size, len(racks), factor)
+        starts = [replica * stride % size for replica in range(factor)]
+        ring += ring
+        placed += zip(*[ring[start : start + leaders] for start in starts], strict=True)
+    return placed
+
+
+def _shuffled(items: list[_T], rng: random.Random) -> list[_T]:
+    return sorted(items, key=lambda _: rng.random())
+
+
+def _stride(wanted: int, size: int, racks: int, factor: int) -> int:
+    """The first stride from `wanted` on that visits every rack in turn, and no broker twice. `size + 1` does."""
+    strides = range(wanted, size + 2)
+    return next(one for one in strides if gcd(one, racks) == 1 and size // gcd(one, size) >= factor)
 
 
 def _require_enough(brokers: list[Candidate], replication_factor: int) -> None:

@@ -20,7 +20,8 @@ from typing import Final
 
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.isr import Electorate, default_directory
+from quorate.controller.handlers.decisions import Electorate
+from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import Election, Target, change_partition, without
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected

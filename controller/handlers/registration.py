@@ -22,7 +22,7 @@ from uuid import UUID
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
-from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -117,7 +117,7 @@ def register_broker(
     )
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
-        [*former.records, record],
+        Records(former.records, [record]),
         BrokerRegistrationResponse(broker_epoch=epoch),
         atomic=False,
         more_partitions_of=former.more_partitions_of,

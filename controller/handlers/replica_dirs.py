@@ -7,11 +7,10 @@ ISR and loses its leadership.
 
 from uuid import UUID
 
-from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.isr import Electorate
+from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target, without
-from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.rows import PartitionRegistration
@@ -25,7 +24,6 @@ from quorate.metadata.protocol.brokers import (
     AssignReplicasToDirsResponsePartitionData,
     AssignReplicasToDirsResponseTopicData,
 )
-from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.features import DIRECTORIES_SINCE, describe_level
 
 
@@ -60,8 +58,11 @@ class _Assignment:
     """The state of one request: the records so far."""
 
     def __init__(self, context: Context, broker: BrokerRegistration) -> None:
-        self.records: list[AnyDataRecord] = []
+        self.records = Records()
         self._context = context
+        self._online = Decisions(Electorate(context))
+        # An empty disk may replace the failed one.
+        self._offline = Decisions(Electorate(context, leaving=broker.id), stopped_uncleanly=(broker.id,))
         self._broker = broker
         self._seen: set[tuple[UUID, int]] = set()
 
@@ -99,20 +100,12 @@ class _Assignment:
             return ErrorCode.invalid_request
         self._seen.add((topic.id, index))
         online = self._broker.has_online_directory(directory)
-        electorate = Electorate(self._context, leaving=None if online else self._broker.id)
         target = Target(
             directories=_with(partition, self._broker.id, directory),
             isr=None if online else without(partition.isr, self._broker.id),
         )
-        self.records += isr.elect(
-            self._context,
-            [(topic, index, partition)],
-            electorate,
-            lambda _: target,
-            stopped_uncleanly=()
-            if online
-            else (self._broker.id,),  # an empty disk may replace the failed one
-        )
+        decisions = self._online if online else self._offline
+        decisions.add(self.records, topic, {index: decisions.decide_alone(topic, partition, target)})
         return ErrorCode.none
 
 

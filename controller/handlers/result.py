@@ -4,14 +4,66 @@ A handler changes no state. It makes the records for a request from an image; ac
 then replay the same records (KIP-631).
 """
 
-from collections.abc import Sequence
-from typing import Generic, NoReturn, TypeVar
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.values import value_class
 
 Response = TypeVar("Response", covariant=True)
+
+Part: TypeAlias = AnyDataRecord | PartitionRows
+
+
+class Records(Sequence[AnyDataRecord]):
+    """A list of records that keeps runs of partitions packed. The log and the image take its `parts`.
+
+    Its length counts offsets. Iteration makes an object for each record of a run.
+    """
+
+    __slots__ = ("_count", "parts")
+
+    def __init__(self, *sources: Iterable[Part]) -> None:
+        self.parts: list[Part] = []
+        self._count = 0
+        for source in sources:
+            self.extend(source)
+
+    def append(self, part: Part) -> None:
+        self.parts.append(part)
+        self._count += len(part.rows) if type(part) is PartitionRows else 1
+
+    def extend(self, source: Iterable[Part]) -> None:
+        for part in parts_of(source):
+            self.append(part)
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[AnyDataRecord]:
+        for part in self.parts:
+            if isinstance(part, PartitionRows):
+                yield from part.records()
+            else:
+                yield part
+
+    def __getitem__(self, index: Any) -> Any:
+        return [*self][index]
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Sequence) and [*self] == [*other]
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"Records({self.parts!r})"
+
+
+def parts_of(records: Iterable[Part]) -> Iterable[Part]:
+    """The records, with runs left packed."""
+    return records.parts if type(records) is Records else records
 
 
 @value_class

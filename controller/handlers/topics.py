@@ -14,14 +14,13 @@ from uuid import UUID
 import attrs
 
 from quorate.controller.handlers.assignments import (
+    NewPartitions,
     check_manual_assignment,
-    partition_records,
-    place_partitions,
     require_active,
 )
 from quorate.controller.handlers.configs import check_topic_configs, config_record
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
+from quorate.controller.handlers.result import ControllerResult, Records, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter, TopicToCreate
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import ResourceType
@@ -40,7 +39,7 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsResponse,
     DeleteTopicState,
 )
-from quorate.metadata.records import AnyDataRecord, RemoveTopicRecord, TopicRecord
+from quorate.metadata.records import RemoveTopicRecord, TopicRecord
 
 MAX_NAME_LENGTH: Final = 249
 """A topic's name is part of a directory's name on Kafka's brokers."""
@@ -61,7 +60,8 @@ class _Creation:
     context: Context
     permitted_everywhere: bool
     repeated: set[str]
-    records: list[AnyDataRecord] = attrs.Factory(list)
+    partitions: NewPartitions
+    records: Records = attrs.Factory(Records)
     names: dict[str, str] = attrs.Factory(dict)
     """The topics created by this request, by their collision form."""
     shown_configs: dict[tuple[tuple[str, str], ...], tuple[CreatableTopicConfigs, ...]] = attrs.Factory(dict)
@@ -76,6 +76,7 @@ def create_topics(context: Context, request: CreateTopicsRequest) -> ControllerR
             Operation.CREATE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False
         ),
         repeated={name for name, count in counts.items() if count > 1},
+        partitions=NewPartitions(context),
     )
     results = []
     for topic in {topic.name: topic for topic in request.topics}.values():
@@ -110,10 +111,9 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
     context.budget.take(len(assignments))
     topic_id = random_uuid(context.rng)
     creation.records.append(TopicRecord(name=topic.name, topic_id=topic_id))
-    creation.records += [
-        config_record(ResourceType.TOPIC, topic.name, key, value) for key, value in overrides.items()
-    ]
-    creation.records += partition_records(context, topic_id, 0, assignments)
+    for key, value in overrides.items():
+        creation.records.append(config_record(ResourceType.TOPIC, topic.name, key, value))
+    creation.records.append(creation.partitions.records(topic_id, 0, assignments))
     creation.names[_collision_form(topic.name)] = topic.name
     result = CreatableTopicResult(name=topic.name, topic_id=topic_id)
     return _with_details(creation, result, overrides, assignments)
@@ -270,7 +270,7 @@ def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) 
     creation.context.check_record_limit(
         creation.records, 1 + config_count + count, f"creating topic '{topic.name}' and those before it"
     )
-    return place_partitions(creation.context, count, factor)
+    return creation.partitions.place(count, factor)
 
 
 def _manual_assignments(

@@ -1,7 +1,7 @@
 """An index of the chunks that have a replica on a broker or need an election, with one bit per chunk and key.
 
 Fencing or stopping a broker needs its replicas. Scanning two million partitions would stop the loop for
-seconds. Every chunk of rows has a number, and each key (`rows.INDEX_KEYS`) a set of chunk numbers, kept as pages of
+seconds. Every chunk of rows has a number, and each key (`rows.index_keys`) a set of chunk numbers, kept as pages of
 1,024 bits. The bits are exact: a chunk's bit is cleared when its last row with that key changes. Numbers follow the
 order in which this node got the topics, so the index takes no part in comparing images.
 """

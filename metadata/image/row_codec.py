@@ -22,13 +22,19 @@ import attrs
 from cbor2 import CBORDecodeError, dumps, loads
 
 from quorate.metadata.ids import uuid_from_bytes
-from quorate.metadata.image.rows import CHUNK_SLOTS, LISTS, row_layout, split_chunk
+from quorate.metadata.image.rows import CHUNK_SLOTS, LISTS, IsrChange, row_layout, split_chunk
 from quorate.metadata.image.steps import Steps, at_once
-from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, IsrChange, PartitionRows
-from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length, small_entry
+from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, PartitionRows
+from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length, by_value_length, small_entry
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
+from quorate.metadata.records.codec import (
+    EncodedRecords,
+    array_head,
+    decode_payload,
+    encode_records,
+    join_payload,
+)
 
 _LONGEST_LIST: Final = 5
 """The longest list of brokers that the patterns match. They spell out each length."""
@@ -92,7 +98,9 @@ def _decode_tail(tail: bytes) -> bytes | IsrChange:
     )
 
 
-def _encode_tail(version: int, row: bytes) -> bytes:
+def _encode_tail(version: int, row: bytes | IsrChange) -> bytes:
+    if not isinstance(row, bytes):
+        return dumps((row.isr, row.leader))[1:] + _NULL * (5 if version == 1 else 7)
     shape = _SHAPES[version][row[:LISTS]]
     values = shape.in_record_order(shape.layout.unpack_from(row, LISTS))
     return shape.template % tuple(map(_ENCODED.__getitem__, values))
@@ -137,7 +145,7 @@ _PARTITION_IDS: Final = Memo(_partition_id, small_entry)
 _LAYOUTS: Final = Memo(row_layout, _by_counts)
 _DECODED_TAILS: Final = {head: Memo(_decode_tail, by_key_length) for head in _TAILS}
 """Only tails that the pattern of their head has matched."""
-_ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version), by_key_length) for version in _HEADS}
+_ENCODED_TAILS: Final = {version: Memo(partial(_encode_tail, version), by_value_length) for version in _HEADS}
 _SHAPES: Final = {version: Memo(partial(_shape, version), _by_counts) for version in _HEADS}
 
 
@@ -153,6 +161,23 @@ def encode_chunk(chunk: bytes, topic_id: uuid.UUID, first: int, version: int) ->
     except LookupError:
         return None
     return EncodedRecords(len(records), b"".join(records))
+
+
+def encode_run(run: PartitionRows) -> EncodedRecords:
+    """The records of a run.
+
+    Raises:
+        MalformedRecord: as `encode_records`.
+    """
+    try:
+        of_row, of_change = _HEADS[run.version], _CHANGE_HEADS[run.version]
+        topic, tails = b"\x50" + run.topic_id.bytes, _ENCODED_TAILS[run.version]
+        pieces: list[bytes] = []
+        for index, row in run.rows.items():
+            pieces += (of_row if type(row) is bytes else of_change, _ENCODED[index], topic, tails[row])
+    except LookupError:
+        pieces = [encode_records([*run.records()])]
+    return EncodedRecords(len(run.rows), b"".join(pieces))
 
 
 def packed_records(batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows]:
@@ -180,7 +205,7 @@ def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
     others = _split(next(pieces), len(array_head(count)))
     found: list[PartitionRows | None] = [None] * len(others)
     rows: dict[int, bytes | IsrChange] = {}
-    last_topic = b""
+    last_topic, version = b"", 0
     for head, number, topic, rest in zip(pieces, pieces, pieces, pieces, strict=True):
         row, following = _DECODED_TAILS[head].get(rest), None
         if row is None:
@@ -188,13 +213,15 @@ def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
             if match is None:
                 following = _split(head + number + topic + rest, 0)
             else:
-                row, following = _DECODED_TAILS[head][match[0]], _split(rest, match.end())
+                row, following = _DECODED_TAILS[head][match[0]], None
+                if match.end() < len(rest):
+                    following = _split(rest, match.end())
         if row is not None:
             index = _PARTITION_IDS[number]
-            if topic != last_topic or index in rows or len(rows) == CHUNK_SLOTS:
+            if topic != last_topic or head[-1] != version or index in rows or len(rows) == CHUNK_SLOTS:
                 yield
-                last_topic, rows = topic, {}
-                found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows))
+                last_topic, version, rows = topic, head[-1], {}
+                found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows, version))
             rows[index] = row
         if following:
             others += following

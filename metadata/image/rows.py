@@ -13,17 +13,19 @@ Both are big-endian and canonical: equal partitions are equal bytes, except for 
 index of replicas knows (`replica_index`). Digests hash these bytes, so a change of the layout is a new digest form.
 """
 
+import re
 import uuid
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
-from itertools import accumulate, pairwise
+from itertools import accumulate, compress, pairwise, repeat
+from operator import not_
 from struct import Struct
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
 from quorate.metadata.memo import Memo, by_key_length
-from quorate.metadata.records import PartitionRecord
+from quorate.metadata.records import RECOVERED, PartitionRecord
 from quorate.metadata.values import value_class
 
 CHUNK_SLOTS: Final = 64
@@ -45,11 +47,18 @@ _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
 """For a partition with more than 254 replicas in a list: the mark 255, then the counts as u16."""
 _LEADERS: Final = Struct(">7xi8xi")
 """Of a row with `_HEAD`: its leader, and its first broker behind the head."""
+_EPOCHS_AT: Final = 11
+HEAD_BYTES: Final = _HEAD.size
+_ORDINARY: Final = re.compile(rb"[\x01-\xfe]...\0\0.([\0-\x7f]...).{8}\1", re.DOTALL)
+"""Matches a row that its preferred replica leads, without eligible replicas: it has only the keys of its brokers."""
 LAST_EPOCH: Final = 2**31 - 1
 _WIDE: Final = 255
 _REMOVING_AT: Final = 2
 """The place of the count of removing replicas among the counts; that of the adding ones follows."""
 _CHUNK_HEAD: Final = Struct(">IH")
+_OFFSETS_AT: Final = _CHUNK_HEAD.size
+_SLOTS_AT: Final = _OFFSETS_AT - 1
+"""The low byte of the number of slots; the high one is 0."""
 _TWO_OFFSETS: Final = Struct(">II")
 _OFFSET_BYTES: Final = 4
 _INT_BYTES: Final = 4
@@ -88,6 +97,13 @@ class PartitionRegistration:
     def directory(self, broker_id: int) -> uuid.UUID | None:
         """The log directory of a broker's replica, or None if it holds none."""
         return self.directories[self.replicas.index(broker_id)] if broker_id in self.replicas else None
+
+
+class IsrChange(NamedTuple):
+    """A PartitionChange record that sets the ISR, the leader or both, and nothing else. None: unchanged."""
+
+    isr: tuple[int, ...] | None
+    leader: int | None
 
 
 def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[uuid.UUID, ...]:
@@ -143,7 +159,7 @@ def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
     """The partition whose row starts at `at`."""
     if buffer[at] != _WIDE:
         a, b, c, d, e, f, recovery, leader, leader_epoch, partition_epoch = _HEAD.unpack_from(buffer, at)
-        at += _HEAD.size
+        at += HEAD_BYTES
     else:
         _, a, b, c, d, e, f, recovery, leader, leader_epoch, partition_epoch = _WIDE_HEAD.unpack_from(
             buffer, at
@@ -173,19 +189,20 @@ def unpack_row(buffer: bytes, at: int = 0) -> PartitionRegistration:
 def row_replicas(buffer: bytes, at: int = 0) -> tuple[int, ...]:
     """The replicas of a row, without unpacking the rest."""
     if buffer[at] != _WIDE:
-        return _ints(buffer[at]).unpack_from(buffer, at + _HEAD.size)
+        return _ints(buffer[at]).unpack_from(buffer, at + HEAD_BYTES)
     return _ints(_WIDE_HEAD.unpack_from(buffer, at)[1]).unpack_from(buffer, at + _WIDE_HEAD.size)
 
 
-def with_isr(row: bytes, isr: tuple[int, ...] | None, leader: int | None) -> bytes | None:
-    """The row after a change of its ISR and its leader. None as an argument means unchanged.
+def without_epochs(row: bytes) -> bytes:
+    """A key that is equal for partitions which differ only in their epochs. A wide row keeps them."""
+    return row if row[0] == _WIDE else row[:_EPOCHS_AT] + row[HEAD_BYTES:]
 
-    Returns None if the row is too wide for this shortcut, or if an epoch would overflow.
-    """
+
+def with_isr(row: bytes, change: IsrChange) -> bytes | None:
+    """The row after the change; None if it is too wide for this shortcut, or if an epoch would overflow."""
+    isr, leader = change
     a, b, c, d, e, f, recovery, old_leader, leader_epoch, partition_epoch = _HEAD.unpack_from(row)
-    if a == _WIDE or (isr is not None and len(isr) >= _WIDE):
-        return None
-    if partition_epoch == LAST_EPOCH or leader_epoch == LAST_EPOCH:
+    if a == _WIDE or partition_epoch == LAST_EPOCH or leader_epoch == LAST_EPOCH:
         return None
     if leader is None:
         leader = old_leader
@@ -193,25 +210,34 @@ def with_isr(row: bytes, isr: tuple[int, ...] | None, leader: int | None) -> byt
         leader_epoch += 1
     if isr is None:
         head = _HEAD.pack(a, b, c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
-        return head + row[_HEAD.size :]
-    head = _HEAD.pack(a, len(isr), c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
-    at = _HEAD.size + a * _INT_BYTES
-    return head + row[_HEAD.size : at] + _ints(len(isr)).pack(*isr) + row[at + b * _INT_BYTES :]
+        return head + row[HEAD_BYTES:]
+    count, at = len(isr), HEAD_BYTES + a * _INT_BYTES
+    if count >= _WIDE:
+        return None
+    head = _HEAD.pack(a, count, c, d, e, f, recovery, leader, leader_epoch, partition_epoch + 1)
+    return b"".join((head, row[HEAD_BYTES:at], _ints(count).pack(*isr), row[at + b * _INT_BYTES :]))
 
 
-def _index_keys(row: bytes) -> tuple[int, ...]:
-    if not row:
-        return ()
-    count, in_sync, _, _, eligible, last_known, _, leader, _, _ = _HEAD.unpack_from(row)
-    if count == _WIDE or eligible or last_known:
+def new_row(replicas: tuple[int, ...], isr: tuple[int, ...], directories: Iterable[bytes]) -> bytes:
+    """The row of a new partition, which the first member of its ISR leads."""
+    a, b = len(replicas), len(isr)
+    fields = (a, b, 0, 0, 0, 0, RECOVERED, isr[0], 0, 0)
+    head = _HEAD.pack(*fields) if a < _WIDE else _WIDE_HEAD.pack(_WIDE, *fields)
+    return b"".join((head, _ints(a + b).pack(*replicas, *isr), *directories))
+
+
+def _index_keys(key: bytes) -> tuple[int, ...]:
+    count, in_sync = key[0], key[1]
+    if count == _WIDE or key[4] or key[5]:
+        row = key if count == _WIDE else key[:_EPOCHS_AT] + bytes(HEAD_BYTES - _EPOCHS_AT) + key[_EPOCHS_AT:]
         partition = unpack_row(row)
         replicas, isr, leader = partition.replicas, partition.isr, partition.leader
         keys = [ELIGIBLE + broker for broker in partition.eligible_leader_replicas]
         if keys or partition.last_known_elr:
             keys.append(HAS_ELR)
     else:
-        brokers = _ints(count + in_sync).unpack_from(row, _HEAD.size)
-        replicas, isr, keys = brokers[:count], brokers[count:], []
+        brokers = _ints(1 + count + in_sync).unpack_from(key, _EPOCHS_AT - _INT_BYTES)
+        leader, replicas, isr, keys = brokers[0], brokers[1 : 1 + count], brokers[1 + count :], []
     for broker in replicas:
         keys.append(broker + (IN_SYNC if broker in isr else OUT_OF_SYNC))
     if leader < 0:
@@ -221,8 +247,12 @@ def _index_keys(row: bytes) -> tuple[int, ...]:
     return tuple(keys)
 
 
-INDEX_KEYS: Final = Memo(_index_keys, by_key_length)
-"""row -> its keys in the index of replicas."""
+_INDEX_KEYS: Final = Memo(_index_keys, by_key_length)
+
+
+def index_keys(row: bytes) -> tuple[int, ...]:
+    """The keys of a row in the index of replicas."""
+    return _INDEX_KEYS[without_epochs(row)]
 
 
 def row_leaders(buffer: bytes, at: int = 0) -> tuple[int, int]:
@@ -253,20 +283,17 @@ def chunk_content(chunk: bytes) -> bytes:
     return chunk[_NUMBER_BYTES:]
 
 
-def row_at(chunk: bytes, slot: int) -> tuple[int, int]:
-    """(begin, end) of the row in a slot; equal where there is none."""
-    if not chunk or slot >= _CHUNK_HEAD.unpack_from(chunk)[1]:
-        return 0, 0
-    begin, end = _TWO_OFFSETS.unpack_from(chunk, _CHUNK_HEAD.size + slot * _OFFSET_BYTES)
-    return begin, end
+def row_at(chunk: bytes, slot: int) -> bytes:
+    """The row in a slot; empty where there is none."""
+    if not chunk or slot >= chunk[_SLOTS_AT]:
+        return b""
+    begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
+    return chunk[begin:end]
 
 
 def row_offsets(chunk: bytes) -> tuple[int, ...]:
     """Where each row begins, and the chunk's end."""
-    if not chunk:
-        return ()
-    slots = _CHUNK_HEAD.unpack_from(chunk)[1]
-    return _offsets(slots + 1).unpack_from(chunk, _CHUNK_HEAD.size)
+    return _offsets(chunk[_SLOTS_AT] + 1).unpack_from(chunk, _OFFSETS_AT) if chunk else ()
 
 
 @cache
@@ -283,26 +310,49 @@ def rows_of(chunk: bytes) -> Iterator[tuple[int, int]]:
 
 
 def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
-    """(slot, row) of every row with a replica on the broker.
+    """(slot, row) of every row with a replica on the broker."""
+    return ((slot, row) for slot, row in _rows_naming(chunk, broker_id) if broker_id in row_replicas(row))
 
-    A search for the broker's four bytes skips most rows of other brokers.
-    """
+
+def rows_with_key(chunk: bytes, key: int) -> Iterator[tuple[int, bytes]]:
+    """(slot, row) of every row with this key in the index. Most other rows are skipped without being read."""
+    if key in (LEADERLESS, NOT_PREFERRED, HAS_ELR):
+        candidates = _unusual_rows(chunk)
+    else:
+        candidates = _rows_naming(chunk, (key + 2**31) % 2**32 - 2**31)
+    for slot, row in candidates:
+        if key in _INDEX_KEYS[without_epochs(row)]:
+            yield slot, row
+
+
+def _rows_naming(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
+    """The rows that have the broker's four bytes behind their head."""
     offsets = row_offsets(chunk)
     if not offsets:
         return
-    wanted = _ints(1).pack(broker_id)
-    at = chunk.find(wanted, offsets[0])
+    wanted = broker_id.to_bytes(_INT_BYTES, signed=True)
+    at = chunk.find(wanted, offsets[0] + HEAD_BYTES)
     while at >= 0:
-        slot = bisect_right(offsets, at) - 1
-        if broker_id in row_replicas(chunk, offsets[slot]):
-            yield slot, chunk[offsets[slot] : offsets[slot + 1]]
-        at = chunk.find(wanted, offsets[slot + 1])
+        after = bisect_right(offsets, at)
+        begin, end = offsets[after - 1], offsets[after]
+        if at < begin + HEAD_BYTES:
+            at = chunk.find(wanted, begin + HEAD_BYTES)
+        else:
+            yield after - 1, chunk[begin:end]
+            at = chunk.find(wanted, end + HEAD_BYTES)
+
+
+def _unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
+    offsets = row_offsets(chunk)
+    for slot in compress(range(len(offsets) - 1), map(not_, map(_ORDINARY.match, repeat(chunk), offsets))):
+        if row := chunk[offsets[slot] : offsets[slot + 1]]:
+            yield slot, row
 
 
 def index_keys_of(rows: Iterable[bytes]) -> set[int]:
-    """The keys of all these rows in the index of replicas."""
+    """The keys of all these rows in the index of replicas. Empty rows have none."""
     keys: set[int] = set()
-    return keys.union(*map(INDEX_KEYS.__getitem__, rows))
+    return keys.union(*[_INDEX_KEYS[without_epochs(row)] for row in rows if row])
 
 
 def split_chunk(chunk: bytes) -> list[bytes]:
@@ -312,5 +362,30 @@ def split_chunk(chunk: bytes) -> list[bytes]:
 
 def join_chunk(number: int, rows: Sequence[bytes]) -> bytes:
     """The chunk of these rows; the last one must exist."""
-    starts = accumulate(map(len, rows), initial=_CHUNK_HEAD.size + (len(rows) + 1) * _OFFSET_BYTES)
+    starts = accumulate(map(len, rows), initial=_OFFSETS_AT + (len(rows) + 1) * _OFFSET_BYTES)
     return b"".join((_CHUNK_HEAD.pack(number, len(rows)), _offsets(len(rows) + 1).pack(*starts), *rows))
+
+
+_IN_EACH_OFFSET: Final = [sum([1 << 32 * at for at in range(count)]) for count in range(CHUNK_SLOTS + 1)]
+"""With a chunk's offsets as one number, adding entry n raises each of the last n offsets by one."""
+
+
+def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[bytes]]:
+    """The chunk with these rows by slot, and the rows that they replace. The other rows are copied, not read."""
+    offsets, slots = row_offsets(chunk), sorted(rows)
+    count = len(offsets) - 1
+    if slots[-1] >= count:
+        padded = split_chunk(chunk) + [b""] * (slots[-1] + 1 - count)
+        return with_rows(join_chunk(chunk_number(chunk), padded), rows)
+    at = offsets[0]
+    table = int.from_bytes(chunk[_OFFSETS_AT:at])
+    pieces, replaced = [chunk[:_OFFSETS_AT], b""], []
+    for slot in slots:
+        begin, end, row = offsets[slot], offsets[slot + 1], rows[slot]
+        replaced.append(chunk[begin:end])
+        pieces += (chunk[at:begin], row)
+        table += (len(row) - end + begin) * _IN_EACH_OFFSET[count - slot]
+        at = end
+    pieces[1] = table.to_bytes(offsets[0] - _OFFSETS_AT)
+    pieces.append(chunk[at:])
+    return b"".join(pieces), replaced

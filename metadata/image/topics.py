@@ -7,7 +7,7 @@ so it skips topics without a replica on the broker.
 import uuid
 from collections.abc import Iterator, Mapping
 from operator import attrgetter
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, TypeAlias, cast
 
 import attrs
 from immutables import Map
@@ -19,23 +19,26 @@ from quorate.metadata.image.rows import (
     CHUNK_SLOTS,
     HAS_ELR,
     IN_SYNC,
-    INDEX_KEYS,
     LAST_EPOCH,
     OUT_OF_SYNC,
+    IsrChange,
     PartitionRegistration,
     chunk_content,
     chunk_number,
     directories_for,
+    index_keys,
     index_keys_of,
     join_chunk,
     pack_row,
     row_at,
     row_is_reassigning,
+    row_replicas,
     rows_of,
     rows_with,
-    split_chunk,
+    rows_with_key,
     unpack_row,
     with_isr,
+    with_rows,
 )
 from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.image.steps import Steps, at_once
@@ -64,20 +67,68 @@ _other_fields: Final = attrgetter(
 _ALL_UNCHANGED: Final = _other_fields(PartitionChangeRecord(partition_id=0, topic_id=ZERO_UUID))
 
 
-@attrs.frozen
-class IsrChange:
-    """A PartitionChange record that sets the ISR, the leader or both, and nothing else."""
+Rows: TypeAlias = tuple["TopicImage", list[tuple[int, bytes]]]
+"""Some partitions of one topic: the number and the row of each."""
 
-    isr: tuple[int, ...] | None
-    leader: int | None
+
+def as_isr_change(record: PartitionChangeRecord) -> IsrChange | None:
+    """None if the record changes more than the ISR and the leader."""
+    if _other_fields(record) != _ALL_UNCHANGED:
+        return None
+    return IsrChange(_new(record.isr, None), _new(record.leader, None))
 
 
 @value_class
 class PartitionRows:
-    """Consecutive Partition records of one topic as rows, and changes of its ISRs; checked by `row_codec`."""
+    """A run: consecutive records of one topic, each with its own offset, without an object for each.
+
+    A row stands for a Partition record. Runs come from `row_codec`, which checks them, and from handlers.
+    """
 
     topic_id: uuid.UUID
     rows: Mapping[int, bytes | IsrChange] = attrs.field(repr=False)
+    version: int = PartitionRecord.versions[1]
+    """Of the records."""
+
+    def records(self) -> Iterator[PartitionRecord | PartitionChangeRecord]:
+        return map(self.record, self.rows)
+
+    def record(self, index: int) -> PartitionRecord | PartitionChangeRecord:
+        """The record of that partition."""
+        row = self.rows[index]
+        if isinstance(row, bytes):
+            return record_of_partition(self.topic_id, index, unpack_row(row), self.version)
+        return PartitionChangeRecord(
+            version=self.version,
+            partition_id=index,
+            topic_id=self.topic_id,
+            isr=UNCHANGED if row.isr is None else row.isr,
+            leader=UNCHANGED if row.leader is None else row.leader,
+        )
+
+
+def record_of_partition(
+    topic_id: uuid.UUID, index: int, partition: PartitionRegistration, version: int
+) -> PartitionRecord:
+    """A partition as its record."""
+    # Version 0 has no directories, which means MIGRATING_DIRECTORY for every replica.
+    has_directories = version > 0 or any(d.int for d in partition.directories)
+    return PartitionRecord(
+        version=version,
+        partition_id=index,
+        topic_id=topic_id,
+        replicas=partition.replicas,
+        isr=partition.isr,
+        removing_replicas=partition.removing_replicas,
+        adding_replicas=partition.adding_replicas,
+        leader=partition.leader,
+        leader_recovery_state=partition.leader_recovery_state,
+        leader_epoch=partition.leader_epoch,
+        partition_epoch=partition.partition_epoch,
+        directories=partition.directories if has_directories else (),
+        eligible_leader_replicas=partition.eligible_leader_replicas,
+        last_known_elr=partition.last_known_elr,
+    )
 
 
 @value_class(eq=False, unsafe_hash=False)
@@ -97,11 +148,13 @@ class TopicImage:
     def row(self, index: int) -> bytes:
         """The packed partition of that number; empty if there is none."""
         place, slot = divmod(index, CHUNK_SLOTS)
-        if not 0 <= place < len(self._chunks):
-            return b""
-        chunk = self._chunks[place]
-        begin, end = row_at(chunk, slot)
-        return chunk[begin:end]
+        return row_at(self._chunks[place], slot) if 0 <= place < len(self._chunks) else b""
+
+    @property
+    def replication_factor(self) -> int:
+        """The number of replicas of partition 0; 0 without it."""
+        row = self.row(0)
+        return len(row_replicas(row)) if row else 0
 
     def partitions(self) -> Iterator[tuple[int, PartitionRegistration]]:
         """(number, partition) of all, by number."""
@@ -187,33 +240,37 @@ class TopicsImage:
     def partitions_with_replica(
         self, broker_id: int, *keys: int
     ) -> Iterator[tuple[TopicImage, int, PartitionRegistration]]:
-        """(topic, number, partition) of every partition with a replica on the broker; topics by age.
+        """As `rows_with_replica`, unpacked: the topic, the number and the state of each partition."""
+        for topic, rows in self.rows_with_replica(broker_id, *keys):
+            for index, row in rows:
+                yield topic, index, unpack_row(row)
 
-        `keys`: only the partitions that have one of these (`rows.INDEX_KEYS`).
+    def rows_with_replica(self, broker_id: int, *keys: int) -> Iterator[Rows]:
+        """The partitions with a replica on the broker, a chunk at a time; topics by age.
+
+        `keys`: only the partitions that have one of these (`rows.index_keys`). A chunk may have none.
         """
         chunks, wanted = self.index.chunks_of((IN_SYNC + broker_id, OUT_OF_SYNC + broker_id)), set(keys)
         for topic, first, chunk in self._chunks_in(chunks & self.index.chunks_of(keys) if keys else chunks):
-            for slot, row in rows_with(chunk, broker_id):
-                if not keys or not wanted.isdisjoint(INDEX_KEYS[row]):
-                    yield topic, first + slot, unpack_row(row)
+            rows = [(first + slot, row) for slot, row in rows_with(chunk, broker_id)]
+            yield topic, [one for one in rows if not wanted.isdisjoint(index_keys(one[1]))] if keys else rows
 
-    def partitions_with_key(self, key: int) -> Iterator[tuple[uuid.UUID, int]]:
-        """(topic id, number) of every partition that has this key (`rows.INDEX_KEYS`); topics by age."""
+    def rows_with_key(self, key: int) -> Iterator[Rows]:
+        """The partitions that have this key (`rows.index_keys`), a chunk at a time; topics by age."""
         for topic, first, chunk in self._chunks_in(self.index.chunks_of((key,))):
-            for index, row in enumerate(split_chunk(chunk), first):
-                if key in INDEX_KEYS[row]:
-                    yield topic.id, index
+            yield topic, [(first + slot, row) for slot, row in rows_with_key(chunk, key)]
 
     def _chunks_in(self, numbers: ChunkSet) -> Iterator[tuple[TopicImage, int, bytes]]:
         """(topic, its first partition in the chunk, chunk)"""
-        seen: set[uuid.UUID] = set()
+        seen: set[int] = set()
         for number in numbers:
-            topic_id = self.index.topics[number]
+            topic_id = self.index.topics[number].int
             if topic_id not in seen:
                 seen.add(topic_id)
-                topic = self._topics[topic_id.int]
-                for place, chunk in enumerate(topic.chunks):
-                    if chunk and chunk_number(chunk) in numbers:
+                topic = self._topics[topic_id]
+                chunks = topic.chunks
+                for place, chunk in enumerate(chunks):
+                    if len(chunks) == 1 or (chunk and chunk_number(chunk) in numbers):
                         yield topic, place * CHUNK_SLOTS, chunk
 
     def brokers_with_replicas(self) -> list[int]:
@@ -222,7 +279,7 @@ class TopicsImage:
         return sorted(one for one in ids if -(2**31) <= one < 2**31)
 
     def has_key(self, key: int) -> bool:
-        """Whether any partition has this key (`rows.INDEX_KEYS`)."""
+        """Whether any partition has this key (`rows.index_keys`)."""
         return key in self.index.pages
 
     def has_replicas(self, broker_id: int) -> bool:
@@ -295,30 +352,26 @@ class TopicsDelta:
         self._write(record.topic_id, record.partition_id, pack_row(record))
 
     def replay_rows(self, run: PartitionRows) -> None:
-        if self._name_of(run.topic_id) is None:
+        topic = self._base_topic(run.topic_id)
+        if topic is None and run.topic_id not in self._names:
             raise ReplayError(f"a partition belongs to a topic that does not exist: {run.topic_id}")
-        rows, topic = self._rows.setdefault(run.topic_id, {}), self._base_topic(run.topic_id)
+        rows = self._rows.setdefault(run.topic_id, {})
         for index, new in run.rows.items():
             if isinstance(new, bytes):
                 rows[index] = new
                 continue
             before = rows.get(index) or (topic and topic.row(index))
-            if before and (after := with_isr(before, new.isr, new.leader)):
+            if before and (after := with_isr(before, new)):
                 rows[index] = after
             else:
-                isr = UNCHANGED if new.isr is None else new.isr
-                leader = UNCHANGED if new.leader is None else new.leader
-                self.replay_change(
-                    PartitionChangeRecord(partition_id=index, topic_id=run.topic_id, isr=isr, leader=leader)
-                )
+                self.replay_change(cast(PartitionChangeRecord, run.record(index)))
 
     def replay_change(self, record: PartitionChangeRecord) -> None:
         before = self._row(record.topic_id, record.partition_id)
         if not before:
             raise ReplayError(f"{record} changes a partition that does not exist")
-        after = None
-        if _other_fields(record) == _ALL_UNCHANGED:
-            after = with_isr(before, _new(record.isr, None), _new(record.leader, None))
+        change = as_isr_change(record)
+        after = None if change is None else with_isr(before, change)
         self._write(
             record.topic_id, record.partition_id, after or pack_row(merge(unpack_row(before), record))
         )
@@ -441,16 +494,12 @@ def _rewrite(
         index.add(number, index_keys_of(slots.values()))
         return join_chunk(number, [slots.get(slot, b"") for slot in range(max(slots) + 1)]), len(slots)
     number = chunk_number(chunk)
-    rows = split_chunk(chunk)
-    rows += [b""] * (max(slots) + 1 - len(rows))
-    replaced = [rows[slot] for slot in slots]
-    for slot, row in slots.items():
-        rows[slot] = row
-    before, after = index_keys_of(filter(None, replaced)), index_keys_of(slots.values())
+    chunk, replaced = with_rows(chunk, slots)
+    before, after = index_keys_of(replaced), index_keys_of(slots.values())
     index.add(number, after - before)
-    if lost := before - after:
-        index.drop(number, lost - index_keys_of(rows))  # another row of the chunk may still have the key
-    return join_chunk(number, rows), replaced.count(b"")
+    # Another row of the chunk may still have the key.
+    index.drop(number, [key for key in before - after if next(rows_with_key(chunk, key), None) is None])
+    return chunk, replaced.count(b"")
 
 
 def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> PartitionRegistration:

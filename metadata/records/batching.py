@@ -18,7 +18,6 @@ from quorate.metadata.records.codec import EncodedRecords, decode_payload, encod
 MAX_PAYLOAD: Final = MAX_BATCH_BYTES - 64
 """The limit for the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
 
-_SMALL_BATCH: Final = 512 * 1024
 _SMALL_RECORD: Final = 4 * 1024
 _FRAME_BYTES: Final = 32
 """Per record: varints of the record and the metadata frame, version, tagged sections."""
@@ -130,7 +129,7 @@ def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
 def kafka_size(records: Sequence[Record], cbor_bytes: int) -> int:
     """An upper bound for the size of these records in a batch of Kafka's form."""
     bound = _rough_size(len(records), cbor_bytes)
-    if cbor_bytes <= _SMALL_BATCH and cbor_bytes <= _SMALL_RECORD * len(records):
+    if bound <= MAX_PAYLOAD and cbor_bytes <= _SMALL_RECORD * len(records):
         return bound
     return min(bound, sum([_FRAME_BYTES + _value_size(record) for record in records]))
 

@@ -23,6 +23,7 @@ import attrs
 from crc32c import crc32c
 
 from quorate.metadata.ids import Epoch, Offset, uuid_from_bytes
+from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import (
     CONTROL_RECORDS,
     DATA_RECORDS,
@@ -110,9 +111,14 @@ def _write_varint(out: bytearray, value: int) -> None:
     out.append(value)
 
 
-def _write_zigzag(out: bytearray, value: int) -> None:
-    _write_varint(out, value << 1 if value >= 0 else (-value << 1) - 1)
+def _zigzag(value: int) -> bytes:
+    """A signed varint of a number that is not negative."""
+    out = bytearray()
+    _write_varint(out, value << 1)
+    return bytes(out)
 
+
+_ZIGZAG: Final = Memo(_zigzag, small_entry)
 
 _Write: TypeAlias = Callable[[bytearray, Any], None]
 _Read: TypeAlias = Callable[[_Reader], Any]
@@ -382,40 +388,42 @@ class KafkaBatch:
 
 def encode_batch(batch: KafkaBatch) -> bytes:
     """The bytes of a batch in Kafka's log."""
-    return b"".join(encode_batch_in_steps(batch))
+    entries = [encode_entry(index, record) for index, record in enumerate(batch.records)]
+    return seal_entries(batch, len(entries), b"".join(entries))
 
 
-def encode_batch_in_steps(batch: KafkaBatch) -> Iterator[bytes]:
-    """As `encode_batch`: the last step has the bytes, those before it none."""
-    body = bytearray()
-    for i, record in enumerate(batch.records):
-        _write_entry(body, i, record)
-        yield b""
+def seal_entries(batch: KafkaBatch | RecordBatch, count: int, body: bytes) -> bytes:
+    """The bytes of a batch with the offset, epoch and time of `batch`. `body` has `count` entries."""
     attributes = _CONTROL_BATCH if batch.is_control else 0
-    time_ms, count = batch.append_time_ms, len(batch.records)
+    time_ms = batch.append_time_ms
     # Not a producer's batch: producer id, epoch and sequence are all -1.
     rest = (attributes, count - 1, time_ms, time_ms, -1, -1, -1, count)
     size = _BATCH.size + len(body)
     unsealed = _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, 0, *rest)
     crc = crc32c(body, crc32c(unsealed[_BEFORE_ATTRIBUTES:]))
-    yield _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, crc, *rest) + body
+    return _BATCH.pack(batch.base_offset, size - _UNCOUNTED, batch.epoch, _MAGIC, crc, *rest) + body
 
 
-def _write_entry(out: bytearray, index: int, record: AnyRecord) -> None:
-    entry = bytearray((0, 0))  # attributes; timestamp delta
-    _write_zigzag(entry, index)
+def encode_entry(index: int, record: AnyRecord) -> bytes:
+    """A record as entry `index` of a batch."""
     if isinstance(record, ControlRecord):
         key, value = encode_control(record)
-        _write_zigzag(entry, len(key))
-        entry += key
-    else:
-        value = encode_record(record)
-        _write_zigzag(entry, _NO_KEY)
-    _write_zigzag(entry, len(value))
-    entry += value
-    entry.append(0)  # no headers
-    _write_zigzag(out, len(entry))
-    out += entry
+        return encode_entries(index, [value], _ZIGZAG[len(key)] + key)
+    return encode_entries(index, [encode_record(record)])
+
+
+def encode_entries(first: int, values: Iterable[bytes], key: bytes = b"\x01") -> bytes:
+    """These values as the entries of a batch, from entry `first` on. `key` begins with its length; the default is -1.
+
+    entry: length · attributes (0) · timestamp delta (0) · offset delta · key · value length · value · headers (0)
+    """
+    pieces: list[bytes] = []
+    fixed = 3 + len(key)
+    for index, value in enumerate(values, first):
+        offset, size = _ZIGZAG[index], _ZIGZAG[len(value)]
+        length = _ZIGZAG[fixed + len(offset) + len(size) + len(value)]
+        pieces += (length, b"\0\0", offset, key, size, value, b"\0")
+    return b"".join(pieces)
 
 
 @attrs.frozen

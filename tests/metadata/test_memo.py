@@ -9,7 +9,7 @@ import pytest
 from quorate.metadata import memo
 from quorate.metadata.configs.validation import validate_client_metrics_configs
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.image.rows import INDEX_KEYS, pack_row, unpack_row
+from quorate.metadata.image.rows import index_keys, pack_row, unpack_row
 from quorate.metadata.records import PartitionRecord
 
 
@@ -42,7 +42,7 @@ def test_reading_wide_partitions_keeps_a_bounded_number_of_bytes(monkeypatch):
     tracemalloc.start()
     try:
         for row in rows:
-            assert len(INDEX_KEYS[row]) == len(unpack_row(row).directories) == 200
+            assert len(index_keys(row)) == len(unpack_row(row).directories) == 200
         kept, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

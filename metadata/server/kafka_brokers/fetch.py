@@ -31,12 +31,14 @@ from quorate.metadata.ids import (
     NodeId,
     Offset,
 )
+from quorate.metadata.image.kafka_rows import encode_in_steps
+from quorate.metadata.image.row_codec import read_in_steps
+from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, encode_batch_in_steps
 
 CACHE_BYTES: Final = 8 * 1024 * 1024
 """The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once."""
@@ -110,13 +112,8 @@ class KafkaBatches:
 
     def convert(self, batch: RecordBatch) -> Iterator[None]:
         """Puts a batch into the cache, in steps."""
-        if batch in self:
-            return
-        for data in encode_batch_in_steps(_kafka_batch(batch)):
-            if data:
-                self._keep(batch, data)
-            else:
-                yield
+        if batch not in self:
+            self._keep(batch, (yield from _convert(batch)))
 
     def bytes_of(self, batch: RecordBatch) -> bytes:
         """A committed batch in Kafka's format; offset and epoch identify a batch for ever (Raft's log matching)."""
@@ -138,17 +135,14 @@ class KafkaBatches:
 
 def in_kafkas_form(batch: RecordBatch) -> bytes:
     """A batch in Kafka's format, with the same offsets, epoch and time."""
-    return encode_batch(_kafka_batch(batch))
+    return at_once(_convert(batch))
 
 
-def _kafka_batch(batch: RecordBatch) -> KafkaBatch:
-    return KafkaBatch(
-        base_offset=batch.base_offset,
-        epoch=batch.epoch,
-        append_time_ms=batch.append_time_ms,
-        is_control=batch.is_control,
-        records=tuple([_as_kafka_reads(record) for record in batch.records()]),
+def _convert(batch: RecordBatch) -> Steps[bytes]:
+    records = (
+        [*map(_as_kafka_reads, batch.records())] if batch.is_control else (yield from read_in_steps(batch))
     )
+    return (yield from encode_in_steps(batch, records))
 
 
 def _as_kafka_reads(record: AnyRecord) -> AnyRecord:

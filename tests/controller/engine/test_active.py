@@ -236,9 +236,9 @@ def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
     node.call(create("a", partitions=250))
     assert node.call(node.heartbeat(1, want_fence=True)).is_fenced
 
-    responses = [node.call(node.heartbeat(1)).is_fenced for _ in range(5)]
+    responses = [node.call(node.heartbeat(1)).is_fenced for _ in range(6)]
 
-    assert responses == [True, True, True, True, False]
+    assert responses == [True] * 5 + [False]
 
 
 def test_controlled_shutdown_waits_until_all_partitions_are_moved(
@@ -247,9 +247,9 @@ def test_controlled_shutdown_waits_until_all_partitions_are_moved(
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
     node.call(create("a", partitions=250))
 
-    responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(6)]
+    responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(7)]
 
-    assert responses == [False, False, False, False, False, True]
+    assert responses == [False] * 6 + [True]
     topic = node.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}

@@ -8,6 +8,7 @@ from quorate.controller.engine.activation import activate
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.alter_partition import alter_partition
 from quorate.controller.handlers.configs import alter_configs, incremental_alter_configs
+from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.elections import PREFERRED, UNCLEAN, elect_leaders
 from quorate.controller.handlers.feature_levels import SAFE_DOWNGRADE, UPGRADE, update_features
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
@@ -191,9 +192,9 @@ def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
     fence(cluster, 2)
     cluster.set_broker(2, fenced=False)
     cluster.set_broker(1, fenced=True)
-    located = [(cluster.topic("t"), 0, cluster.partition("t"))]
+    rows = [(cluster.topic("t"), [(0, cluster.topic("t").row(0))])]
 
-    (record,) = isr.elect(cluster.context(), located, isr.Electorate(cluster.context()))
+    (record,) = Decisions(Electorate(cluster.context())).for_all(rows)
 
     assert record.leader == NO_LEADER
     assert record.isr is UNCHANGED

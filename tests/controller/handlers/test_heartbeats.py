@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from quorate.controller.handlers.assignments import place_partitions
+from quorate.controller.handlers.assignments import NewPartitions
 from quorate.controller.handlers.heartbeats import (
     ControlState,
     Heartbeat,
@@ -360,6 +360,6 @@ def test_cordoned_directories_are_stored_by_the_heartbeat_after_a_transition(new
 
 def test_broker_gets_no_new_replicas_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
     send(newest, cordoned_log_dirs=(directory(1, 1),))
-    assert {r for replicas in place_partitions(newest.context(), 8, 1) for r in replicas} == {1, 2}
+    assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {1, 2}
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))
-    assert {r for replicas in place_partitions(newest.context(), 8, 1) for r in replicas} == {2}
+    assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {2}

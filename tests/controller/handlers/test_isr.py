@@ -143,7 +143,7 @@ def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def continue_change(cluster: ClusterState, broker_id: int) -> int:
     """Changes the remaining partitions; returns the number of slices."""
-    slices = [*isr.find_partitions(cluster.image, broker_id)]
+    slices = [part for stage in isr.find_partitions(cluster.image, broker_id) for part in stage]
     for part in slices:
         cluster.replay(isr.continue_change(cluster.context(), broker_id, part).records)
     return len(slices)
@@ -154,10 +154,11 @@ def test_fencing_changes_a_limited_number_of_partitions_and_reports_more(cluster
     change = isr.fence(cluster.context(), cluster.broker(1))
 
     assert change.more_partitions_of == 1
-    assert [type(r) for r in change.records] == [PartitionChangeRecord] * 2 + [BrokerRegistrationChangeRecord]
+    assert [type(r) for r in change.records] == [PartitionChangeRecord, BrokerRegistrationChangeRecord]
     cluster.replay(change.records)
-    assert leaders(cluster) == [2, 2, 1]
-    assert continue_change(cluster, 1) == 1
+    assert (leaders(cluster), isrs(cluster)[1]) == ([2, 2, 1], (2, 1, 3))
+    assert continue_change(cluster, 1) == 2
+    assert isrs(cluster)[1] == (2, 3)
     assert leaders(cluster) == [2, 2, NO_LEADER]
 
 

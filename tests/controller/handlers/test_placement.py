@@ -7,8 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.controller.handlers.placement import Candidate, place
+from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.metadata.errors import ErrorCode, RequestRejected
+
+
+def place(brokers, *, partition_count, replication_factor, rng):
+    return Placer(brokers).place(partition_count, replication_factor, rng)
 
 
 @st.composite

@@ -35,7 +35,13 @@ def test_the_index_agrees_with_a_scan_after_every_record(history: list[AnyDataRe
             for index, partition in topic.partitions():
                 for key in keys_of(partition):
                     scanned[key].add((topic.id, index))
-        assert {key: {*topics.partitions_with_key(key)} for key in topics.index.pages} == scanned
+        found = {key: [*topics.rows_with_key(key)] for key in topics.index.pages}
+        assert {
+            key: {(topic.id, index) for topic, rows in found[key] for index, _ in rows} for key in found
+        } == scanned
+        assert all(rows for chunks in found.values() for _, rows in chunks), (
+            "a chunk keeps a key that it has lost"
+        )
         for broker in topics.brokers_with_replicas():
             lagging = topics.partitions_with_replica(broker, OUT_OF_SYNC + broker)
             assert {(topic.id, index) for topic, index, _ in lagging} == scanned[OUT_OF_SYNC + broker]

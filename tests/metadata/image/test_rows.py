@@ -64,8 +64,8 @@ def test_a_chunk_keeps_its_rows_and_gaps() -> None:
         3: (3, 5),
         63: (63, 5),
     }
-    assert row_at(chunk, 1)[0] == row_at(chunk, 1)[1]
-    assert row_at(chunk, 64) == (0, 0)
+    assert row_at(chunk, 1) == b""
+    assert row_at(chunk, 64) == b""
 
 
 def test_chunk_content_excludes_the_chunk_number() -> None:
