@@ -56,6 +56,13 @@ NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
 LAGGING_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
+SHOWN_WORDS: Final = {
+    "in step": "in sync",
+    "answers": "reachable",
+    "silent": "not fetching",
+    "asked": "unknown",
+}
+"""The roles and states that people see, where the JSON document keeps an older word."""
 _PER_NODE_MS: Final = 3_000
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node responds to in any state, except Kafka's controllers."""

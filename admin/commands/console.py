@@ -13,7 +13,7 @@ from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.site import console_site
-from quorate.admin.console.sources import LiveSource, Source, StoredSource
+from quorate.admin.console.sources import LiveSource, Source, stored_sources
 from quorate.admin.web.options import NoBrowserOption, PortOption
 from quorate.admin.web.server import show
 
@@ -76,6 +76,6 @@ def console(
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
 
     if paths:
-        trio.run(serve, [StoredSource(path, history_mb << 20) for path in paths], None)
+        trio.run(serve, stored_sources(paths, history_mb << 20), None)
     else:
         trio.run(serve_cluster)

@@ -15,6 +15,7 @@ from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
 from quorate.admin.cli.quorum_registrations import check_stopped
 from quorate.admin.cli.quorum_view import (
+    SHOWN_WORDS,
     QuorumView,
     Replica,
     describe_quorum,
@@ -49,8 +50,6 @@ async def status(session: Session) -> None:
     _end(view)
 
 
-_SHOWN = {"in step": "in sync", "answers": "reachable", "silent": "not fetching", "asked": "unknown"}
-"""Roles and states in the table, where the JSON document keeps an older word."""
 _TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
 
 
@@ -67,8 +66,8 @@ def _headline(view: QuorumView) -> str:
 def _row(one: Replica) -> tuple[object, ...]:
     return (
         one.id,
-        "leader" if one.leads else _SHOWN.get(one.role, one.role),
-        _SHOWN.get(one.state, one.state),
+        "leader" if one.leads else SHOWN_WORDS.get(one.role, one.role),
+        SHOWN_WORDS.get(one.state, one.state),
         one.address,
         one.log_end_offset,
         one.lag,

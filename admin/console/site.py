@@ -7,6 +7,7 @@ from typing import Any, Final
 import trio
 
 from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.quorum_view import SHOWN_WORDS
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.query import Document, Query
@@ -22,7 +23,11 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     """Without `actions`, the site has no route that changes anything."""
     limiter = trio.CapacityLimiter(_VIEWS_AT_ONCE)
     by_number = {str(number): source for number, source in enumerate(sources)}
-    constants = {"sources": [source.name for source in sources], "allow_changes": actions is not None}
+    constants = {
+        "sources": [source.name for source in sources],
+        "allow_changes": actions is not None,
+        "words": SHOWN_WORDS,
+    }
 
     def source_of(parameters: dict[str, Any]) -> Source:
         if source := by_number.get(parameters.get("source", "0")):

@@ -18,6 +18,7 @@ from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.directories.offline_log import names_of, node_directories
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.replay import ReplayError
@@ -28,6 +29,7 @@ _FETCH_INTERVAL_S: Final = 0.1
 _SAMPLE_INTERVAL_S: Final = 2.0
 _SAMPLE_TIMEOUT_MS: Final = 4_000
 _SAMPLES: Final = 150
+_MOST_NODES: Final = 16
 _BYTES_OF_A_REPLAY: Final = 256 * 1024
 
 
@@ -124,6 +126,26 @@ class StoredSource(Source):
 
     def _details(self) -> Document:
         return {**self._facts, "progress": self._bytes_read / self._size}
+
+
+def stored_sources(paths: Iterable[pathlib.Path], budget_bytes: int) -> list[StoredSource]:
+    """A directory of nodes, such as that of `quorate dev`, stands for its nodes.
+
+    Raises:
+        Refused: a path has no metadata, or too many nodes.
+    """
+    sources: list[StoredSource] = []
+    for path in paths:
+        nodes = node_directories(path)
+        if len(nodes) > _MOST_NODES:
+            raise Refused(
+                f"This directory has {len(nodes)} nodes, and the console opens at most {_MOST_NODES} by itself.",
+                where=str(path),
+                why="it keeps the history of each in memory",
+                remedy=f"name those that you need: {names_of(nodes)}",
+            )
+        sources += (StoredSource(one, budget_bytes) for one in nodes or [path])
+    return sources
 
 
 class LiveSource(Source):

@@ -33,6 +33,7 @@ Read = TypeVar("Read")
 
 _FILES: Final = RealFiles()
 _MAX_READS: Final = 10
+_MAX_NAMES: Final = 10
 _TRANSIENT_ERRORS: Final = (
     StorageRefused,
     StorageFailed,
@@ -52,6 +53,27 @@ def locate(path: pathlib.Path) -> tuple[LogFormat, pathlib.Path]:
     if kraft_log.recognizes(path):
         return kraft_log, path
     return quorate_log, path
+
+
+def _has_log(directory: pathlib.Path) -> bool:
+    try:
+        names = _FILES.names(locate(directory)[1])
+    except OSError:
+        return False
+    return any(segment_base(name) is not None or snapshot_id_of(name) is not None for name in names)
+
+
+def node_directories(path: pathlib.Path) -> list[pathlib.Path]:
+    """The metadata directories in a directory that is none itself, such as that of `quorate dev`. Controllers first."""
+    if not path.is_dir() or _has_log(path):
+        return []
+    found = [child for child in path.iterdir() if child.is_dir() and _has_log(child)]
+    return sorted(found, key=lambda one: (one.name.startswith("broker"), len(one.name), one.name))
+
+
+def names_of(directories: list[pathlib.Path]) -> str:
+    more = len(directories) - _MAX_NAMES
+    return ", ".join(one.name for one in directories[:_MAX_NAMES]) + (f" and {more} more" if more > 0 else "")
 
 
 def is_kafka_log(path: pathlib.Path) -> bool:
@@ -129,6 +151,8 @@ class LogFiles:
             if segments or snapshots:
                 return cls(path=path, format=format, segments=segments, snapshots=snapshots)
             why = "there is neither a log segment (*.log) nor a snapshot (*.checkpoint)"
+            if nodes := node_directories(path):
+                why = f"it is not a node's directory, but it contains some: {names_of(nodes)}"
         elif not path.exists():
             why = "the path does not exist"
         elif segment_base(path.name) is not None:

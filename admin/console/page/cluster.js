@@ -44,7 +44,7 @@ export async function overviewView(query, status) {
         tile("topics", name, number(data.health[index]), data.health[index] && tone)),
       tile("topics", `partitions in ${plural(data.topic_count, "topic")}`, number(data.partition_count)),
       tile("brokers", "brokers active", `${active} of ${data.brokers.length}`, active < data.brokers.length && "warn"),
-      tile("quorum", "active controller", Number.isInteger(leader) ? `id ${leader}` : "unknown",
+      tile("quorum", live ? "active controller" : "last active controller", Number.isInteger(leader) ? `id ${leader}` : "unknown",
         live && live.problems.length && "warn")),
     el("div", { class: "two" },
       card("Topics that need attention",

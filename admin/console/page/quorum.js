@@ -6,44 +6,45 @@ import { card, code, empty, hint, number, pill, plural, table } from "./parts.js
 import { link } from "./route.js";
 import { dateTime, duration } from "./time.js";
 
-/** The names that `quorate quorum status` prints, where the JSON document keeps an older word. */
-const STATE_NAMES = { "in step": "in sync", answers: "reachable", silent: "not fetching" };
-const stateName = (state) => STATE_NAMES[state] ?? state;
+/** `words` has the names that `quorate quorum status` prints, where the JSON document keeps an older word. */
+const shown = (word, words) => words[word] ?? word;
 const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "disk stalled": "bad" })[state] ?? "warn";
 
 export async function quorumView(query, status) {
   const live = !query.at && status.quorum;
   const [data, samples] = await Promise.all([get("quorum", query), live ? get("samples", query) : []]);
   return [
-    live ? liveNodes(live) : loggedNodes(data),
+    live ? liveNodes(live, status.words) : loggedNodes(data, query),
     card("Leaders over time", null, leaderLanes(data, status)),
-    samples.length > 1 && card("State, lag and disk speed of the voters", null, sampleLanes(samples)),
+    samples.length > 1 && card("State, lag and disk speed of the voters", null, sampleLanes(samples, status.words)),
     card("Elections", null,
       data.elections.length ? table(data.elections.toReversed().map(electionRow)) : empty("The history has none."),
       hint("The log does not record why an election began. Each reason is inferred from the records around it.")),
   ];
 }
 
-function headline(leader, epoch) {
-  return Number.isInteger(leader) ? `Controller ${leader} leads epoch ${epoch}` : "No leader is known";
-}
-
-function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }) {
-  return card(headline(leader_id, leader_epoch), high_watermark && pill(`high watermark ${high_watermark}`),
+function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }, words) {
+  const headline = Number.isInteger(leader_id)
+    ? `Controller ${leader_id} leads epoch ${leader_epoch}` : "There is no active controller";
+  return card(headline, high_watermark && pill(`high watermark ${high_watermark}`),
     table(nodes.map((node) => ({
       node: node.id,
-      role: node.leader ? el("b", {}, "leader") : node.role === "asked" ? "unknown" : node.role,
-      state: pill(stateName(node.state), stateTone(node.state)),
+      role: node.leader ? el("b", {}, "leader") : shown(node.role, words),
+      state: pill(shown(node.state, words), stateTone(node.state)),
       "log end": node.log_end_offset,
       lag: number(node.lag),
       "last fetch": node.last_fetch_ms_ago !== null && `${duration(node.last_fetch_ms_ago)} ago`,
+      "caught up": node.last_caught_up_ms_ago !== null && `${duration(node.last_caught_up_ms_ago)} ago`,
       "median flush": duration(node.flush_median_ms),
       address: node.address && code(node.address),
     }))));
 }
 
-function loggedNodes({ leader, epoch, voters }) {
-  return card(headline(leader, epoch), null, `Voters: ${voters.join(", ") || "not in this part of the log"}`,
+/** A log tells who led, never who leads. */
+function loggedNodes({ leader, epoch, voters }, { at }) {
+  const headline = Number.isInteger(leader)
+    ? `Controller ${leader} led epoch ${epoch} at ${at ? "this moment" : "the end of this log"}` : "No leader is known";
+  return card(headline, null, `Voters: ${voters.join(", ") || "not in this part of the log"}`,
     hint("Lag and disk speed are not in the log. Only a running cluster reports them."));
 }
 
@@ -74,15 +75,15 @@ function leaderLanes({ elections, voters, first_leader, next_election }, { start
   const lastRecordBefore = (next) => next ? next.time - next.silence_ms : next_election ?? end.time;
   const bar = ({ time, epoch }, index) => el("span", {
     class: "leads",
-    title: `leader from ${dateTime(time)}`,
+    title: `leader${epoch ? ` of epoch ${epoch}` : ""} from ${dateTime(time)}`,
     style: placed(time, lastRecordBefore(spans[index + 1]), start.time, end.time),
-  }, epoch ? `epoch ${epoch}` : "leader");
+  }, el("span", {}, el("span", { class: "word" }, epoch ? "epoch " : "leader"), epoch));
   return el("div", { class: "lanes" },
     ids.map((id) => lane(`Controller ${id}`, spans.map((span, index) => span.leader === id && bar(span, index)))),
     axis(start.time, end.time));
 }
 
-function sampleLanes(samples) {
+function sampleLanes(samples, words) {
   const [start, end] = [samples[0].time, samples.at(-1).time];
   const ids = [...new Set(samples.flatMap((sample) => Object.keys(sample.voters)))];
   const peak = (key) =>
@@ -95,7 +96,7 @@ function sampleLanes(samples) {
   });
   const states = (id) => samples.slice(1).map(({ time, voters }, index) => voters[id] && el("i", {
     class: `band ${stateTone(voters[id].state)}`,
-    title: `${dateTime(time)}: ${stateName(voters[id].state)}`,
+    title: `${dateTime(time)}: ${shown(voters[id].state, words)}`,
     style: placed(samples[index].time, time, start, end),
   }));
   return [

@@ -3,12 +3,14 @@
 import base64
 import http.server
 import pathlib
+import re
 import threading
 import urllib.parse
 
 import pytest
 from playwright.sync_api import Page, expect
 
+from quorate.admin.cli.quorum_view import SHOWN_WORDS
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
@@ -139,11 +141,46 @@ def test_quorate_and_kafka_directories_open_on_a_narrow_screen(page, stopped):
     page.set_viewport_size({"width": 380, "height": 800})
     page.goto(stopped.entry_url("view=quorum"))
     expect(page.locator(".leads")).to_have_text(["epoch 1", "epoch 2", "epoch 3"])
+    assert page.locator(".leads").evaluate_all(
+        "bars => bars.every((bar) => bar.scrollWidth <= bar.clientWidth)"
+    )
+    expect(page.locator("#content h2").first).to_contain_text("led epoch 3 at the end of this log")
     page.get_by_role("link", name="log-4.3.1").click()
     for view, text in (("Features", "4.3-IV"), ("History", "offset"), ("Overview", "brokers active")):
         follow(page, view)
         expect(page.locator("#content")).to_contain_text(text)
         assert page.evaluate("document.documentElement.scrollWidth") <= 380
+
+
+def test_the_directory_of_quorate_dev_opens_with_all_its_nodes(page, tmp_path):
+    with dev_cluster(tmp_path / "dev", ClusterSpec(controllers=1, brokers=1, controller_settings=PATIENT)):
+        pass
+    with served_command("console", "-d", str(tmp_path / "dev")) as served:
+        page.goto(served.entry_url())
+        expect(page.locator("#source a")).to_contain_text(["controller-1", "broker-101"])
+        expect(page.locator("#content")).to_contain_text("last active controller")
+
+
+def test_no_page_shows_a_word_that_only_the_json_of_quorum_status_has(page, live):
+    states = {"in step": "in sync", "answers": "reachable", "silent": "not fetching", "lagging": "lagging"}
+
+    def with_every_state(route):
+        status = route.fetch(url=route.request.url.partition("?")[0]).json()
+        if status["quorum"] and status["quorum"]["nodes"]:
+            node = status["quorum"]["nodes"][0] | {"leader": False, "role": "asked"}
+            status["quorum"]["nodes"] = [node | {"state": state} for state in states]
+        route.fulfill(json=status)
+
+    page.route("**/api/status*", with_every_state)
+    page.goto(live.entry_url("view=quorum"))
+    expect(page.locator("td .pill")).to_have_text(list(states.values()))
+    expect(page.locator(".tall .band").first).to_have_attribute("title", re.compile("in sync"))
+    for view in page.locator("#menu a").all_inner_texts():
+        page.goto("about:blank")
+        page.goto(live.entry_url(f"view={view.lower()}"))
+        page.locator("#content .card").first.wait_for()
+        assert not re.search(rf"\b({'|'.join(SHOWN_WORDS)})\b", page.inner_html("main")), view
+    page.unroute_all(behavior="ignoreErrors")
 
 
 def preview(page: Page, action: str, **fields: str) -> None:
