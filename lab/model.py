@@ -2,12 +2,12 @@
 
 import abc
 import random
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import attrs
 
-from quorate.lab.scene import Line, Message, MessageKind, Scene, Status, Tone
+from quorate.lab.scene import Line, Message, MessageKind, Outcome, Scene, Status, Tone
 from quorate.lab.sim.schedule import Schedule
 
 Options = Mapping[str, int]
@@ -59,6 +59,11 @@ class Click:
     def node(self) -> str:
         return self.nodes[0]
 
+    def outcome(self, response: str, tone: Tone = "plain") -> Outcome:
+        """The response to a client's request."""
+        request = f"{self.action.replace('-', ' ')} {self.value}".strip()
+        return Outcome(f"Your {request} at {self.node}: {response}.", tone)
+
 
 class Model(abc.ABC):
     """A system whose whole run follows from its seed, its options and the clicks.
@@ -85,6 +90,21 @@ class Model(abc.ABC):
     @abc.abstractmethod
     def scene(self) -> Scene:
         """The present state. The call must not change the run."""
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        """Is called just before `apply`. The result tells at any later moment what has come of the click.
+
+        By default that is the first line of narration after it. A model adds the responses to its clients' requests.
+        """
+        first = len(self.lines)
+
+        def told() -> Outcome:
+            sentences = (
+                f"{line.node} {line.text}".strip(" .") + "." for line in self.lines[first : first + 1]
+            )
+            return Outcome("".join(sentences))
+
+        return told
 
     def say(self, node: str, text: str, tone: Tone = "plain") -> None:
         self.lines.append(Line(self.schedule.now_ms, node, text, tone))

@@ -8,7 +8,7 @@ import attrs
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import Click, LabError, Model
 from quorate.lab.run import MAX_RUN_MS, Run
-from quorate.lab.scene import Scene
+from quorate.lab.scene import Outcome, Scene
 from quorate.lab.sim.recording import Pool
 from quorate.lab.state import VERSION, State
 from quorate.metadata.errors import InvariantViolated
@@ -21,18 +21,19 @@ class _Frames:
     """The scenes of a run. Nodes, logs, entries and tables that repeat are stored once."""
 
     def __init__(self, model: Model) -> None:
-        self._model = model
-        self._last: Scene | None = None
+        self.run = Run(model, self.record)
+        self._last: tuple[Scene, Outcome] | None = None
         self._frames: dict[int, dict[str, Any]] = {}
         self._nodes, self._tables = Pool(), Pool()
         self.record()
 
     def record(self) -> None:
-        scene, now_ms = self._model.scene(), self._model.schedule.now_ms
-        if scene != self._last:
-            self._last = scene
+        scene, outcome, now_ms = self.run.model.scene(), self.run.outcome(), self.run.now_ms
+        if (scene, outcome) != self._last:
+            self._last = scene, outcome
             self._frames[now_ms] = _fields(scene) | {
                 "at_ms": now_ms,
+                "outcome": _fields(outcome),
                 "nodes": [self._nodes.index(node) for node in scene.nodes],
                 "tables": [self._tables.index(table) for table in scene.tables],
             }
@@ -95,7 +96,7 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
     end_ms = scripted.now_ms if is_scripted else min(seen_ms + _AHEAD_MS, MAX_RUN_MS)
     model = step.model(seed, options)
     frames = _Frames(model)
-    violation = _perform(Run(model, frames.record), clicks, end_ms)
+    violation = _perform(frames.run, clicks, end_ms)
     frames.record()
     return frames.document() | {
         "state": state.document(),
@@ -104,6 +105,7 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
         "violation": violation,
         "scripted": is_scripted,
         "begin_ms": min(scripted.begin_ms, takeover_ms),
+        "script_end_ms": scripted.now_ms,
         "end_ms": model.schedule.now_ms,
         "can_continue": violation is None and end_ms < MAX_RUN_MS,
         "captions": [{"at_ms": at, "text": text} for at, text in scripted.captions if at <= takeover_ms],

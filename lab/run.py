@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
 from quorate.lab.model import CUT, Action, Click, LabError, Model
+from quorate.lab.scene import Outcome
 
 M = TypeVar("M", bound=Model)
 
@@ -19,6 +20,8 @@ class Run(Generic[M]):
         self.clicks: list[Click] = []
         self.captions: list[tuple[int, str]] = []
         self.begin_ms = self.now_ms
+        self.outcome: Callable[[], Outcome] = lambda: Outcome("")
+        """Of the latest click."""
         self._after_change = after_change
 
     @property
@@ -57,6 +60,7 @@ class Run(Generic[M]):
         self._check_nodes(offered[action], nodes)
         _check_value(offered[action], value)
         self.clicks.append(click)
+        self.outcome = self.model.follow(click)
         self.model.apply(click)
         self._after_change()
         self.wait(0)

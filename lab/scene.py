@@ -19,6 +19,8 @@ class Entry:
     epoch: int = 0
     """An epoch, ballot or version. It selects the colour and is printed in the corner, unless it is 0."""
     state: Durability = "disk"
+    mark: str = ""
+    """What the corner shows instead of `epoch`, such as the ballot 1.2."""
 
 
 @attrs.frozen
@@ -85,6 +87,14 @@ class Message:
     sent_ms: int
     arrives_ms: int
     lost: bool = False
+
+
+@attrs.frozen
+class Outcome:
+    """What has come of a click so far."""
+
+    text: str
+    tone: Tone = "plain"
 
 
 @attrs.frozen

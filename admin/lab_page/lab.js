@@ -5,7 +5,7 @@ import { RunView } from "./run_view.js";
 import { showLesson, showMenu } from "./lesson.js";
 import { Player } from "./player.js";
 import { Recording } from "./recording.js";
-import { byId, setText } from "./regions.js";
+import { byId, reveal, setText } from "./regions.js";
 
 const exported = embeddedData();
 const autoplay = !matchMedia("(prefers-reduced-motion: reduce)").matches;
@@ -69,8 +69,12 @@ function openAddress() {
   return load({ text: location.hash.slice(1) || lessons[0].name }, (state) => autoplay && state.at_ms === 0);
 }
 
-function restart(changes) {
-  load({ ...run.state, clicks: [], at_ms: 0, ...changes }, () => autoplay);
+/** Afterwards the reader sees what has changed: the run, or else only the measurements. */
+async function restart(changes) {
+  const before = run;
+  await load({ ...run.state, clicks: [], at_ms: 0, ...changes }, () => autoplay);
+  const differs = (key) => JSON.stringify(before[key]) !== JSON.stringify(run[key]);
+  reveal(differs("measured") && !differs("frames") ? "measured" : "player");
 }
 
 function setOption(name, value) {
@@ -83,7 +87,7 @@ function act(action, nodes = [], value = "") {
     const at_ms = Math.floor(player.time);
     const clicks = [...run.state.clicks.filter(([time]) => time <= at_ms), [at_ms, action, nodes, value]];
     const goOn = player.playing || (autoplay && player.atEnd);
-    return load({ ...run.state, clicks, at_ms }, () => goOn);
+    return load({ ...run.state, clicks, at_ms }, () => goOn).then(() => reveal("player"));
   });
 }
 
@@ -118,6 +122,7 @@ function nextMove() {
     if (!player.playing && autoplay) return ["Continue", togglePlay];
     return [player.playing ? "Skip" : "Continue", () => player.seek(player.nextCaption?.at_ms ?? run.end_ms)];
   }
+  if (run.state.clicks.length > 0 && !player.playing && !player.atEnd) return ["Continue", togglePlay];
   if (run.state.step < lesson.steps.length) {
     return ["Next step", () => location.assign(`#${lesson.name}/${run.state.step + 1}`)];
   }

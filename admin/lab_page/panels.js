@@ -8,11 +8,11 @@ const MOST_ENTRIES = 12;
 const EPOCH_COLOURS = 5;
 const SIGNS = { good: "✓", bad: "✗" };
 
-function cell({ text, epoch, state }, names) {
-  const title = [text, epoch && `${names.epoch} ${epoch}`, stateName(state, names)].filter(Boolean).join(", ");
+function cell({ text, epoch, state, mark }, names) {
+  const title = [text, epoch && `${names.epoch} ${mark || epoch}`, stateName(state, names)].filter(Boolean).join(", ");
   const style = { "--tone": `var(--epoch-${Math.max(epoch - 1, 0) % EPOCH_COLOURS})` };
   return el("span", { class: `cell ${state}`, style, title, role: "img", "aria-label": title },
-    el("span", {}, text), epoch !== 0 && el("small", {}, epoch));
+    el("span", {}, text), epoch !== 0 && el("small", {}, mark || epoch));
 }
 
 function stateName(state, names) {
@@ -23,12 +23,12 @@ export function logRow(name) {
   return el("div", {}, el("b", {}, name), el("div", {}, el("div", { class: "cells" }), el("div", { class: "hint" })));
 }
 
-export function showLog(row, node, names) {
+export function showLog(row, node, names, selected) {
   const [cells, note] = row.lastChild.children;
   const log = node.log ?? [];
   const hidden = Math.max(log.length - MOST_ENTRIES, 0);
   const items = [hidden > 0 && `${hidden} more`, log.length === 0 && "empty", ...log.slice(hidden)].filter(Boolean);
-  row.className = `log ${node.status} ${node.look}`;
+  row.className = `log ${node.status} ${node.look}${selected ? " selected" : ""}`;
   cells.hidden = !node.log;
   updateList(cells, items, (item) => typeof item === "string" ? el("span", { class: "hint" }, item) : cell(item, names));
   update(note, [node.note], () => node.note);

@@ -9,6 +9,11 @@ export function byId(id) {
   return document.getElementById(id);
 }
 
+/** Scrolls as little as it takes to show an element, or its top if it is higher than the window. */
+export function reveal(id) {
+  byId(id).scrollIntoView({ block: byId(id).offsetHeight > innerHeight ? "start" : "nearest" });
+}
+
 /** Fills an element with what `build` returns, unless the inputs are those of the last call. Keeps the focus. */
 export function update(element, inputs, build) {
   const before = shown.get(element);

@@ -4,7 +4,7 @@ import { canCut, nodeActions, suggestValue, systemActions } from "./actions.js";
 import { el, fill } from "./base.js";
 import { legend, line, logRow, showLog, table } from "./panels.js";
 import { countUntil, seconds } from "./recording.js";
-import { byId, setText, update, updateList } from "./regions.js";
+import { byId, reveal, setText, update, updateList } from "./regions.js";
 import { RoleDiagram } from "./roles.js";
 import { Stage } from "./stage.js";
 
@@ -19,6 +19,8 @@ export class RunView {
   constructor({ live, act, seek, reseed }) {
     Object.assign(this, { live, act, seek, reseed });
     this.stage = new Stage(byId("stage"), { onSelect: (name) => this.#select(name), onCut: (side) => act("cut", side) });
+    new ResizeObserver(() => this.#showNewestRow()).observe(byId("tables"));
+    addEventListener("resize", () => this.run && this.#redraw());
   }
 
   load(run, step) {
@@ -49,7 +51,7 @@ export class RunView {
     if (frame !== this.#frame) this.#showFrame(frame);
     this.stage.showTime(time, this.run.messagesAt(time));
     this.#showActions(frame, this.run.clicks.slice(0, countUntil(this.run.clicks, time)));
-    this.#showCaptions(time);
+    this.#showCaptions(time, frame.outcome);
     this.#showLines(this.run.lines, countUntil(this.run.lines, time));
     byId("time").value = Math.floor(time);
     setText("clock", seconds(Math.floor(time)));
@@ -57,21 +59,33 @@ export class RunView {
 
   #select(name) {
     this.#selected = name;
+    this.#redraw();
+  }
+
+  #redraw() {
     this.#frame = null;
     this.show(this.time);
-    byId("node-actions").scrollIntoView({ block: "nearest" });
   }
 
   #showFrame(frame) {
     this.#frame = frame;
     this.stage.showFrame(frame, this.#selected);
     this.roles.showFrame(frame);
+    byId("player").classList.toggle("has-selection", this.#selected !== null);
     setText("summary", frame.summary);
     byId("summary").className = frame.tone;
     const nodes = frame.nodes.filter((node) => node.log || node.note);
     updateList(byId("logs"), nodes.map((node) => node.name), logRow);
-    nodes.forEach((node, index) => showLog(byId("logs").children[index], node, this.run.names));
+    nodes.forEach((node, index) =>
+      showLog(byId("logs").children[index], node, this.run.names, node.name === this.#selected));
+    byId("legend").hidden = !nodes.some((node) => node.log?.length);
+    const before = byId("tables").textContent;
     updateList(byId("tables"), frame.tables, table);
+    if (before !== byId("tables").textContent) this.#showNewestRow();
+  }
+
+  #showNewestRow() {
+    byId("tables").scrollTop = byId("tables").scrollHeight;
   }
 
   #showActions(frame, clicks) {
@@ -91,18 +105,22 @@ export class RunView {
         el("code", {}, `quorate lab --open ${state.lesson}/${state.step}`)));
   }
 
-  #showCaptions(time) {
-    const { captions, state, violation, end_ms } = this.run;
+  /** From the reader's first click on, the caption is the outcome of the latest click. */
+  #showCaptions(time, outcome) {
+    const { captions, state, violation, end_ms, script_end_ms } = this.run;
     const past = captions.slice(0, countUntil(captions, time));
     let text = past.filter((one) => one.at_ms === past.at(-1).at_ms).map((one) => one.text).join(" ");
-    if (time >= state.clicks[0]?.[0]) text = "You have taken over. Go back in time and click to try something else.";
+    const answers = time >= state.clicks[0]?.[0];
+    if (answers) text = outcome.text;
+    else if (text && time > script_end_ms) text = "The story of this step is over. The nodes keep running.";
     const broken = violation !== null && time >= end_ms;
     if (broken) text = `An invariant is broken: ${violation}. ${state.clicks.length === 0 ? text : ""}`;
     else if (time >= end_ms && !this.run.can_continue) text = "This run has reached its limit. Go back, or start again.";
     byId("narrator").classList.toggle("broken", broken);
+    byId("caption").className = answers && !broken ? outcome.tone : "";
     setText("caption", text || this.step.title);
     update(byId("story"), [captions, past.length], () => past.map((one) =>
-      el("li", {}, el("button", { onclick: () => this.seek(one.at_ms) }, one.text))));
+      el("li", {}, el("button", { onclick: () => { this.seek(one.at_ms); reveal("player"); } }, one.text))));
   }
 
   // The newest line comes first.

@@ -2,13 +2,17 @@
 
 import { fill, svg } from "./base.js";
 import { arrow, between, border, distance, lane, segment, sideOf } from "./geometry.js";
+import { placeLabels } from "./labels.js";
 import { update } from "./regions.js";
 
 const [WIDTH, HEIGHT, RADIUS] = [520, 440, 28];
 const MOST_LABELS = 10;
 const MOST_MESSAGES = 80;
 const SHORTEST_CUT = 80;
+const LONGEST_LABEL = 24;
 const CROWN = "M-9 -11l-2 -10l6 4l5 -7l5 7l6 -4l-2 10z";
+
+const ruler = document.createElement("canvas").getContext("2d");
 
 export function roleOf(node) {
   return { down: "down", paused: `frozen ${node.role}` }[node.status] ?? node.role;
@@ -42,22 +46,43 @@ function placesOf({ nodes, cut }) {
   }));
 }
 
+function shortened(text) {
+  const letters = [...text];
+  return letters.length > LONGEST_LABEL ? `${letters.slice(0, LONGEST_LABEL - 1).join("")}…` : text;
+}
+
+function messageDot({ kind, from, at, dropped }) {
+  return svg("g", { class: `message ${kind}` },
+    svg("path", { class: "trail", d: segment(from, at) }),
+    svg("g", { transform: `translate(${at.x} ${at.y})` },
+      dropped ? svg("path", { class: "dropped", d: "M-6 -6L6 6M-6 6L6 -6" }) : svg("circle", { r: 4 })));
+}
+
+function messageLabel({ kind, text }, { x, y, width, height }) {
+  return svg("g", { class: `message ${kind}` },
+    svg("rect", { x: x - width / 2, y: y - height / 2, width, height, rx: height / 2 }),
+    svg("text", { x, y }, text));
+}
+
 export class Stage {
   #links = svg("g");
   #messages = svg("g", { class: "messages", "aria-hidden": "true" });
+  #labels = svg("g", { class: "labels", "aria-hidden": "true" });
   #nodes = svg("g");
   #knife = svg("path", { class: "cut" });
   #names = "";
+  #obstacles = null;
 
   constructor(root, { onSelect, onCut }) {
     Object.assign(this, { root, onSelect, onCut });
-    fill(root, this.#links, this.#nodes, this.#messages, this.#knife);
+    fill(root, this.#links, this.#messages, this.#nodes, this.#labels, this.#knife);
     root.addEventListener("pointerdown", (event) => this.#drawCut(event));
   }
 
   showFrame(frame, selected) {
     this.frame = frame;
     this.places = placesOf(frame);
+    this.#obstacles = null;
     const names = [...this.places.keys()];
     if (this.#names !== names.join()) {
       this.#names = names.join();
@@ -84,8 +109,44 @@ export class Stage {
     });
     const shown = messages.slice(0, MOST_MESSAGES)
       .filter(({ source, target }) => source !== target && this.places.has(source) && this.places.has(target));
-    const labelled = shown.filter((one) => one.kind !== "heartbeat").slice(0, MOST_LABELS);
-    fill(this.#messages, shown.map((one) => this.#message(one, time, labelled.includes(one))));
+    const flights = shown.map((one) => this.#flight(one, time));
+    fill(this.#messages, flights.map(messageDot));
+    fill(this.#labels, this.#placedLabels(flights.filter((one) => one.kind !== "heartbeat" && one.left && !one.dropped)));
+  }
+
+  /** Where a message is at this time. */
+  #flight(message, time) {
+    const [from, to] = this.#lane(message.source, message.target, 6);
+    const part = (time - message.sent_ms) / (message.arrives_ms - message.sent_ms);
+    const dropped = message.lost && part > 0.5;
+    return { ...message, from, to, left: part > 0, dropped, at: between(from, to, dropped ? 0.5 : part) };
+  }
+
+  /** Where room is short, each different text gets a label before any gets a second one. */
+  #placedLabels(flights) {
+    if (flights.length === 0) return [];
+    const { fontWeight, fontSize, fontFamily } = getComputedStyle(this.#labels);
+    ruler.font = `${fontWeight} ${fontSize} ${fontFamily}`;
+    const repeats = (one) => flights.find((other) => other.label === one.label) !== one;
+    const labels = flights.toSorted((a, b) => repeats(a) - repeats(b)).slice(0, MOST_LABELS).map((one) => {
+      const text = shortened(one.label);
+      return { ...one, text, width: ruler.measureText(text).width + 14, height: parseFloat(fontSize) + 8 };
+    });
+    this.#obstacles ??= this.#measureObstacles();
+    return placeLabels(labels, this.#obstacles, { width: WIDTH, height: HEIGHT })
+      .map((box, index) => box && messageLabel(labels[index], box));
+  }
+
+  /** The boxes of the nodes, of the texts below them, and of the headings. */
+  #measureObstacles() {
+    const boxesOf = (parent, selector, origin) => [...parent.querySelectorAll(selector)].map((element) => {
+      const { x, y, width, height } = element.getBBox();
+      return { x: origin.x + x + width / 2, y: origin.y + y + height / 2, width, height };
+    });
+    return [
+      ...[...this.#nodes.children].flatMap((node) => boxesOf(node, ".halo, .role, .badge", this.places.get(node.dataset.node))),
+      ...boxesOf(this.#links, ".heading", { x: 0, y: 0 }),
+    ].filter((box) => box.width > 0);
   }
 
   #lane(source, target, offset) {
@@ -101,7 +162,7 @@ export class Stage {
       svg("path", { class: "crown", d: CROWN }),
       svg("text", { class: name.length > 4 ? "name long" : "name", y: 6 }, name),
       svg("text", { class: "role", y: RADIUS + 23 }),
-      svg("text", { class: "badge", y: RADIUS + 38 }));
+      svg("text", { class: "badge", y: RADIUS + 39 }));
   }
 
   #updateNode(element, node, selected) {
@@ -113,23 +174,6 @@ export class Stage {
     element.querySelector(".body").setAttribute("rx", ["client", "observer"].includes(node.look) ? 12 : RADIUS);
     update(element.querySelector(".role"), [roleOf(node)], () => roleOf(node));
     update(element.querySelector(".badge"), [node.badge], () => node.badge);
-  }
-
-  #message(message, time, labelled) {
-    const [from, to] = this.#lane(message.source, message.target, 6);
-    const part = (time - message.sent_ms) / (message.arrives_ms - message.sent_ms);
-    const dropped = message.lost && part > 0.5;
-    const at = between(from, to, dropped ? 0.5 : part);
-    const width = 14 + 7 * message.label.length;
-    let shape = svg("circle", { r: 4 });
-    if (dropped) {
-      shape = svg("path", { class: "dropped", d: "M-6 -6L6 6M-6 6L6 -6" });
-    } else if (labelled && part > 0) {
-      shape = [svg("rect", { x: -width / 2, y: -10, width, height: 20, rx: 10 }), svg("text", { y: 4 }, message.label)];
-    }
-    return svg("g", { class: `message ${message.kind}` },
-      svg("path", { class: "trail", d: segment(from, at) }),
-      svg("g", { transform: `translate(${at.x} ${at.y})` }, shape));
   }
 
   #drawCut(down) {

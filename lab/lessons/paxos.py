@@ -126,11 +126,11 @@ def _duel(run: Run[Paxos]) -> None:
         run.caption(
             f"One proposer waited long enough for the other to finish: {model.invariants.chosen[0]} is chosen."
         )
+        run.wait(200)
     else:
         run.caption(
             f"{model.ballots} ballots have started and nothing is chosen. With this timing it never ends."
         )
-    run.wait(200)
 
 
 def _leader(run: Run[MultiPaxos]) -> None:

@@ -25,7 +25,7 @@ _VALUES: Final = "ABC"
 def _both(seed: int, options: Options) -> BesideRaft:
     """Multi-Paxos gets Raft's default fetch timeout, and its random wait before an election."""
     model = BesideRaft(seed, {"timeout_ms": 2000, "jitter_ms": 150}, MultiPaxos, "Multi-Paxos", "p")
-    model.epoch_name = "round or epoch"
+    model.epoch_name = "ballot or epoch"
     return model
 
 

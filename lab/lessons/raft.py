@@ -1,4 +1,4 @@
-"""Raft: an election, replication, a failover, a split vote, a repaired log, and figure 8 of the paper."""
+"""Raft: an election, replication, a failover, a split vote, a repaired log, figure 8 of the paper, pre-votes."""
 
 import contextlib
 import functools
@@ -7,6 +7,7 @@ from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import LabError, Options
+from quorate.lab.models import paper_words
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
@@ -14,14 +15,24 @@ from quorate.metadata.raft.core.transitions import TRANSITIONS
 
 ROLES: Final = tuple((role.value, why.value, to.value) for (role, why), to in TRANSITIONS.items())
 WORDS: Final = (
+    ("follower", "A node that copies the leader's log, and votes when it is asked."),
+    ("candidate", "A node that asks for votes to become the leader."),
+    ("leader", "The node that accepts writes. An epoch has at most one."),
+    (
+        "heartbeat",
+        "A message that shows a follower that the leader is alive. Here it is the response to a fetch.",
+    ),
     ("voter", "A node that takes part in elections and counts towards a majority."),
     ("majority", "More than half of all voters, running or not: 3 of 5, or 2 of 3."),
-    ("epoch", "The number of an election. It only grows. The Raft paper calls it a term."),
+    (
+        "epoch (term)",
+        "The number of an election. It only grows. Kafka says epoch, and the Raft paper says term.",
+    ),
     ("★", "The entry that a new leader writes first in its epoch."),
     ("committed", "Safe on the disks of a majority: every later leader will have this entry."),
     ("acknowledged", "The client has been told that its write succeeded."),
     ("pre-vote", "A trial election that changes nothing. A node that holds one is prospective."),
-    ("unattached", "A node that knows no leader."),
+    ("unattached", "A follower that knows no leader."),
     ("resigned", "A former leader that has stepped down."),
 )
 
@@ -58,24 +69,46 @@ def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[i
     return lambda seed, _: Raft(find(seed), options)
 
 
+def _await_next_leader(run: Run[Raft], epoch: int) -> None:
+    """`search` skips the seeds with a tie on the way, which no caption tells of."""
+    raft = run.model
+    run.until(raft.leader)
+    run.until(lambda: raft.epoch(raft.leader()) == epoch + 1, within_ms=0)
+
+
+def _await_message(run: Run[Raft], label: str) -> None:
+    """Ends while the next message with this label is on its way."""
+    messages, known = run.model.messages, len(run.model.messages)
+    run.until(lambda: any(one.label == label for one in messages[known:]))
+    run.wait(15)
+
+
 def _election(run: Run[Raft]) -> None:
     raft = run.model
-    run.until(lambda: raft.in_role("prospective"))
-    first = raft.in_role("prospective")[0]
-    run.wait(20)
-    run.caption(f"{first}'s timer ran out first. It asks for pre-votes: would you vote for me?")
-    run.until(lambda: raft.in_role("candidate") == [first] and not raft.in_role("prospective"), within_ms=80)
-    run.wait(15)
     run.caption(
-        f"A majority would vote for {first}. It becomes a candidate, starts epoch {raft.epoch(first)} "
-        "and asks for real votes. Each node has one vote in an epoch."
+        "All five nodes start as followers. The ring around each is a timer: it waits to hear from a leader."
+    )
+    _await_message(run, "vote?")
+    first = raft.in_role("candidate")[0]
+    run.until(lambda: len(raft.in_role("unattached")) == 4, within_ms=0)
+    run.caption(f"{first}'s timer ran out first. It becomes a candidate and asks the others for their votes.")
+    _await_message(run, "yes")
+    run.caption(
+        "Every election has a number, its epoch (term). This is epoch 1, and each node has one vote in it."
     )
     run.until(lambda: raft.leader() == first, within_ms=100)
-    run.caption(f"{first} has 3 of 5 votes and leads. Only two votes remain, so no rival can win this epoch.")
-    run.until(raft.settled)
-    run.wait(1200)
+    run.wait(15)
     run.caption(
-        "The followers keep fetching from the leader. Each response is a heartbeat that refills their timers."
+        f"{first} has a majority, at least 3 of 5 votes, and is the leader. No rival can win this epoch."
+    )
+    run.until(raft.settled)
+    _await_message(run, "heartbeat")
+    run.caption(
+        "The leader sends heartbeats. Each one refills a follower's timer, so no new election starts."
+    )
+    _await_message(run, "fetch")
+    run.caption(
+        "Here a follower asks for each heartbeat with a fetch, the small dot. In the Raft paper it only listens."
     )
 
 
@@ -87,6 +120,7 @@ def _replication(run: Run[Raft]) -> None:
         f"A client writes A. {leader} appends it to its log and sends it out. The client has to wait."
     )
     run.until(lambda: len(raft.holders("A")) >= 3)
+    run.wait(12)
     run.caption("Each follower writes A to its disk first, and reports that with its next fetch.")
     run.until(lambda: raft.acknowledged)
     run.caption(
@@ -108,7 +142,8 @@ def _failover(run: Run[Raft]) -> None:
     run.caption(
         f"The leader {old} crashes, and {behind} returns. If {behind} became the leader, B would be lost."
     )
-    run.until(raft.leader)
+    _await_next_leader(run, raft.epoch(old))
+    run.wait(15)
     run.caption(
         f"{raft.leader()} wins. {behind} could not: a node never votes for a log that is behind its own."
     )
@@ -135,6 +170,7 @@ def _split_vote(run: Run[Raft]) -> None:
     run.caption(
         f"Epoch {epoch} will never have a leader. Each has drawn a random wait before it tries again."
     )
+    _await_next_leader(run, epoch)
     run.until(raft.settled)
     run.caption(
         f"{raft.leader()} was quicker and leads epoch {raft.epoch(raft.leader())}. The tie cost only time."
@@ -195,8 +231,42 @@ def _old_epoch(run: Run[Raft]) -> None:
     )
 
 
+def _pre_vote(run: Run[Raft]) -> None:
+    raft, leader = run.model, prepare(run)
+    lonely, epoch = raft.others(leader)[0], raft.epoch(leader)
+    run.click("cut", lonely)
+    run.caption(
+        f"{lonely} is cut off. If it started a new epoch now, its return would depose the leader {leader}."
+    )
+    run.until(lambda: raft.in_role("prospective") == [lonely])
+    run.wait(15)
+    run.caption(
+        f"{lonely}'s timer ran out. It is prospective, and asks for pre-votes: would you vote for me?"
+    )
+    run.wait(1000)
+    run.click("heal")
+    run.until(lambda: len(raft.in_role("follower")) == 4)
+    run.caption(
+        f"{lonely} got no pre-votes and stayed in epoch {epoch}. It is back, and {leader} still leads."
+    )
+    run.wait(600)
+    run.click("crash", leader)
+    run.until(lambda: raft.in_role("candidate"))
+    candidate = raft.in_role("candidate")[0]
+    run.wait(15)
+    run.caption(
+        f"{leader} has crashed. This time a majority grants its pre-votes, and {candidate} starts epoch {epoch + 1}."
+    )
+    _await_next_leader(run, epoch)
+    run.until(lambda: raft.leader() == candidate, within_ms=0)
+    run.until(raft.settled)
+    run.caption(
+        f"{candidate} leads epoch {epoch + 1}. The elections of the earlier steps began with pre-votes too."
+    )
+
+
 def _three_voters(seed: int, options: Options) -> Raft:
-    return Raft(seed, {"voters": 3, **options})
+    return Raft(seed, {"voters": 3, "paper_words": 1, **options})
 
 
 LESSON: Final = Lesson(
@@ -206,36 +276,36 @@ LESSON: Final = Lesson(
     steps=(
         Step(
             title="Elect a leader",
-            text="Five nodes start as equals. Each waits a random time, drawn as the ring around it, and then asks "
-            "the others for their votes.\n\nEvery node here runs the Raft code of a real Quorate controller. "
-            "Click one at any moment to crash it.",
-            model=search(_election, calm_elections=1),
+            text="A node is a follower, a candidate or the leader. The leader sends heartbeats. A follower that hears "
+            "none starts an election, and with it a new epoch (term).\n\nEvery node here runs the Raft code of a "
+            "real Quorate controller. Click one at any moment to crash it.",
+            model=search(_election, calm_elections=1, paper_words=1),
             script=_election,
             speed=0.4,
-            transitions=ROLES,
+            transitions=paper_words.TRANSITIONS,
         ),
         Step(
             title="Commit a write",
             text="Only the leader accepts writes. Watch the entry go from memory to disk to committed.\n\nIn the "
             "Raft paper the leader pushes entries. Here, as in Kafka, the followers fetch them.",
-            model=Raft,
+            model=lambda seed, options: Raft(seed, {"paper_words": 1}),
             script=_replication,
         ),
         Step(
             title="Lose the leader",
             text="A committed entry is on a majority, and a new leader needs the votes of a majority. Two majorities "
             "always share a node, and that node rejects a candidate that lacks the entry.",
-            model=search(_failover, calm_elections=1),
+            model=search(_failover, calm_elections=1, paper_words=1),
             script=_failover,
-            transitions=ROLES,
+            transitions=paper_words.TRANSITIONS,
         ),
         Step(
             title="Split the vote",
             text="Two candidates can stand at once, so that neither gets a majority. Random timeouts break the tie. "
             "The lab has searched for a run of three nodes in which this happens.",
-            model=search(_split_vote, voters=3),
+            model=search(_split_vote, voters=3, paper_words=1),
             script=_split_vote,
-            transitions=ROLES,
+            transitions=paper_words.TRANSITIONS,
         ),
         Step(
             title="Repair a log",
@@ -252,10 +322,20 @@ LESSON: Final = Lesson(
             model=lambda seed, options: _three_voters(seed, {"one_entry_per_fetch": 1}),
             script=_old_epoch,
         ),
+        Step(
+            title="Ask first: pre-votes",
+            text="So far the picture has left out one thing. Before a node becomes a candidate, it holds a trial "
+            "election that changes no epoch. Only the successor that a resigning leader names skips it.\n\n"
+            "From here on the roles have Kafka's names. A follower is prospective during the trial, unattached "
+            "while it knows no leader, and resigned if it has just stepped down.",
+            model=search(_pre_vote, calm_elections=1),
+            script=_pre_vote,
+            transitions=ROLES,
+        ),
     ),
     answer="One leader for each epoch orders the writes. Electing and committing both need a majority, and any two "
     "majorities overlap, so every new leader has every committed entry.",
-    challenge="Go back to the moment when two disks have X, and click Local read on any node. That cancels the "
-    "script's crash. Which entry must be copied before X is committed?",
+    challenge="In step 6, go to the moment when two disks have X, and click Local read on any node. That cancels "
+    "the script's crash. Which entry must be copied before X is committed?",
     words=WORDS,
 )

@@ -54,6 +54,13 @@ def _two_writes(run: Run[Raft]) -> None:
     run.caption(
         f"{old} has heard from no majority for three seconds and steps down. The writer of X gets an error."
     )
+    run.until(lambda: set(raft.in_role("candidate")) & set(_MINORITY), within_ms=100)
+    (successor,) = set(_MINORITY) - {old}
+    run.wait(15)
+    run.caption(
+        f"{old} named {successor} as its successor, so {successor} skips the pre-vote and stands in epoch "
+        f"{raft.epoch(successor)}. It can get only 2 of 5 votes."
+    )
 
 
 def _healing(run: Run[Raft]) -> None:
@@ -67,7 +74,7 @@ def _healing(run: Run[Raft]) -> None:
     run.caption(f"The cut heals. {minority} still have X on disk, uncommitted.")
     run.until(lambda: not raft.holders("X"))
     run.caption(
-        f"{minority} learn that {raft.leader()} leads the newer epoch. They delete X, which its log lacks."
+        f"{minority} learn that {raft.leader()} has won the newer epoch. They delete X, which its log lacks."
     )
     run.until(raft.settled)
     run.caption(

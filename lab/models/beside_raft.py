@@ -1,6 +1,7 @@
 """Another replicated log and Raft in one picture: one clock, and the same faults in both networks."""
 
 import itertools
+from collections.abc import Callable
 from typing import Any, Final
 
 import attrs
@@ -9,7 +10,7 @@ from quorate.lab.model import Click, Model, Options
 from quorate.lab.models.raft import Raft
 from quorate.lab.models.replicated_log import ReplicatedLog
 from quorate.lab.run import Run
-from quorate.lab.scene import Scene
+from quorate.lab.scene import Outcome, Scene
 
 _PLACES: Final = ((0.18, 0.14), (0.01, 0.92), (0.35, 0.92), (0.82, 0.14), (0.65, 0.92), (0.99, 0.92))
 
@@ -49,6 +50,13 @@ class BesideRaft(Model):
             left, right = self.other.network, self.raft.world.network
             right.loss, right.duplicate = left.loss, left.duplicate
             right.delay_ms, right.ordered = left.delay_ms, left.ordered
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action == "cut":  # each side tells only of its own nodes
+            return lambda: Outcome(f"A cut separates {', '.join(click.nodes)} from the rest.")
+        if click.action == "heal":
+            return lambda: Outcome("The cut heals.")
+        return (self.raft if click.nodes and click.node in self.raft.nodes else self.other).follow(click)
 
     def leaders(self) -> list[str]:
         """The running nodes that believe that they lead, on both sides."""

@@ -1,7 +1,7 @@
 """The models of Paxos for one value, and of Multi-Paxos."""
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Final, cast
 
 import attrs
 
@@ -26,7 +26,7 @@ from quorate.lab.protocols.paxos.multi import MultiConfig, Replica
 from quorate.lab.protocols.paxos.proposer import Phase
 from quorate.lab.protocols.paxos.single import AcceptorProcess, LearnerProcess, ProposerProcess, SingleConfig
 from quorate.lab.protocols.process import Effects
-from quorate.lab.scene import Entry, Look, MessageKind, NodeView, Scene, Tone
+from quorate.lab.scene import Durability, Entry, Look, MessageKind, NodeView, Outcome, Scene, Tone
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.ids import NodeId
@@ -46,7 +46,7 @@ class Paxos(Cluster[Role]):
     """Two proposers, two learners, and the options `acceptors` and `backoff_ms`."""
 
     log_title = "Votes and learned values"
-    epoch_name = "round"
+    epoch_name = "ballot"
     committed_name = "learned"
 
     def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
@@ -88,6 +88,19 @@ class Paxos(Cluster[Role]):
             self.invariants.requested.add(click.value)
         super().apply(click)
 
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action != "write":
+            return super().follow(click)
+
+        def response() -> Outcome:
+            proposal = f"You proposed {click.value} at {click.node}"
+            vote = cast(ProposerProcess, self.host(click.node).process).learner.chosen.get(0)
+            if vote is None:
+                return Outcome(f"{proposal}. It knows no chosen value yet.")
+            return Outcome(f"{proposal}. The chosen value is {vote.value}.", "good")
+
+        return response
+
     def observe(self, host: Host[Role], effects: Effects) -> None:
         if host.name in PROPOSERS:
             self.ballots += len(effects.store)
@@ -110,11 +123,11 @@ class Paxos(Cluster[Role]):
                 "acceptor",
                 badge=_promise(acceptor),
                 note=f"It voted for {vote.value} in ballot {vote.ballot}." if vote else "It has not voted.",
-                log=(Entry(vote.value, vote.ballot.round),) if vote else (),
+                log=(_cell(vote, "disk"),) if vote else (),
                 at=in_row(acceptors.index(host.id), len(acceptors), 0.5),
             )
         vote = process.learner.chosen.get(0)
-        log = (Entry(vote.value, vote.ballot.round, "committed"),) if vote else ()
+        log = (_cell(vote, "committed"),) if vote else ()
         note = f"It knows that {vote.value} is chosen." if vote else "It knows no chosen value."
         x = 0.2 if host.name in (PROPOSERS[0], LEARNERS[0]) else 0.8
         if isinstance(process, LearnerProcess):
@@ -141,7 +154,7 @@ class Paxos(Cluster[Role]):
 class MultiPaxos(ReplicatedLog[Replica]):
     """A write is acknowledged when the replica that took it learns it. `timeout_ms` is the shortest timeout."""
 
-    epoch_name = "round"
+    epoch_name = "ballot"
     committed_name = "chosen"
 
     def __init__(
@@ -156,6 +169,8 @@ class MultiPaxos(ReplicatedLog[Replica]):
         self._timeout_ms = (timeout_ms, timeout_ms + options.get("jitter_ms", timeout_ms))
         self._waiting: set[tuple[str, int, str]] = set()
         """Node, slot and value of the writes without a response."""
+        self._learned: dict[tuple[str, int], Vote] = {}
+        """By node and slot. A node forgets this in a crash, but the values stay chosen."""
         super().__init__(seed, options, world, schedule, prefix)
         self.invariants = PaxosInvariants(len(self.hosts))
 
@@ -175,8 +190,9 @@ class MultiPaxos(ReplicatedLog[Replica]):
 
     def observe(self, host: Host[Replica], effects: Effects) -> None:
         self.invariants.observe(host.name, effects)
-        for vote in effects.results:
-            if isinstance(vote, Vote) and (write := (host.name, vote.slot, vote.value)) in self._waiting:
+        for vote in (one for one in effects.results if isinstance(one, Vote)):
+            self._learned[host.name, vote.slot] = vote
+            if (write := (host.name, vote.slot, vote.value)) in self._waiting:
                 self._waiting.remove(write)
                 self.acknowledged.append(vote.value)
                 self.say(host.name, f"acknowledges {vote.value}: a majority has it on disk", "good")
@@ -205,18 +221,25 @@ class MultiPaxos(ReplicatedLog[Replica]):
             Phase.PROPOSING: ("leader", f"A majority promised ballot {proposer.ballot} for all slots."),
         }[proposer.phase]
         end = max((*replica.acceptor.votes, *replica.learner.chosen), default=-1) + 1
-        log = tuple(_entry(replica, slot) for slot in range(end))
+        log = tuple(_entry(replica, slot, self._learned.get((host.name, slot))) for slot in range(end))
         return NodeView(
             host.name, role, _LOOKS[proposer.phase], badge=_promise(replica.acceptor), note=note, log=log
         )
 
 
-def _entry(replica: Replica, slot: int) -> Entry:
-    chosen = replica.learner.chosen.get(slot)
-    vote = chosen or replica.acceptor.votes.get(slot)
+def _entry(replica: Replica, slot: int, learned: Vote | None) -> Entry:
+    if chosen := replica.learner.chosen.get(slot):
+        return _cell(chosen, "committed")
+    vote = replica.acceptor.votes.get(slot)
     if vote is None:
         return Entry("gap", state="memory")
-    return Entry(vote.value or "no-op", vote.ballot.round, "committed" if chosen else "disk")
+    return _cell(vote, "committed" if learned and learned.value == vote.value else "disk")
+
+
+def _cell(vote: Vote, state: Durability) -> Entry:
+    """Neighbouring ballots get different colours."""
+    colour = 2 * (vote.ballot.round - 1) + vote.ballot.proposer
+    return Entry(vote.value or "no-op", colour, state, mark=str(vote.ballot))
 
 
 def _promise(acceptor: Acceptor) -> str:

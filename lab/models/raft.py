@@ -1,6 +1,6 @@
 """Quorate's production Raft core in the simulator, with one value that clients write and read."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 import attrs
@@ -8,7 +8,7 @@ import attrs
 from quorate.lab.model import FAULTS, WRITE, Action, Click, LabError, Model, Options
 from quorate.lab.models.raft_trace import RaftTrace, value_of
 from quorate.lab.models.raft_views import RaftViews
-from quorate.lab.scene import Scene, Table, Tone
+from quorate.lab.scene import Outcome, Scene, Table, Tone
 from quorate.lab.sim.machine import Machine, Values
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
@@ -27,6 +27,7 @@ _LIMITS: Final = {
     "observers": range(3),
     "one_entry_per_fetch": range(2),
     "calm_elections": range(2),
+    "paper_words": range(2),
 }
 _SHOWN_REQUESTS: Final = 6
 
@@ -78,13 +79,14 @@ class Raft(Model):
         self.world = self.build_world(seed, options)
         super().__init__(seed, self.world.schedule)
         trace = cast(RaftTrace, self.world.trace)
-        trace.after_step = self._settle
+        trace.after_step, trace.in_paper_words = self._after_step, bool(options.get("paper_words"))
         self.messages, self.lines = trace.messages, trace.lines
         self.nodes = {node.name: node for node in self.world.nodes}
         self.voters = [node.name for node in self.world.nodes if node.is_voter]
         self.requests: list[Request] = []
         self._waiting: list[Request] = []
-        self._views = RaftViews([self.nodes[name] for name in self.voters])
+        self._views = RaftViews([self.nodes[name] for name in self.voters], trace)
+        self.epoch_name = self._views.epoch_name
         self._cut: tuple[str, ...] = ()
         if options.get("calm_elections"):
             for node in self.world.nodes:
@@ -167,12 +169,18 @@ class Raft(Model):
             case "disk":
                 node = self.nodes[click.node]
                 node.flush_ms = _SLOW_FLUSH_MS if node.flush_ms == _FLUSH_MS else _FLUSH_MS
-                self.say(node.name, f"its disk now takes about {sum(node.flush_ms) // 2} ms for a flush")
+                self.say(node.name, f"now needs about {sum(node.flush_ms) // 2} ms to flush its disk")
             case action:
                 node = self.nodes[click.node]
                 {"crash": node.crash, "restart": node.start, "pause": node.pause, "resume": node.resume}[
                     action
                 ]()
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action not in ("write", "read", "confirmed-read"):
+            return super().follow(click)
+        index = len(self.requests)
+        return lambda: click.outcome(self.requests[index].response, self.requests[index].tone)
 
     def _write(self, node: SimNode, value: str) -> None:
         request = self._request(node, f"write {value}")
@@ -220,6 +228,10 @@ class Raft(Model):
         self._waiting.remove(request)
         request.response, request.tone = response, tone
         self.say(request.node.name, f"{request.text}: {response}", tone)
+
+    def _after_step(self, node: SimNode) -> None:
+        self._views.note_commits(node)
+        self._settle(node)
 
     def _settle(self, node: SimNode) -> None:
         """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""

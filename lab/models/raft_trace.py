@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import attrs
 
+from quorate.lab.models import paper_words
 from quorate.lab.scene import Line, Message, MessageKind
 from quorate.lab.sim import recording
 from quorate.lab.sim.node import SimNode
@@ -12,6 +13,7 @@ from quorate.lab.sim.trace import Trace
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core import messages as raft
+from quorate.metadata.raft.core.transitions import Why
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
 
@@ -30,11 +32,26 @@ class RaftTrace(Trace):
         self.messages: list[Message] = []
         self.lines: list[Line] = []
         self.after_step: Callable[[SimNode], None] = lambda node: None
+        self.in_paper_words = False
+        self.successors: set[str] = set()
+        """The nodes whose latest role came from a resigning leader that named them."""
+        self._pre_voters: set[str] = set()
+        """The nodes whose latest decision was on a pre-vote. The response itself does not say."""
         self._fetch_offsets: dict[NodeId, int] = {}
         self._high_watermarks: dict[NodeId, int] = {}
 
     def line(self, who: str, text: str) -> None:
-        self.lines.append(Line(self._schedule.now_ms, who, text.replace("->", "→")))
+        if text.endswith(Why.SUCCESSOR.value):
+            self.successors.add(who)
+        elif "->" in text:
+            self.successors.discard(who)
+        if " its pre-vote in " in text:
+            self._pre_voters.add(who)
+        elif " its vote in " in text:
+            self._pre_voters.discard(who)
+        text = text.replace("->", "→")
+        if text := paper_words.narration(text) if self.in_paper_words else text:
+            self.lines.append(Line(self._schedule.now_ms, who, text))
 
     def fault(self, who: str, text: str) -> None:
         self.lines.append(Line(self._schedule.now_ms, who, text, "bad"))
@@ -47,6 +64,8 @@ class RaftTrace(Trace):
     ) -> recording.Message | None:
         if isinstance(message, raft.VersionsRequest | raft.VersionsResponse):
             return None  # these look for voters that have moved, and no voter moves here
+        if self.in_paper_words and self._is_pre_vote(source, message):
+            return None
         now_ms = self._schedule.now_ms
         label, kind = self._label(source, target, message)
         shown = Message(f"n{source}", f"n{target}", label, kind, now_ms, arrives_ms or now_ms + 40)
@@ -57,6 +76,11 @@ class RaftTrace(Trace):
     def failed(self, message: recording.Message | None, fate: str) -> None:
         if message is not None and message[0].arrives_ms >= self._schedule.now_ms:
             message[0].lost = True
+
+    def _is_pre_vote(self, source: NodeId, message: object) -> bool:
+        if isinstance(message, raft.VoteRequest):
+            return message.pre_vote
+        return isinstance(message, raft.VoteResponse) and f"n{source}" in self._pre_voters
 
     def _label(self, source: NodeId, target: NodeId, message: object) -> tuple[str, MessageKind]:
         match message:
@@ -89,4 +113,6 @@ class RaftTrace(Trace):
             return f"{len(response.batches)} entries", "data"
         if response.batches:
             return ", ".join(map(value_of, response.batches)), "data"
-        return ("committed", "data") if now > before else ("nothing new", "heartbeat")
+        if now > before:
+            return "committed", "data"
+        return "heartbeat", "announce" if self.in_paper_words else "heartbeat"

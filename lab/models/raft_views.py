@@ -4,7 +4,8 @@ import functools
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.lab.models.raft_trace import value_of
+from quorate.lab.models import paper_words
+from quorate.lab.models.raft_trace import RaftTrace, value_of
 from quorate.lab.scene import Durability, Entry, Look, NodeView, Tone
 from quorate.lab.sim.node import SimNode
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective, Unattached
@@ -20,22 +21,30 @@ _LOOKS: Final[dict[str, Look]] = {
 class RaftViews:
     """Views of the nodes of one quorum."""
 
-    def __init__(self, voters: Sequence[SimNode]) -> None:
+    def __init__(self, voters: Sequence[SimNode], trace: RaftTrace) -> None:
+        self._trace = trace
         self._voters = voters
         self._majority = len(voters) // 2 + 1
         self._timers: dict[SimNode, tuple[int, int]] = {}
         self._logs: dict[SimNode, tuple[object, tuple[Entry, ...]]] = {}
         self._value_of = functools.cache(value_of)
+        self._committed: dict[SimNode, int] = {}
+        self.epoch_name = paper_words.EPOCH if trace.in_paper_words else "epoch"
+
+    def note_commits(self, node: SimNode) -> None:
+        """A node forgets its high watermark in a crash, but its entries stay committed."""
+        if node.up:
+            self._committed[node] = max(self._committed.get(node, 0), node.core.high_watermark or 0)
 
     def node(self, node: SimNode) -> NodeView:
         election = node.disk.election
-        role = "" if not node.up else node.core.role.name.value if node in self._voters else "observer"
+        role = self._role(node) if node.up else ""
         return NodeView(
             node.name,
             role=role,
             look=_LOOKS.get(role, "plain"),
             status="down" if not node.up else "paused" if node.paused else "up",
-            badge=f"epoch {election.epoch}",
+            badge=f"{self.epoch_name} {election.epoch}",
             note=self._note(node),
             facts=(
                 ("epoch on disk", str(election.epoch)),
@@ -46,9 +55,14 @@ class RaftViews:
             timer=self._timer(node),
         )
 
+    def _role(self, node: SimNode) -> str:
+        if node not in self._voters:
+            return "observer"
+        return paper_words.role(node) if self._trace.in_paper_words else node.core.role.name.value
+
     def log(self, node: SimNode) -> tuple[Entry, ...]:
         log = node.disk.log
-        end, committed = log.summary().end, (node.core.high_watermark or 0) if node.up else 0
+        end, committed = log.summary().end, self._committed.get(node, 0)
         version = (end, log.flushed_end, committed)
         if node not in self._logs or self._logs[node][0] != version:
             entries = []
@@ -99,22 +113,27 @@ class RaftViews:
         if node.core.leads:
             return f"Leads and {self._commit_ability(node)}."
         reached = self._reached(node)
+        if len(reached) < self._majority and node.name in self._trace.successors:
+            return f"The old leader named it as successor. It cannot win with {len(reached)} of {len(self._voters)}."
         if len(reached) < self._majority:
             return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."
         newer = [one.name for one in reached if _last_entry(one) > _last_entry(node)]
         if len(reached) - len(newer) < self._majority:
             return f"Cannot be elected: its log is behind {', '.join(newer)}."
+        may_lead = " Its log is new enough to lead." if node.core.log.end.offset else ""
         match node.core.role:
             case Candidate(granted=granted):
                 return f"Has {len(granted)} of the {self._majority} votes that it needs."
+            case Prospective() if self._trace.in_paper_words:
+                return "Its timer has run out."
             case Prospective(granted=granted):
                 return f"Pre-votes so far: {len(granted)}. It needs {self._majority}."
             case Follower(leader_id=leader_id):
-                return f"Follows n{leader_id}. Its log is new enough to lead."
+                return f"Follows n{leader_id}.{may_lead}"
             case Unattached() if (voted := node.disk.election.voted) is not None:
                 return f"Has voted for n{voted.id} in this epoch."
             case _:
-                return "Knows no leader. Its log is new enough to lead."
+                return f"Knows no leader.{may_lead}"
 
     def _timer(self, node: SimNode) -> tuple[int, int] | None:
         if not node.up or node.paused or node not in self._voters:
@@ -122,6 +141,8 @@ class RaftViews:
         match node.core.role:
             case Leader(check_quorum_at_ms=deadline):
                 pass
+            case Prospective() if self._trace.in_paper_words:
+                return None
             case Follower() as follower:
                 deadline = follower.suspect_at_ms or follower.fetch_deadline_ms
             case other:

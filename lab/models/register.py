@@ -1,14 +1,14 @@
 """The model of a replicated register with a writer and a reader."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import attrs
 
-from quorate.lab.model import FAULTS, READ, WRITE, LabError, Options
+from quorate.lab.model import FAULTS, READ, WRITE, Click, LabError, Options
 from quorate.lab.models.cluster import CALM, Cluster, Host, in_row
 from quorate.lab.protocols.process import Effects
 from quorate.lab.protocols.register import EMPTY, Client, Replica, Response, Result, Versioned, Write
-from quorate.lab.scene import Entry, MessageKind, NodeView, Scene, Table, Tone
+from quorate.lab.scene import Entry, MessageKind, NodeView, Outcome, Scene, Table, Tone
 from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
@@ -64,6 +64,25 @@ class Register(Cluster[Replica | Client]):
             self.old_reads.append(result)
             self.say("reader", f"has read an old value: {last} was acknowledged before it asked", "bad")
             check(not self.overlaps, f"a read returns {result.content} after {last}, although R + W > N")
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action not in ("write", "read"):
+            return super().follow(click)
+        is_write = click.action == "write"
+
+        def is_own(result: Result) -> bool:
+            if isinstance(result.request, Write):
+                return is_write and result.request.content.value == click.value
+            return not is_write
+
+        def response() -> Outcome:
+            result = next((one for one in self.results if one.began_ms >= click.at_ms and is_own(one)), None)
+            if result is None:
+                return click.outcome(f"waiting for {self.w if is_write else self.r} of {self.n} replicas")
+            is_bad = result.content is None or result in self.old_reads
+            return click.outcome(self._row(result)[-1], "bad" if is_bad else "good")
+
+        return response
 
     def responders(self, result: Result) -> str:
         return ", ".join(f"n{one}" for one in result.replicas) or "none"

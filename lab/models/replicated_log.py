@@ -3,10 +3,11 @@
 import abc
 import itertools
 from collections import Counter
+from collections.abc import Callable
 
-from quorate.lab.model import FAULTS, WRITE, Options
+from quorate.lab.model import FAULTS, WRITE, Click, Options
 from quorate.lab.models.cluster import CALM, DUPLICATE, REORDER, Cluster, Host, P
-from quorate.lab.scene import Scene
+from quorate.lab.scene import Outcome, Scene
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.schedule import Schedule
 
@@ -39,6 +40,27 @@ class ReplicatedLog(Cluster[P]):
 
     @abc.abstractmethod
     def stored(self, host: Host[P]) -> list[str]: ...
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action != "write":
+            return super().follow(click)
+        led, first = click.node in self.leaders(), len(self.acknowledged)
+
+        def response() -> Outcome:
+            if not led:
+                return click.outcome("rejected: not the leader", "bad")
+            if click.value not in self.acknowledged[first:]:
+                leads = click.node in self.leaders()
+                return (
+                    click.outcome("waiting")
+                    if leads
+                    else click.outcome("no response: leadership lost", "bad")
+                )
+            if click.value in self.lost:
+                return click.outcome("acknowledged, and then lost", "bad")
+            return click.outcome("acknowledged", "good")
+
+        return response
 
     @property
     def lost(self) -> list[str]:

@@ -1,17 +1,17 @@
 """The model of a leader election on Quorate's ZooKeeper service."""
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 import attrs
 
-from quorate.lab.model import FAULTS, WRITE, Options
+from quorate.lab.model import FAULTS, WRITE, Click, Options
 from quorate.lab.models.cluster import CALM, Cluster, Host
 from quorate.lab.protocols.process import Effects
 from quorate.lab.protocols.zookeeper_election import QUEUE, Candidate, Put, Store, Worker, number_of, owner_of
 from quorate.lab.protocols.zookeeper_session import PING, SERVER, WATCH_FIRED, Packet, Server
-from quorate.lab.scene import Entry, MessageKind, NodeView, Scene, Table, Tone
+from quorate.lab.scene import Entry, MessageKind, NodeView, Outcome, Scene, Table, Tone
 from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
@@ -99,6 +99,23 @@ class ZooKeeperElection(Cluster[Part]):
                 self._elected_with[host.name] = number_of(result)
                 is_lowest = all(number_of(result) <= number_of(znode) for znode in self.queue())
                 check(is_lowest, f"{host.name} leads although a znode with a lower number exists")
+
+    def follow(self, click: Click) -> Callable[[], Outcome]:
+        if click.action != "write":
+            return super().follow(click)
+        put = Put(self.candidate(click.node).token, click.value)
+        stored, rejected = self.puts().count(put), self.rejected.count(put)
+
+        def response() -> Outcome:
+            if not put.token:
+                return click.outcome("rejected: not the leader", "bad")
+            if self.rejected.count(put) > rejected:
+                return click.outcome(f"rejected by the store: token {put.token} is old", "bad")
+            if self.puts().count(put) > stored:
+                return click.outcome(f"stored with token {put.token}", "good")
+            return click.outcome("not stored so far")
+
+        return response
 
     def label(self, message: object) -> tuple[str, MessageKind]:
         if isinstance(message, Put):

@@ -64,7 +64,7 @@ def test_the_first_page_plays_an_election_by_itself(lab, page):
     page.select_option("#speed", "fastest")
 
     expect(page.locator(".node.leader")).to_have_count(1)
-    expect(page.locator("#roles .occupied")).to_contain_text(["leader", "follower"])
+    expect(page.locator("#roles .occupied")).to_contain_text(["follower", "leader"])
     expect(page.locator("#menu a")).to_have_text([lesson.title for lesson in lessons()])
 
 

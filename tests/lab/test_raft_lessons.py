@@ -12,6 +12,7 @@ from quorate.lab.state import State
 from quorate.metadata.raft.core import read_index
 from quorate.metadata.raft.core.effects import ReadResult
 from quorate.metadata.raft.core.voters import VoterSet
+from tests.lab.moments import captioned
 from tests.sim import planted_bugs
 from tests.sizes import size
 
@@ -23,16 +24,7 @@ def seed(request):
 
 def at_captions(lesson, number, seed):
     """The model at each caption of a step, as the page replays it."""
-    step = lesson.steps[number - 1]
-    scripted, run = step.play(seed), Run(step.model(seed, step.defaults))
-    for at_ms, _ in scripted.captions:
-        while scripted.clicks and scripted.clicks[0].at_ms <= at_ms:
-            click = scripted.clicks.pop(0)
-            run.wait(click.at_ms - run.now_ms)
-            run.click(click.action, *click.nodes, value=click.value)
-        run.wait(at_ms - run.now_ms)
-        if at_ms >= scripted.begin_ms:
-            yield run.model
+    return (model for _, model in captioned(lesson.steps[number - 1], seed))
 
 
 def at_end(lesson, number, seed):
@@ -43,14 +35,64 @@ def applied(model):
     return {"".join(model.applied(name)) for name, node in model.nodes.items() if node.up}
 
 
-def test_a_pre_vote_raises_no_epoch_and_a_majority_elects(seed):
+def test_a_candidate_with_a_majority_of_votes_leads(seed):
     moments = at_captions(raft.LESSON, 1, seed)
-    model = next(moments)
-    assert set(map(model.epoch, model.voters)) == {0}
+    assert [node.role for node in next(moments).scene().nodes] == ["follower"] * 5
     (candidate,) = next(moments).in_role("candidate")
+    next(moments)
     votes = [dict(node.facts)["vote on disk"] for node in next(moments).scene().nodes]
     assert votes.count(candidate) >= 3
     assert len(next(moments).in_role("follower")) == 4
+
+
+def test_a_pre_vote_raises_no_epoch(seed):
+    epochs = [set(map(model.epoch, model.voters)) for model in at_captions(raft.LESSON, 7, seed)]
+
+    assert len(epochs[0]) == 1
+    assert epochs[0] == epochs[1] == epochs[2] < epochs[3]
+
+
+def test_the_first_step_introduces_the_words_of_the_raft_paper_one_at_a_time():
+    captions = [text for _, text in raft.LESSON.steps[0].play().captions]
+    words = ("follower", "candidate", "epoch (term)", "is the leader", "heartbeat", "fetch")
+
+    assert [next(index for index, text in enumerate(captions) if word in text) for word in words] == [
+        *range(6)
+    ]
+
+
+@pytest.mark.parametrize("number", range(1, 8))
+def test_pre_votes_and_their_roles_appear_only_in_the_last_step(number):
+    step = raft.LESSON.steps[number - 1]
+    run = replay([raft.LESSON], State("raft", number))
+    shown = str(
+        [step.text, step.transitions, *(run[key] for key in ("nodes", "messages", "lines", "captions"))]
+    )
+
+    found = {word for word in ("pre-vote", "prospective", "unattached", "resigned") if word in shown}
+    assert len(found) == (4 if number == 7 else 0)
+
+
+def test_the_picture_without_pre_votes_shows_one_response_for_each_request_for_a_vote(seed):
+    labels = [one.label for one in at_end(raft.LESSON, 1, seed).messages]
+
+    assert labels.count("vote?") == labels.count("yes") == 4
+
+
+def test_committed_entries_stay_committed_in_a_crash_and_a_restart():
+    run = split_brain.LESSON.steps[1].play(1)
+    for action in ("crash", "restart"):
+        run.click(action, "n1")
+        (node,) = (one for one in run.model.scene().nodes if one.name == "n1")
+        assert [(one.text, one.state) for one in node.log][1:] == [("A", "committed"), ("X", "disk")]
+
+
+def test_a_successor_in_the_minority_is_explained(seed):
+    notes = [
+        node.note for node in at_end(split_brain.LESSON, 2, seed).scene().nodes if node.role == "candidate"
+    ]
+
+    assert notes == ["The old leader named it as successor. It cannot win with 2 of 5."]
 
 
 def test_a_write_is_acknowledged_after_a_majority_has_it(seed):
@@ -73,7 +115,7 @@ def test_the_epoch_of_a_split_vote_has_no_leader(seed):
     model = next(moments)
     one, other = map(model.epoch, next(moments).in_role("candidate"))
     list(moments)
-    assert one == other < model.epoch(model.leader())
+    assert one == other == model.epoch(model.leader()) - 1
     assert not any(f"leader in epoch {one}:" in line.text for line in model.lines)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.lab.lessons.menu import lessons
 from quorate.lab.model import Click, LabError
-from quorate.lab.replay import replay
+from quorate.lab.replay import find_step, replay
 from quorate.lab.run import MAX_RUN_MS, Run
 from quorate.lab.state import State, from_document, from_text
 from quorate.metadata.errors import InvariantViolated
@@ -24,7 +24,8 @@ each_lesson = pytest.mark.parametrize("lesson", MENU, ids=lambda lesson: lesson.
 @pytest.mark.slow
 @each_lesson
 def test_a_replay_matches_the_run_of_its_script(lesson):
-    assert lesson.name == "cluster" or (3 <= len(lesson.steps) <= 6 and lesson.answer and lesson.challenge)
+    most = 7 if lesson.name == "raft" else 6
+    assert lesson.name == "cluster" or (3 <= len(lesson.steps) <= most and lesson.answer and lesson.challenge)
     for step in lesson.steps:
         alone = attrs.evolve(lesson, steps=(attrs.evolve(step, tables=None),))
         run = replay([alone], State(lesson.name))
@@ -46,6 +47,7 @@ def test_any_offered_click_can_be_applied(lesson):
                 nodes = [rng.choice(names)] if action.when or action.name == "cut" else []
                 with contextlib.suppress(LabError):
                     run.click(action.name, *nodes, value=rng.choice(action.choices or "ab"))
+                    assert run.outcome().text, run.clicks[-1]
                 run.wait(rng.choice([0, 10, 300]))
             assert run.clicks or not (names and run.model.actions)
 
@@ -62,6 +64,44 @@ def test_a_click_keeps_the_past_and_ends_the_script():
     assert changed["captions"] == scripted["captions"][:3]
     assert changed["clicks"][-1]["action"] == "read"
     assert ("X", "committed") in [(entry["text"], entry["state"]) for entry in changed["entries"]]
+
+
+@pytest.mark.parametrize(
+    ("place", "clicks", "first", "last"),
+    [
+        ("split-brain/2", ["write n3"], "Your write v at n3: waiting for a majority.", "acknowledged."),
+        ("split-brain/2", ["crash n4", "write n3"], "waiting", "not acknowledged: leadership lost."),
+        ("split-brain/2", ["write n4"], "rejected: not the leader.", "rejected: not the leader."),
+        ("split-brain/2", ["read n1"], "Your read at n1: A (out of date).", "A (out of date)."),
+        ("split-brain/2", ["confirmed-read n3"], "Your confirmed read at n3: waiting", ": Y."),
+        ("split-brain/2", ["crash n4"], "n4 crashes", "n4 crashes"),
+        ("split-brain/2", ["heal"], "The cut heals.", "The cut heals."),
+        ("split-brain/4", ["write n3", "heal"], "The cut is healed.", "The cut is healed."),
+        ("split-brain/4", ["heal", "write n3"], "Your write v at n3", "acknowledged, and then lost."),
+        ("agreement/1", ["write x2"], "rejected: not the leader.", "rejected: not the leader."),
+        ("agreement/1", ["write n1"], "waiting for a majority.", "acknowledged."),
+        ("agreement/1", ["cut x1 n1"], "A cut separates x1, n1", "A cut separates x1, n1"),
+        ("quorums/1", ["write writer"], "waiting for 3 of 5 replicas.", "acknowledged."),
+        ("quorums/4", ["read reader"], "waiting for 3 of 5 replicas.", "failed."),
+        ("paxos/1", ["write P2"], "It knows no chosen value yet.", "The chosen value is tea."),
+        ("paxos/5", ["write n2"], "waiting.", "acknowledged."),
+        ("zookeeper/5", ["write c2"], "not stored so far.", "stored with token 6."),
+        ("zookeeper/5", ["write c3"], "rejected: not the leader.", "rejected: not the leader."),
+    ],
+)
+def test_the_frames_tell_the_outcome_of_the_latest_click(place, clicks, first, last):
+    state = from_text(place)
+    at_ms = find_step(MENU, state).play().now_ms
+    own = tuple(
+        Click(at_ms, action, tuple(nodes), "v" * (action == "write"))
+        for action, *nodes in map(str.split, clicks)
+    )
+
+    frames = replay(MENU, attrs.evolve(state, clicks=own))["frames"]
+
+    told = [frame["outcome"]["text"] for frame in frames if frame["at_ms"] >= at_ms]
+    assert first in told[0]
+    assert last in told[-1]
 
 
 def test_a_run_cannot_continue_beyond_its_time_limit():

@@ -63,3 +63,17 @@ def test_a_leader_skips_phase_1_and_its_successor_completes_the_open_slot() -> N
 def test_a_planted_bug_breaks_the_lesson(step: Step, bug: str, banner: str) -> None:
     with mutated(*BUGS[bug]), pytest.raises(InvariantViolated, match=banner):
         step.play(forgets=0)
+
+
+def test_votes_of_two_ballots_in_one_round_differ_in_number_and_colour() -> None:
+    nodes = {node.name: node for node in FORGOTTEN.play().model.scene().nodes}
+    (tea,), (milk,) = nodes["A1"].log, nodes["A3"].log
+
+    assert (tea.mark, milk.mark) == ("1.1", "1.2")
+    assert tea.epoch != milk.epoch
+
+
+def test_a_crashed_replica_shows_the_values_that_it_had_learned_as_chosen() -> None:
+    (node,) = (node for node in LEADER.play().model.scene().nodes if node.status == "down")
+
+    assert [entry.state for entry in node.log] == ["committed", "committed", "disk"]
