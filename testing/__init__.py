@@ -4,12 +4,28 @@
         admin = KafkaAdminClient(bootstrap_servers=cluster.bootstrap_servers)
         cluster.kill_leader()
 
-`pytest_plugins = ["quorate.testing"]` provides the fixture `quorate_cluster`. See docs/python-testing.md.
+pytest finds the fixture `quorate_cluster` by itself. See docs/python-testing.md.
 
-PYTEST_DONT_REWRITE lets a conftest.py import this package and name it as a plugin, without a warning.
+Every run of pytest in the environment imports this package, so its names are imported at their first use.
+PYTEST_DONT_REWRITE lets a conftest.py import this package and name it in `pytest_plugins`, without a warning.
 """
 
-from quorate.testing.local_cluster import ClusterError, LocalCluster, cluster
+import importlib
+from typing import TYPE_CHECKING
+
 from quorate.testing.plugin import pytest_configure
 
 __all__ = ["ClusterError", "LocalCluster", "cluster", "pytest_configure"]
+
+if TYPE_CHECKING:
+    from quorate.testing.local_cluster import ClusterError, LocalCluster, cluster
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from quorate.metadata import system
+
+        if sentence := system.unsupported():
+            raise ImportError(sentence)
+        return getattr(importlib.import_module(f"{__name__}.local_cluster"), name)

@@ -1,24 +1,36 @@
-"""The pytest plugin. It imports pytest only when pytest calls it, so `cluster()` works without pytest."""
+"""The pytest plugin. It imports a cluster's code only when a test uses the fixture.
+
+It imports pytest only when pytest calls it, so `cluster()` works without pytest. PYTEST_DONT_REWRITE, as the package.
+"""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
-
-from quorate.testing.local_cluster import LocalCluster, cluster
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from pytest import Config  # noqa: PT013
 
+_FIXTURES: Final = "quorate-fixtures"
+
 
 def pytest_configure(config: "Config") -> None:
-    """Registers the fixture and its marker."""
+    """Registers the fixture and its marker, once: the entry point and `pytest_plugins` may both lead here."""
     import pytest
+
+    if config.pluginmanager.has_plugin(_FIXTURES):
+        return
 
     class Fixtures:
         @pytest.fixture
         def quorate_cluster(
             self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-        ) -> Iterator[LocalCluster]:
+        ) -> Iterator[Any]:
             """A new cluster for this test. `@pytest.mark.quorate(...)` takes the options of `cluster()`."""
+            from quorate.metadata import system
+
+            if sentence := system.unsupported():
+                pytest.fail(sentence, pytrace=False)
+            from quorate.testing.local_cluster import cluster
+
             options: dict[str, Any] = {"directory": tmp_path_factory.mktemp("quorate")}
             for marker in reversed(list(request.node.iter_markers("quorate"))):
                 if marker.args:
@@ -30,4 +42,4 @@ def pytest_configure(config: "Config") -> None:
                 yield running
 
     config.addinivalue_line("markers", "quorate(**options): the options of the fixture quorate_cluster")
-    config.pluginmanager.register(Fixtures(), "quorate-fixtures")
+    config.pluginmanager.register(Fixtures(), _FIXTURES)

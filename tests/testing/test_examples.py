@@ -28,8 +28,3 @@ def test_the_examples_pass(tmp_path: pathlib.Path) -> None:
 
 def test_the_package_does_not_need_pytest() -> None:
     python("-c", "import sys; sys.modules['pytest'] = None; from quorate.testing import cluster")
-
-
-def test_the_fixture_is_not_enabled_by_the_installation(request: pytest.FixtureRequest) -> None:
-    with pytest.raises(pytest.FixtureLookupError):
-        request.getfixturevalue("quorate_cluster")
