@@ -9,7 +9,7 @@ from prometheus_client.core import (
     HistogramMetricFamily,
     StateSetMetricFamily,
 )
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.exposition import generate_latest
 from prometheus_client.metrics_core import Metric
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector, CollectorRegistry
 from quorate.metadata.raft.disk.histogram import Histogram
 from quorate.metadata.server.metrics.families import Family, Kind, Sample, Source
 
-CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
+CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class NodeCollector(Collector):
