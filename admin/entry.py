@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.admin.cli.errors import INTERRUPTED, REFUSED
-from quorate.metadata import system
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
@@ -25,6 +24,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
     if words in ([VERSION], ["version"]):
         return _print_version()
+    from quorate.metadata import system
+
     if sentence := system.unsupported():
         sys.stderr.write(f"{sentence}\n")
         return REFUSED

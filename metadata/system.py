@@ -1,7 +1,7 @@
 """Every call that differs between Linux and macOS, with a fallback that keeps its promise (shell).
 
 A function is looked up where it is called: builds of Python for one system differ too. conda-forge's for Linux has no
-`os.memfd_create`. Other modules use only what POSIX and both systems have; `tests/metadata/test_system.py` checks that.
+`os.memfd_create`. Other modules use only what POSIX and both systems have; `tests/platforms` checks that.
 
 This module can be imported on any system, so that `unsupported` can be called first.
 """
