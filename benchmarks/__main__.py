@@ -5,6 +5,7 @@ import functools
 import json
 import pathlib
 import signal
+import sys
 import tempfile
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -18,7 +19,6 @@ from benchmarks import (
     kafka,
     observers,
     reads,
-    scale,
     security,
     snapshots,
     startup,
@@ -43,6 +43,8 @@ def main() -> None:
         found = trio.run(work, pathlib.Path(directory))
     if arguments.output == "json":
         print(json.dumps(found))
+        if arguments.what == "controllers":
+            print(controller_report.tables(found["medians"]), file=sys.stderr)
     elif arguments.what == "controllers":
         print(controller_report.tables(found["medians"]))
     elif arguments.what == "peers":
@@ -68,7 +70,7 @@ def _arguments() -> argparse.Namespace:
         "--partitions",
         type=int,
         default=1_000_000,
-        help="controllers, image, scale, snapshots: number of partitions",
+        help="controllers, image, snapshots: number of partitions",
     )
     parser.add_argument("--kafka", default="4.4.0", help="controllers, kafka, peers: Kafka's release (4.4.0)")
     parser.add_argument(
@@ -119,9 +121,6 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     ),
     "observers": lambda arguments: functools.partial(
         observers.run, seconds=arguments.seconds, times=arguments.times or 5
-    ),
-    "scale": lambda arguments: functools.partial(
-        scale.run, partitions=arguments.partitions, times=arguments.times or 10
     ),
     "snapshots": lambda arguments: functools.partial(
         snapshots.run, partitions=arguments.partitions, times=arguments.times or 5

@@ -1,4 +1,4 @@
-"""What the benchmarks of clusters with many partitions share: topics in bulk, restarts, waiting."""
+"""Helpers for a cluster with many partitions: topics in bulk, restarts, waiting."""
 
 import time
 from collections.abc import Sequence
@@ -14,12 +14,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
-from quorate.metadata.protocol.topics import (
-    CreatableTopic,
-    CreateTopicsRequest,
-    DeleteTopicsRequest,
-    DeleteTopicState,
-)
+from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 
 Processes: TypeAlias = Cluster[NodeProcess]
 
@@ -59,15 +54,6 @@ async def create_topics(cluster: Processes, numbers: range) -> None:
             for number in numbers[at : at + _TOPICS_PER_REQUEST]
         )
         _check((await ask(leader, CreateTopicsRequest(topics=topics), _WITHOUT_CONFIGS)).topics)
-
-
-async def delete_topics(cluster: Processes, numbers: range) -> None:
-    leader = await leader_of(cluster)
-    for at in range(0, len(numbers), _TOPICS_PER_REQUEST):
-        topics = tuple(
-            DeleteTopicState(name=f"t{number}") for number in numbers[at : at + _TOPICS_PER_REQUEST]
-        )
-        _check((await ask(leader, DeleteTopicsRequest(topics=topics, timeout_ms=60_000))).responses)
 
 
 def _check(results: Sequence[Any]) -> None:

@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from benchmarks.controllers.channel import Channel, back_off, prepare
+from benchmarks.controllers.channel import Controllers, back_off, prepare
 from benchmarks.controllers.fetcher import Fetcher
 from benchmarks.kafka_sides import LEVEL
 from benchmarks.load import LoadFailed
@@ -32,10 +32,13 @@ _FEATURES: Final = tuple(
 class Broker:
     """It reports the offset of the one broker that fetches."""
 
-    def __init__(self, id: int, cluster_id: str, channel: Channel, fetcher: Fetcher) -> None:
+    def __init__(self, id: int, cluster_id: str, controllers: Controllers, fetcher: Fetcher) -> None:
         self.id = id
         self.epoch = -1
-        self._cluster_id, self._channel, self._fetcher = cluster_id, channel, fetcher
+        self._cluster_id, self._fetcher = cluster_id, fetcher
+        self._channel = controllers.channel()
+        self.isr_channel = controllers.channel()
+        """AlterPartition has a connection of its own."""
         self._directory = uuid.uuid4()
         self._running = False
         self._want_fence = True
@@ -74,9 +77,9 @@ class Broker:
         self._want_shut_down = True
         await self.heartbeat()
 
-    async def finish_shutdown(self) -> None:
-        await self._heartbeats_until(lambda response: response.should_shut_down)
-        self._running = False
+    async def stop_if_permitted(self) -> bool:
+        self._running = not (await self.heartbeat()).should_shut_down
+        return not self._running
 
     async def run(self, delay_s: float) -> None:
         """Sends the periodic heartbeats. They are not repeated, so that a failover is not slowed by retries."""

@@ -44,6 +44,9 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--kafka-heap", default="4g", metavar="SIZE", help="of each of Kafka's controllers (4g)"
     )
+    group.add_argument(
+        "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
+    )
 
 
 def plan(arguments: argparse.Namespace) -> Plan:
@@ -54,12 +57,15 @@ def plan(arguments: argparse.Namespace) -> Plan:
         raise InvalidOptions(f"--brokers must be at least {MIN_BROKERS}")
     if "return" in arguments.phases and "shutdown" not in arguments.phases:
         raise InvalidOptions("--phases: return needs shutdown")
+    if not all("=" in text for text in arguments.set):
+        raise InvalidOptions("--set: give each setting as KEY=VALUE")
     names = [text.partition("=")[0] for text in arguments.sides]
     if len(set(names)) < len(names):
         raise InvalidOptions("--sides: each side needs a name of its own")
     return Plan(
         phases=_phases(names, arguments.phases, arguments.until),
         sides={name: _side(text, arguments) for name, text in zip(names, arguments.sides, strict=True)},
+        settings=dict(text.split("=", 1) for text in arguments.set),
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
         brokers=arguments.brokers,

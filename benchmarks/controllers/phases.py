@@ -8,14 +8,14 @@ all controllers have replayed the log.
 import contextlib
 import functools
 import pathlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import trio
 
 from benchmarks.controllers import requests
 from benchmarks.controllers.brokers import HEARTBEAT_INTERVAL_S, Broker
-from benchmarks.controllers.channel import Channel, Controllers, Prepared
+from benchmarks.controllers.channel import Channel, Controllers, Prepared, back_off
 from benchmarks.controllers.clock import Clock, Figures
 from benchmarks.controllers.fetcher import Fetcher
 from benchmarks.controllers.partitions import (
@@ -44,16 +44,16 @@ _RECORDS_WITHIN_S: Final = 300
 
 
 @contextlib.asynccontextmanager
-async def started(side: Side, directory: pathlib.Path, *, brokers: int) -> AsyncIterator["Run"]:
-    """Three controllers with unfenced brokers. They are killed at the end of the block."""
-    quorum = Quorum(side, directory)
+async def started(side: Side, directory: pathlib.Path, settings: Mapping[str, str]) -> AsyncIterator["Run"]:
+    """Three controllers with three unfenced brokers. They are killed at the end of the block."""
+    quorum = Quorum(side, directory, settings)
     controllers = Controllers(quorum.ports, VOTERS[0])
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(quorum.watch)
-            run = Run(quorum, controllers, brokers)
+            run = Run(quorum, controllers, nursery)
             with _within(_START_WITHIN_S, "the start"):
-                await run.start(nursery)
+                await run.start()
             yield run
             nursery.cancel_scope.cancel()
     finally:
@@ -65,15 +65,10 @@ async def started(side: Side, directory: pathlib.Path, *, brokers: int) -> Async
 class Run:
     """The clients of one quorum. Each phase raises LoadFailed if its result is wrong or late."""
 
-    def __init__(self, quorum: Quorum, controllers: Controllers, brokers: int) -> None:
-        self.quorum, self.controllers = quorum, controllers
+    def __init__(self, quorum: Quorum, controllers: Controllers, nursery: trio.Nursery) -> None:
+        self.quorum, self.controllers, self._nursery = quorum, controllers, nursery
         self._fetcher = Fetcher(controllers, VOTERS, quorum.cluster_id, _FETCHING)
-        self._brokers = {
-            id: Broker(id, quorum.cluster_id, controllers.channel(), self._fetcher)
-            for id in range(_FETCHING, _FETCHING + brokers)
-        }
-        self._leaders = {id: controllers.channel() for id in self._brokers}
-        """A broker sends AlterPartition on a connection of its own."""
+        self._brokers: dict[int, Broker] = {}
         self._admin = controllers.channel()
         self._writer = Writer(controllers)
         self._partitions = Partitions(watched=(_FENCED, _STOPPING))
@@ -81,20 +76,30 @@ class Run:
         self._names: list[str] = []
         self._responses: list[tuple[Prepared, bytes]] = []
 
-    async def start(self, nursery: trio.Nursery) -> None:
+    async def start(self) -> None:
         await self.quorum.format(VOTERS)
         await self.quorum.start(VOTERS)
-        nursery.start_soon(self._fetcher.run)
-        nursery.start_soon(self._writer.run)
-        await self._fetcher.until(lambda: self._fetcher.offset >= 0)
-        await _together(broker.register for broker in self._brokers.values())
-        await _together(broker.unfence for broker in self._brokers.values())
-        for number, broker in enumerate(self._brokers.values()):
-            nursery.start_soon(broker.run, HEARTBEAT_INTERVAL_S * number / len(self._brokers))
+        self._nursery.start_soon(self._fetcher.run)
+        self._nursery.start_soon(self._writer.run)
+        await self._fetcher.until(lambda: self._fetcher.epoch > 0)
+        await self.add_brokers(up_to=MIN_BROKERS)
         await self._writer.create_topic(_FETCHING)
 
+    async def add_brokers(self, *, up_to: int) -> None:
+        ids = range(_FETCHING + len(self._brokers), _FETCHING + up_to)
+        added = [Broker(id, self.quorum.cluster_id, self.controllers, self._fetcher) for id in ids]
+        with _within(_START_WITHIN_S, "the start of the brokers"):
+            await _together(broker.register for broker in added)
+            await _together(broker.unfence for broker in added)
+        for number, broker in enumerate(added):
+            self._brokers[broker.id] = broker
+            self._nursery.start_soon(broker.run, HEARTBEAT_INTERVAL_S * number / len(added))
+
     async def warm_up(self, topics: int) -> None:
-        """Runs the phases that change partitions, and leaves no topic and no fenced broker behind."""
+        """Runs the phases that change partitions, and leaves no topic and no fenced broker behind.
+
+        With the first three brokers every phase changes every partition, however many brokers follow.
+        """
         self.name_topics("warm-up", topics)
         for phase in _WARM_UP:
             await self.measure(phase)
@@ -129,8 +134,10 @@ class Run:
     async def shut_down(self) -> Figures:
         """Begins with another broker's heartbeat that asks to shut down. The permission follows after the clock."""
         figures = await self._leave(_STOPPING, self._brokers[_STOPPING].begin_shutdown)
-        await _together(broker.heartbeat for broker in self._brokers.values())
-        await self._brokers[_STOPPING].finish_shutdown()
+        began = trio.current_time()
+        while not await self._brokers[_STOPPING].stop_if_permitted():
+            await _together(broker.heartbeat for broker in self._brokers.values())
+            await back_off(began)
         return figures
 
     async def come_back(self) -> Figures:
@@ -147,7 +154,8 @@ class Run:
         async def work() -> None:
             await self._brokers[_STOPPING].unfence()
             await _together(
-                functools.partial(self._send, self._leaders[id], sent) for id, sent in expansions.items()
+                functools.partial(self._send, self._brokers[id].isr_channel, sent)
+                for id, sent in expansions.items()
             )
             await self._send(self._admin, elections)
 

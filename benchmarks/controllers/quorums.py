@@ -24,7 +24,7 @@ _SETTINGS: Final = {
     "auto.leader.rebalance.enable": "false",
     "broker.session.timeout.ms": "3600000",
 }
-"""Only the phases move leaders and fence brokers. All other settings have their defaults."""
+"""Only the phases move leaders and fence brokers."""
 
 
 class Side(Protocol):
@@ -38,14 +38,16 @@ class Side(Protocol):
 class Quorum:
     """Three voters, and the port of a fourth controller."""
 
-    def __init__(self, side: Side, directory: pathlib.Path) -> None:
+    def __init__(self, side: Side, directory: pathlib.Path, settings: Mapping[str, str]) -> None:
         rng = random.Random()
+        self.settings = {**_SETTINGS, **settings}
         self._side = side
         self.directory = directory
         self.cluster_id = uuid_to_text(random_uuid(rng))
         with HeldPorts() as held:
             self.ports = {id: held.reserve(rng) for id in (*VOTERS, NEW_CONTROLLER)}
         self.nodes: dict[int, ChildProcess[Any]] = {}
+        self._started: set[int] = set()
 
     @property
     def bootstrap_servers(self) -> str:
@@ -61,8 +63,10 @@ class Quorum:
     async def start(self, ids: Sequence[int]) -> None:
         for id in ids:
             await self.nodes[id].start()
+            self._started.add(id)
 
     async def kill(self, ids: Sequence[int]) -> None:
+        self._started.difference_update(ids)
         for id in ids:
             self.nodes[id].kill()
         for id in ids:
@@ -72,7 +76,7 @@ class Quorum:
         """Raises: LoadFailed: a controller has exited."""
         while True:
             await trio.sleep(1)
-            for node in self.nodes.values():
+            for node in [self.nodes[id] for id in self._started]:
                 if node.ended_by_itself:
                     output = "\n".join(node.lines()[-20:])
                     raise LoadFailed(f"{node.name} has exited with code {await node.wait()}:\n{output}")
@@ -86,7 +90,7 @@ class Kafka:
     heap: str
 
     async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
-        settings = dict(_SETTINGS)
+        settings = dict(quorum.settings)
         if NEW_CONTROLLER in ids:
             settings["controller.quorum.voters"] = ""
             settings["controller.quorum.bootstrap.servers"] = quorum.bootstrap_servers
@@ -134,7 +138,7 @@ def _write_config(quorum: Quorum, id: int) -> _Files:
         "controller.listener.names": "CONTROLLER",
         "controller.quorum.bootstrap.servers": quorum.bootstrap_servers,
         "metadata.log.dir": data.as_posix(),
-        **_SETTINGS,
+        **quorum.settings,
     }
     files = _Files(data.name, data.with_suffix(".properties"), data.with_suffix(".log"))
     files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))

@@ -6,8 +6,8 @@ import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
 import attrs
 
@@ -17,12 +17,15 @@ from benchmarks.controllers.phases import started
 from benchmarks.controllers.quorums import Side
 from benchmarks.controllers.requests import PARTITIONS_PER_TOPIC
 
+_INTERRUPTED: Final = "interrupted"
+
 
 @attrs.frozen(kw_only=True)
 class Plan:
     sides: Mapping[str, Side]
     phases: Mapping[str, Sequence[str]]
     """Of each side."""
+    settings: Mapping[str, str]
     partitions: int
     warm_up_partitions: int
     brokers: Sequence[int]
@@ -30,18 +33,24 @@ class Plan:
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
-    """Every run, and the medians."""
+    """Every run, and the medians. Ctrl-C ends the benchmark with the figures so far."""
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
-    runs, names = [], list(plan.sides)
+    runs = []
+    for name, brokers, number in _turns(plan):
+        with tempfile.TemporaryDirectory(dir=directory) as own:
+            runs.append(await run_side(pathlib.Path(own), plan, name, brokers, number))
+        if runs[-1].get("error") == _INTERRUPTED:
+            break
+    return found | {"runs": runs, "medians": report.medians(runs)}
+
+
+def _turns(plan: Plan) -> Iterator[tuple[str, int, int]]:
+    """(side, brokers, round). Every second round has the sides in reverse."""
+    names = list(plan.sides)
     for number in range(1, plan.times + 1):
         for brokers in plan.brokers:
-            for name in names:
-                with tempfile.TemporaryDirectory(dir=directory) as own:
-                    runs.append(await run_side(pathlib.Path(own), plan, name, brokers, number))
+            yield from ((name, brokers, number) for name in names)
         names.reverse()
-        if number < plan.times:
-            _print(f"\n{report.tables(report.medians(runs))}\n")
-    return found | {"runs": runs, "medians": report.medians(runs)}
 
 
 async def run_side(
@@ -52,9 +61,9 @@ async def run_side(
     label, began = f"round {number}, {brokers} brokers, {name}", time.perf_counter()
     gc.disable()  # a collection of the driver's partitions would stall its clients
     try:
-        async with started(plan.sides[name], directory, brokers=brokers) as one:
-            if plan.warm_up_partitions:
-                await one.warm_up(plan.warm_up_partitions // PARTITIONS_PER_TOPIC)
+        async with started(plan.sides[name], directory, plan.settings) as one:
+            await one.warm_up(plan.warm_up_partitions // PARTITIONS_PER_TOPIC)
+            await one.add_brokers(up_to=brokers)
             pids = one.quorum.pids()
             _print(
                 f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {pids[one.controllers.leader]}"
@@ -63,6 +72,8 @@ async def run_side(
             for phase in plan.phases[name]:
                 found["phases"][phase] = await one.measure(phase)
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
+    except* KeyboardInterrupt:
+        found["error"] = _INTERRUPTED
     except* Exception as errors:  # noqa: BLE001  the other sides still run
         found["error"] = _first_message(errors)
         _print(f"{label} failed:\n{''.join(traceback.format_exception(errors))}")

@@ -1,0 +1,222 @@
+"""`benchmarks controllers`: its phases run on real controllers and need the work, and its tables are right."""
+
+import argparse
+import uuid
+
+import pytest
+import trio
+
+from benchmarks.controllers import options, phases, report, rounds
+from benchmarks.controllers.brokers import Broker
+from benchmarks.controllers.channel import prepare
+from benchmarks.controllers.fetcher import Fetcher, whole_batches
+from benchmarks.controllers.partitions import (
+    PARTITION,
+    PARTITION_CHANGE,
+    Partition,
+    Partitions,
+    State,
+    topic_name,
+)
+from benchmarks.controllers.quorums import THIS_TREE, Quorate
+from benchmarks.load import LoadFailed
+from quorate.metadata.records import PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
+from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
+
+TOPIC = uuid.UUID(int=7)
+
+
+def _batch(*records, offset=0):
+    return encode_batch(
+        KafkaBatch(base_offset=offset, epoch=3, append_time_ms=0, is_control=False, records=records)
+    )
+
+
+def _partition(number, replicas):
+    return PartitionRecord(
+        version=2,
+        partition_id=number,
+        topic_id=TOPIC,
+        replicas=replicas,
+        isr=replicas,
+        leader=replicas[0],
+        leader_epoch=4,
+        partition_epoch=9,
+        directories=(uuid.UUID(int=500),) * 3,
+    )
+
+
+def _change(number, **fields):
+    return PartitionChangeRecord(version=2, partition_id=number, topic_id=TOPIC, **fields)
+
+
+def _apply(partitions, *records):
+    (batch,) = whole_batches(_batch(*records))
+    partitions.apply(batch.records)
+    return batch.records
+
+
+def test_replay_follows_leaders_isrs_and_epochs_of_watched_brokers():
+    partitions = Partitions(watched=[102])
+    created = _apply(
+        partitions,
+        TopicRecord(name=topic_name("a"), topic_id=TOPIC),
+        _partition(0, (102, 103, 104)),
+        _partition(1, (103, 104, 102)),
+        _partition(2, (103, 104, 105)),
+    )
+    assert (created.count(PARTITION), partitions.total, partitions.leaderships[102]) == (3, 3, 1)
+    assert partitions.names == {TOPIC.bytes: topic_name("a")}
+
+    changed = _apply(
+        partitions,
+        _change(0, isr=(103, 104), leader=103),
+        _change(1, isr=(103,)),
+        _change(0, leader=104),
+        _change(2, leader=105),
+    )
+    assert (changed.count(PARTITION_CHANGE), partitions.leaderships[102]) == (4, 0)
+    assert list(partitions) == [
+        Partition(TOPIC.bytes, 0, State((102, 103, 104), (103, 104), 104), 6, 11),
+        Partition(TOPIC.bytes, 1, State((103, 104, 102), (103,), 103), 4, 10),
+    ]
+
+    _apply(partitions, RemoveTopicRecord(topic_id=TOPIC))
+    assert (partitions.total, partitions.names, list(partitions), partitions.leaderships.total()) == (
+        0,
+        {},
+        [],
+        0,
+    )
+
+
+def test_fetcher_ignores_a_batch_that_is_cut_off():
+    first = _batch(_change(0, leader=1), _change(1, leader=1), offset=10)
+    second = _batch(_change(2, leader=1), offset=12)
+
+    assert [batch[:2] for batch in whole_batches(first + second)] == [(12, 3), (13, 3)]
+    for size in range(len(second)):
+        assert [batch.end_offset for batch in whole_batches(first + second[:size])] == [12]
+
+
+def _run(side, seconds, **more):
+    figures = {"seconds": seconds, "cpu_s": 2 * seconds, "peak_mb": 1234.0, "longest_wait_s": 0.25}
+    return {"round": 1, "brokers": 12, "side": side, "phases": {"create": figures}, **more}
+
+
+def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run():
+    runs = [_run("quorate", 1.0), _run("kafka", 8.0), _run("quorate", 9.0), _run("quorate", 2.0)]
+    runs[0]["phases"]["fence"] = runs[0]["phases"]["create"] | {"leaders_moved_s": 0.5}
+    runs.append(_run("kafka", 0.0, phases={}, error="it exited"))
+
+    assert report.tables(report.medians(runs)).splitlines() == [
+        "| seconds | brokers | quorate | kafka | quorate / kafka |",
+        "|---|---|---|---|---|",
+        "| create | 12 | 2.0 | 8.0 | 0.25 |",
+        "| a broker is fenced | 12 | 1.0 |  |  |",
+        "| … until its leaders have moved | 12 | 0.50 |  |  |",
+        "",
+        "| CPU s / peak MB / longest wait s | brokers | quorate | kafka |",
+        "|---|---|---|---|",
+        "| create | 12 | 4.0 / 1,234 / 0.25 | 16.0 / 1,234 / 0.25 |",
+        "| a broker is fenced | 12 | 2.0 / 1,234 / 0.25 |  |",
+    ]
+    assert report.failures(runs) == ["round 1, 12 brokers, kafka failed: it exited"]
+
+
+def _plan_of(words):
+    parser = argparse.ArgumentParser()
+    options.add_to(parser)
+    parser.set_defaults(partitions=100, times=None)
+    return options.plan(parser.parse_args(words.split()))
+
+
+def test_until_limits_the_phases_of_one_side():
+    plan = _plan_of("--sides quorate other=sh --phases delete fence --until other=return")
+
+    assert plan.phases == {"quorate": ["create", "fence", "delete"], "other": ["create", "fence"]}
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("--brokers 2", "at least 3"),
+        ("--phases return", "return needs shutdown"),
+        ("--sides quorate quorate", "a name of its own"),
+        ("--sides other=/nonexistent/quorate", "an executable"),
+        ("--sides quorate --until kafka=return", "one of --sides"),
+        ("--set key", "KEY=VALUE"),
+    ],
+)
+def test_invalid_options_are_rejected(words, message):
+    with pytest.raises(options.InvalidOptions, match=message):
+        _plan_of(words)
+
+
+@pytest.mark.slow
+async def test_every_phase_completes_on_real_controllers_after_another_side_has_failed(tmp_path):
+    plan = rounds.Plan(
+        sides={"broken": Quorate(["false"]), "quorate": Quorate(THIS_TREE)},
+        phases={"broken": ["create"], "quorate": list(phases.PHASES)},
+        settings={},
+        partitions=200,
+        warm_up_partitions=50,
+        brokers=[4],
+        times=1,
+    )
+
+    broken, found = (await rounds.run(tmp_path, plan=plan))["runs"]
+
+    assert "could not be formatted" in broken["error"]
+    assert "error" not in found
+    figures = found["phases"]
+    assert list(figures) == list(phases.PHASES)
+    assert (figures["create"]["records"], figures["delete"]["records"]) == (200, 4)
+    assert 100 < figures["shutdown"]["records"] < figures["return"]["records"]
+    assert 0 < figures["fence"]["leaders_moved_s"] <= figures["fence"]["seconds"]
+    assert figures["failover"]["new_epochs"] >= 1
+    assert figures["restart"]["cpu_s"] > 0
+    assert all(one["peak_mb"] > 10 for one in figures.values())
+
+
+@pytest.mark.slow
+async def test_a_fence_that_changes_no_partition_fails(tmp_path, monkeypatch):
+    async with phases.started(Quorate(THIS_TREE), tmp_path, {}) as run:
+        run.name_topics("a", 1)
+        await run.measure("create")
+        monkeypatch.setattr(Broker, "fence", Broker.heartbeat)
+        monkeypatch.setattr(phases, "_RECORDS_WITHIN_S", 0.2)
+
+        with pytest.raises(LoadFailed, match="records are missing"):
+            await run.measure("fence")
+
+
+@pytest.mark.slow
+async def test_phases_complete_when_the_broker_has_to_fetch_snapshots(tmp_path, monkeypatch):
+    fetch, lagging = Fetcher._fetch, []
+
+    async def fetch_only_a_snapshot(fetcher):
+        if lagging:
+            lagging[0].set()
+            request = prepare(fetcher._request())
+            response = request.decode(await fetcher._channel.send(request))
+            if response.responses[0].partitions[0].snapshot_id.end_offset < 0:
+                return False
+            lagging.clear()
+        return await fetch(fetcher)
+
+    monkeypatch.setattr(Fetcher, "_fetch", fetch_only_a_snapshot)
+    settings = {
+        "metadata.log.max.record.bytes.between.snapshots": "1",
+        "metadata.log.segment.ms": "1",
+        "metadata.max.retention.bytes": "0",
+    }
+    async with phases.started(Quorate(THIS_TREE), tmp_path, settings) as run:
+        run.name_topics("a", 2)
+        for phase in ("create", "fence"):
+            await run._synchronize()
+            lagging.append(trio.Event())
+            await lagging[0].wait()
+            figures = await phases.PHASES[phase](run)
+            assert figures["records"] == 100
+            assert figures["snapshots_fetched"] >= 1
