@@ -16,7 +16,6 @@ import random
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from math import gcd
 from typing import TypeVar
 
 import attrs
@@ -65,8 +64,8 @@ class Placer:
 def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Random) -> list[tuple[int, ...]]:
     """For racks of equal size: each round shuffles the brokers onto a ring on which the racks alternate.
 
-    The leaders are consecutive on the ring, and each further replica is one stride ahead. With the number of leaders as
-    the stride, the replicas of a round cover the ring evenly.
+    The leaders are a window on the ring, and so are the second replicas and each further ones. The windows follow
+    each other, so the replicas of a round cover the ring evenly.
     """
     placed: list[tuple[int, ...]] = []
     while len(placed) < count:
@@ -74,8 +73,7 @@ def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Rando
         ring = [*chain.from_iterable(zip(*shuffled, strict=True))]
         size = len(ring)
         leaders = min(size, count - len(placed))
-        stride = _stride(leaders, size, len(racks), factor)
-        starts = [replica * stride % size for replica in range(factor)]
+        starts = _starts(leaders, size, len(racks), factor)
         ring += ring
         placed += zip(*[ring[start : start + leaders] for start in starts], strict=True)
     return placed
@@ -85,10 +83,16 @@ def _shuffled(items: list[_T], rng: random.Random) -> list[_T]:
     return sorted(items, key=lambda _: rng.random())
 
 
-def _stride(wanted: int, size: int, racks: int, factor: int) -> int:
-    """The first stride from `wanted` on that visits every rack in turn, and no broker twice. `size + 1` does."""
-    strides = range(wanted, size + 2)
-    return next(one for one in strides if gcd(one, racks) == 1 and size // gcd(one, size) >= factor)
+def _starts(leaders: int, size: int, racks: int, factor: int) -> list[int]:
+    """Where the window of each replica begins: after the last one, or as little further as the rules require."""
+    starts = [0]
+    while len(starts) < factor:
+        used_racks = {one % racks for one in starts[len(starts) // racks * racks :]}
+        start = (starts[-1] + leaders) % size
+        while start in starts or start % racks in used_racks:
+            start = (start + 1) % size
+        starts.append(start)
+    return starts
 
 
 def _require_enough(brokers: list[Candidate], replication_factor: int) -> None:

@@ -97,7 +97,7 @@ class PartitionRows:
         """The record of that partition."""
         row = self.rows[index]
         if isinstance(row, bytes):
-            return record_of_partition(self.topic_id, index, unpack_row(row), self.version)
+            return partition_record(self.topic_id, index, unpack_row(row), self.version)
         return PartitionChangeRecord(
             version=self.version,
             partition_id=index,
@@ -107,7 +107,7 @@ class PartitionRows:
         )
 
 
-def record_of_partition(
+def partition_record(
     topic_id: uuid.UUID, index: int, partition: PartitionRegistration, version: int
 ) -> PartitionRecord:
     """A partition as its record."""

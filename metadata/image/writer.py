@@ -22,9 +22,9 @@ from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistr
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import BLOCK_BYTES, FORMAT_BLOCK, topic_blocks
 from quorate.metadata.image.row_codec import encode_chunk
-from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, chunk_content, rows_of, unpack_row
+from quorate.metadata.image.rows import CHUNK_SLOTS, chunk_content, rows_of, unpack_row
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.topics import TopicImage, partition_record
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyDataRecord,
@@ -178,7 +178,7 @@ def _topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord]:
     yield TopicRecord(name=topic.name, topic_id=topic.id)
     version = record_version(PartitionRecord, metadata_version)
     for index, partition in topic.partitions():
-        yield partition_record(topic, index, partition, version)
+        yield partition_record(topic.id, index, partition, version)
 
 
 def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord | EncodedRecords]:
@@ -196,33 +196,9 @@ def encoded_partitions(
         encoded = encode_chunk(chunk, topic.id, first, version)
         if encoded is None:
             for slot, begin in rows_of(chunk):
-                yield partition_record(topic, first + slot, unpack_row(chunk, begin), version)
+                yield partition_record(topic.id, first + slot, unpack_row(chunk, begin), version)
         else:
             yield encoded
-
-
-def partition_record(
-    topic: TopicImage, index: int, partition: PartitionRegistration, version: int
-) -> PartitionRecord:
-    """A partition as its record."""
-    # Version 0 has no directories, which means MIGRATING_DIRECTORY for every replica.
-    has_directories = version > 0 or any(d.int for d in partition.directories)
-    return PartitionRecord(
-        version=version,
-        partition_id=index,
-        topic_id=topic.id,
-        replicas=partition.replicas,
-        isr=partition.isr,
-        removing_replicas=partition.removing_replicas,
-        adding_replicas=partition.adding_replicas,
-        leader=partition.leader,
-        leader_recovery_state=partition.leader_recovery_state,
-        leader_epoch=partition.leader_epoch,
-        partition_epoch=partition.partition_epoch,
-        directories=partition.directories if has_directories else (),
-        eligible_leader_replicas=partition.eligible_leader_replicas,
-        last_known_elr=partition.last_known_elr,
-    )
 
 
 def _quotas(quotas: QuotasImage) -> Iterator[AnyDataRecord]:

@@ -162,6 +162,19 @@ def test_failover_gets_as_much_time_as_the_last_long_request(
     assert node.turn().run is not None
 
 
+def test_long_election_waits_until_a_fenced_broker_leads_nothing(
+    node: SteppedController, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ask_long(node, create("t", partitions=LONG + 1))
+    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+    node.call(node.heartbeat(1, want_fence=True))
+    node.submit(ElectLeadersRequest(election_type=0, topic_partitions=None))
+
+    assert any(node.turn().run for _ in range(20))
+    topic = node.controller.newest_image.topics.by_name("t")
+    assert {partition.leader for _, partition in topic.partitions()} == {-1}
+
+
 def test_one_turn_takes_requests_up_to_a_limit_of_cost(node: SteppedController) -> None:
     for number in range(20):
         node.submit(attrs.evolve(create(f"t{number}", partitions=900), validate_only=True))

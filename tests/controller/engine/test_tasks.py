@@ -267,7 +267,42 @@ def test_failover_does_not_wait_for_a_returning_broker(monkeypatch: pytest.Monke
         node.turn()
 
     assert leaders(node, "t3").count(3) == 15
-    assert NO_LEADER in leaders(node, "t1")
+    assert leaders(node, "t1").count(NO_LEADER) == 18, "the return went on while leaders were moved"
+
+
+@pytest.mark.parametrize("how", ["want_fence", "want_shut_down"])
+def test_leaders_move_before_isrs_shrink(monkeypatch: pytest.MonkeyPatch, how: str) -> None:
+    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 4)
+    cluster = ClusterState()
+    for broker_id in (1, 2):
+        cluster.add_broker(broker_id)
+    cluster.add_topic("t", *[(2, 1), (2, 1), (1, 2)] * 30)
+    node = SteppedController(log=[data_batch(0, 1, [*image_records(cluster.image)])]).lead()
+
+    node.call(node.heartbeat(1, **{how: True}))
+    node.pass_time(100)
+
+    changes = [one for batch in node.log[1:] for one in batch.records() if hasattr(one, "isr")]
+    assert [one.leader == 2 for one in changes] == [True] * 30 + [False] * 60
+
+
+def test_leaders_of_a_second_dead_broker_move_before_other_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = one_partition_per_slice(monkeypatch)
+    node.call(node.heartbeat(1, want_fence=True))
+    node.pass_time(10)
+    node.call(node.heartbeat(4, want_fence=True))  # it leads t1 now, and follows in t2 and t3
+    while 4 in leaders(node, "t1"):
+        node.turn()
+    node.call(node.heartbeat(3, want_fence=True))
+    node.commit()
+    start = len(node.log)
+
+    node.pass_time(10)
+
+    changes = [one for batch in node.log[start:] for one in batch.records() if hasattr(one, "isr")]
+    moves = [one.leader == NO_LEADER for one in changes]
+    assert moves == sorted(moves, reverse=True)
+    assert 15 < moves.count(True) < len(moves)
 
 
 def test_failovers_of_two_brokers_alternate(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,12 +8,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.controller.engine.uncommitted import UncommittedState
+from quorate.controller.handlers.result import Records
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejected
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord
+from quorate.metadata.image.rows import IsrChange, new_row
+from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from tests.controller.stepped_controller import control_batch, data_batch
 
@@ -175,3 +178,20 @@ def test_every_split_into_batches_gives_the_same_image(operations: list[tuple[in
     assert links[-1] is not None
     assert links[-1].image is made.image
     assert not made.is_pending
+
+
+@pytest.mark.parametrize("atomic", [False, True])
+def test_runs_give_the_log_and_the_image_of_their_records(atomic: bool) -> None:
+    topic = TopicRecord(name="t", topic_id=uuid.UUID(int=1000))
+    created = PartitionRows(topic.topic_id, dict.fromkeys(range(2_500), new_row((1, 2), (1, 2), [bytes(32)])))
+    changed = PartitionRows(topic.topic_id, dict.fromkeys(range(0, 2_500, 2), IsrChange((2,), 2)))
+    records = Records([topic, created, setting(1), changed])
+    packed, plain = uncommitted_state(), uncommitted_state()
+
+    groups = packed.prepare(records, atomic=atomic, wall_ms=5)
+    packed.add_groups(groups, 5)
+    plain.add([*records], atomic=atomic, wall_ms=5)
+
+    assert max(group.count for group in groups) in ([3_752] if atomic else range(500, 1_001))
+    assert (packed.image, packed.next_offset) == (plain.image, BASE + 3_752)
+    assert [one.data for one in sealed(packed)] == [one.data for one in sealed(plain)]

@@ -94,6 +94,23 @@ def test_a_fenced_broker_comes_after_the_unfenced_ones_of_its_rack(
             assert fences == sorted(fences)
 
 
+@given(st.integers(1, 6), st.integers(1, 20), st.integers(1, 150), st.integers(1, 6), st.integers(0, 2**32))
+def test_racks_of_equal_size_get_distinct_replicas_in_even_numbers(
+    racks: int, per_rack: int, partitions: int, factor: int, seed: int
+) -> None:
+    brokers = [Candidate(id=i, rack=str(i % racks), fenced=False) for i in range(racks * per_rack)]
+    factor = min(factor, len(brokers))
+
+    placed = place(brokers, partition_count=partitions, replication_factor=factor, rng=random.Random(seed))
+
+    assert {(len(set(one)), len({broker % racks for broker in one})) for one in placed} == {
+        (factor, min(factor, racks))
+    }
+    replicas = Counter(broker for one in placed for broker in one)
+    counts = [replicas[broker.id] for broker in brokers]
+    assert max(counts) - min(counts) <= 2
+
+
 def test_same_seed_gives_the_same_placement() -> None:
     brokers = [Candidate(id=i, rack=str(i % 3), fenced=False) for i in range(7)]
 

@@ -6,14 +6,17 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 
+from quorate.controller.handlers.result import Records
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
 from quorate.metadata.image import row_codec
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.kafka_rows import encode_in_steps
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import packed_records
-from quorate.metadata.image.rows import pack_row, unpack_row
+from quorate.metadata.image.row_codec import encode_run, packed_records
+from quorate.metadata.image.rows import IsrChange, new_row, pack_row, unpack_row
+from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.topics import PartitionRows, merge
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
@@ -34,6 +37,7 @@ from quorate.metadata.records.codec import (
     encode_records,
     join_payload,
 )
+from quorate.metadata.records.kafka_format import decoded, encode_batch
 from tests.metadata.records.building import image_of, partition
 from tests.properties.strategies import histories
 from tests.sizes import size
@@ -92,6 +96,32 @@ def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
     for written in (records, history):
         batch = sealed(encode_payload(written), len(written))
         assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch)
+        check_runs(packed_records(batch), written)
+
+
+def check_runs(parts: Sequence[Any], records: Sequence[AnyDataRecord]) -> None:
+    """The parts stand for these records: as objects, in our form and in Kafka's."""
+    runs = [one for one in parts if isinstance(one, PartitionRows)]
+    assert [*Records(parts)] == [*records]
+    assert [encode_run(one).data for one in runs] == [encode_records([*one.records()]) for one in runs]
+    batch = sealed(encode_payload(records), len(records))
+    assert at_once(encode_in_steps(batch, parts)) == encode_batch(decoded(batch))
+
+
+@pytest.mark.parametrize("version", [0, 1, 2])
+@pytest.mark.parametrize("count", [0, 1, 3, 23, 24, 31, 32, 127, 300])
+def test_a_run_of_a_handler_has_the_bytes_of_its_records(version: int, count: int) -> None:
+    brokers = tuple(range(70_000, 70_000 + count))
+    directory = UNASSIGNED_DIRECTORY.bytes if version else bytes(16)
+    rows = {0: IsrChange(brokers, None), 30: IsrChange(None, -1), 999_999: IsrChange(brokers, 7)}
+    if count:
+        rows |= {
+            1: new_row(brokers, brokers[-1:], [directory] * count),
+            300: new_row(brokers, brokers, [directory] * count),
+        }
+    run = PartitionRows(TOPIC.topic_id, rows, version)
+
+    check_runs([TOPIC, run], [TOPIC, *run.records()])
 
 
 @settings(max_examples=size(15, full=40))

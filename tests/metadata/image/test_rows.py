@@ -3,6 +3,8 @@
 import uuid
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
@@ -17,6 +19,7 @@ from quorate.metadata.image.rows import (
     rows_with,
     split_chunk,
     unpack_row,
+    with_rows,
 )
 from tests.metadata.records.building import A, B, image_of, partition, topic
 
@@ -53,6 +56,17 @@ def test_a_row_with_three_replicas_takes_91_bytes() -> None:
     found = plain.partition(0) if plain is not None else None
     assert found is not None
     assert len(pack_row(found)) == 91
+
+
+ROWS_BY_SLOT = st.dictionaries(st.integers(0, 63), st.binary(min_size=1, max_size=300), min_size=1)
+
+
+@given(ROWS_BY_SLOT, ROWS_BY_SLOT)
+def test_replacing_rows_gives_the_chunk_that_joining_them_gives(old: dict, new: dict) -> None:
+    def joined(rows: dict) -> bytes:
+        return join_chunk(7, [rows.get(slot, b"") for slot in range(max(rows) + 1)])
+
+    assert with_rows(joined(old), new) == (joined(old | new), [old.get(slot, b"") for slot in sorted(new)])
 
 
 def test_a_chunk_keeps_its_rows_and_gaps() -> None:
