@@ -452,7 +452,10 @@ class ActiveController:
             self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None:
             idle = leadership.tasks.no_op_due(outcome.now_ms)
-            if idle is not None:
+            if idle is not None and leadership.uncommitted.is_pending:
+                # Voters that fetch more slowly than NoOps are written would fall behind for ever.
+                leadership.tasks.appended(outcome.now_ms)
+            elif idle is not None:
                 leadership.run_task(idle, outcome)
         leadership.uncommitted.seal(turn.wall_ms)
         batches = leadership.uncommitted.take_sealed()

@@ -324,3 +324,17 @@ def test_unclean_elections_of_a_topic_run_in_slices(monkeypatch: pytest.MonkeyPa
     node.turn()
 
     assert 0 < leaders(node).count(1) < 4
+
+
+def test_no_no_op_is_written_while_records_are_uncommitted() -> None:
+    node = cluster(max_idle_interval_ms=100)
+
+    def turn_later() -> int:
+        node.now_ms += 100
+        written = len(node.turn().append)
+        assert node.controller.next_deadline() > node.now_ms
+        return written
+
+    assert [turn_later() for _ in range(3)] == [1, 0, 0]
+    node.commit()
+    assert turn_later() == 1
