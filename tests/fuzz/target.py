@@ -8,7 +8,16 @@ from typing import Final
 
 import attrs
 
-NAMES: Final = ("wire", "cbor_rows", "row_codec", "log_files", "kafka_log", "jute", "properties")
+NAMES: Final = (
+    "wire",
+    "cbor_rows",
+    "row_codec",
+    "snapshot_blocks",
+    "log_files",
+    "kafka_log",
+    "jute",
+    "properties",
+)
 """Each is a module of `tests.fuzz.targets` with a `TARGET`."""
 
 SEPARATOR: Final = b"\xfe<>\xfe"

@@ -247,7 +247,9 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "max.connection.creation.rate": "Connections accepted in a second; further ones wait.",
     "max.connections.per.ip": "Connections from one address. Further clients are refused; a node replaces a client.",
     "metadata.log.dir": "The directory of the metadata log; one of this and `log.dirs` is required.",
-    "metadata.log.max.record.bytes.between.snapshots": "A snapshot is written after this many bytes of records.",
+    "metadata.log.max.record.bytes.between.snapshots": (
+        "A snapshot is written after this many bytes of records; one above 5 MB follows the log more closely."
+    ),
     "metadata.log.max.snapshot.interval.ms": (
         "A snapshot is written at this age of the last one if there are new records; 0: not for age."
     ),

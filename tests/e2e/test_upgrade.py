@@ -1,0 +1,181 @@
+"""A rolling upgrade from release 2c718cc and the way back, with real processes of both. It needs the git history."""
+
+import io
+import json
+import pathlib
+import random
+import subprocess
+import sys
+import tarfile
+
+import pytest
+import trio
+
+from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.directories.verify import verify_directory
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.writer import digest
+from quorate.metadata.network.addresses import parse_servers
+from quorate.metadata.network.cluster_client import NoResponse, open_client
+from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from quorate.metadata.server.snapshot_formats import is_packed
+from tests.e2e.conftest import WITHIN_S, needs
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+ROOT = pathlib.Path(__file__).parents[2]
+RELEASE = "2c718cc"
+PACKAGES = ("admin", "broker", "controller", "lab", "metadata", "zookeeper_mode")
+PARTITIONS = 20
+SETTINGS = {
+    "metadata.log.max.record.bytes.between.snapshots": "8000",
+    "metadata.max.retention.bytes": "0",
+    "metadata.max.idle.interval.ms": "0",
+}
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """A directory for PYTHONPATH with the released source."""
+    needs("git")
+    directory = tmp_path_factory.mktemp("release")
+    for tree, paths in ((RELEASE, PACKAGES), (f"{RELEASE}:tools/package", ())):
+        archive = subprocess.run(["git", "archive", tree, *paths], cwd=ROOT, capture_output=True, check=True)
+        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+            files.extractall(directory / "quorate")
+    return directory
+
+
+class EitherRelease(NodeProcess):
+    release = None
+    """None: today's code."""
+
+    def _environment(self):
+        return super()._environment() | ({"PYTHONPATH": str(self.release)} if self.release else {})
+
+    async def run_command(self, *words):
+        command = [sys.executable, "-P", "-m", "quorate.admin", *map(str, words)]
+        return (await trio.run_process(command, env=self._environment(), capture_stdout=True)).stdout.decode()
+
+    def has_format_2(self):
+        try:
+            files = LogFiles.at(self.files.data)
+            return is_packed(files.snapshot_batches(files.snapshots[-1]))
+        except LookupError:  # the node has just deleted it, or has none
+            return False
+
+    def count(self, text):
+        return self.files.log.read_text().count(text)
+
+
+class Writer:
+    """Creates topics until it is stopped."""
+
+    def __init__(self, cluster):
+        self.acknowledged = []
+        self.stopping = False
+        self._servers = parse_servers(cluster.files.bootstrap_controllers.split(","))
+
+    async def run(self):
+        async with open_client(self._servers) as client:
+            for number in range(sys.maxsize):
+                topic = CreatableTopic(name=f"t{number}", num_partitions=PARTITIONS, replication_factor=1)
+                try:
+                    response = await client.call_controller(CreateTopicsRequest(topics=(topic,)), 10_000)
+                except NoResponse:
+                    continue
+                if response.topics[0].error_code is ErrorCode.none:
+                    self.acknowledged.append(topic.name)
+                if self.stopping:
+                    return
+                await trio.sleep(0.1)
+
+    async def more(self, count=10):
+        wanted = len(self.acknowledged) + count
+        await until(lambda: len(self.acknowledged) >= wanted)
+
+
+async def until(condition):
+    with trio.fail_after(2 * WITHIN_S):
+        while not condition():  # noqa: ASYNC110 - other processes
+            await trio.sleep(0.1)
+
+
+async def restart(cluster, node, release):
+    await node.stop()
+    node.release = release
+    await node.start()
+    await cluster.ready(within_s=2 * WITHIN_S)
+
+
+async def fetches_a_snapshot(cluster, node, writer):
+    """The node is down until the others have deleted the log that it needs."""
+    await node.stop()
+    before, end = node.count("installs snapshot"), LogFiles.at(node.files.data).image().offset + 1
+    others = [one for one in cluster.controllers if one is not node]
+    await until(lambda: all(LogFiles.at(one.files.data).snapshots[0].offset > end for one in others))
+    await restart(cluster, node, node.release)
+    await until(lambda: node.count("installs snapshot") > before)
+    await writer.more()
+
+
+async def upgrade_and_return(cluster, writer, release, scratch):
+    first, second, last = cluster.controllers
+    for node in (first, second, *cluster.brokers):
+        await restart(cluster, node, None)
+        await writer.more()
+    await fetches_a_snapshot(cluster, last, writer)
+    assert not any(node.count("in format 2") for node in cluster.nodes.values())
+
+    (last.files.data / "image.cache").write_bytes(b"left over")
+    await restart(cluster, last, None)
+    assert not (last.files.data / "image.cache").exists()
+    await until(lambda: all(node.has_format_2() for node in cluster.nodes.values()))
+    assert all(node.count("writes snapshots in format 2") == 1 for node in cluster.nodes.values())
+    await fetches_a_snapshot(cluster, last, writer)
+
+    await last.stop()
+    converted = json.loads(await last.run_command("storage", "downgrade", last.files.config, "--output=json"))
+    assert converted["converted"]
+    last.release = release
+    await last.run_command("snapshot", "save", scratch / "backup", "--bootstrap", first.files.address)
+    await fetches_a_snapshot(cluster, last, writer)  # from a leader that has format 2 only
+    await until(lambda: not first.has_format_2() and not second.has_format_2())
+
+
+async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(tmp_path, release):
+    spec = ClusterSpec(controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS)
+    with HeldPorts() as ports:
+        cluster = Cluster(lay_out(tmp_path / "cluster", ports, random.Random(), spec), EitherRelease)
+        writer = Writer(cluster)
+        try:
+            for node in cluster.nodes.values():
+                node.release = release
+            assert "0.1.0" in await cluster.controllers[0].run_command("--version")
+            await cluster.start()
+            await cluster.ready(within_s=2 * WITHIN_S)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(writer.run)
+                await writer.more()
+                await upgrade_and_return(cluster, writer, release, tmp_path)
+                writer.stopping = True
+            await until(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
+            offset = end_of(cluster.controllers[0])
+            images = [LogFiles.at(node.files.data).image(offset) for node in cluster.nodes.values()]
+        finally:
+            with trio.CancelScope(shield=True):
+                await cluster.stop()
+
+    assert len({digest(image) for image in images}) == 1
+    assert {images[0].topics.by_name(name).partition_count for name in writer.acknowledged} == {PARTITIONS}
+    old = cluster.controllers[-1]
+    verified = json.loads(await old.run_command("log", "verify", old.files.data, "--output=json"))
+    assert verified["image_digest"] == verify_directory(old.files.data).digest
+    assert not any(node.count("Traceback") for node in cluster.nodes.values())
+
+
+def end_of(node):
+    return LogFiles.at(node.files.data).image().offset
