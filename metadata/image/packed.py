@@ -223,6 +223,8 @@ def _checked_rows(chunk: bytes, name: str) -> int:
         and offsets[-2] < offsets[-1] == len(chunk)
     ):
         raise MalformedRecord(f"a chunk of topic {name!r:.300} has impossible offsets")
+    if _has_one_shape(chunk, offsets):
+        return len(offsets) - 1
     shapes = {(chunk[begin : begin + _SHAPE_BYTES], end - begin) for begin, end in pairwise(offsets)}
     if all(_ROW_BYTES[shape] == length for shape, length in shapes):
         return len(offsets) - 1
@@ -230,6 +232,17 @@ def _checked_rows(chunk: bytes, name: str) -> int:
     if any(begin > end or _row_bytes(chunk[begin:end]) != end - begin for begin, end in rows):
         raise MalformedRecord(f"a chunk of topic {name!r:.300} has an impossible row")
     return len(rows)
+
+
+def _has_one_shape(chunk: bytes, offsets: tuple[int, ...]) -> bool:
+    """Whether all rows have the same valid shape, as in a healthy topic. It compares whole columns of bytes."""
+    first, count = offsets[0], len(offsets) - 1
+    length = _ROW_BYTES[chunk[first : first + _SHAPE_BYTES]]
+    if length is None or offsets[-1] != first + count * length:
+        return False
+    return offsets == tuple(range(first, offsets[-1] + 1, length)) and all(
+        chunk[at::length].count(chunk[at]) == count for at in range(first, first + _SHAPE_BYTES)
+    )
 
 
 def _row_bytes(row: bytes) -> int | None:

@@ -154,7 +154,7 @@ async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(t
         try:
             for node in cluster.nodes.values():
                 node.release = release
-            assert "0.1.0" in await cluster.controllers[0].run_command("--version")
+            assert "downgrade" not in await cluster.controllers[0].run_command("storage", "--help")
             await cluster.start()
             await cluster.ready(within_s=2 * WITHIN_S)
             async with trio.open_nursery() as nursery:

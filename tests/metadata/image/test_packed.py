@@ -18,6 +18,7 @@ from quorate.metadata.image.rows import IN_SYNC
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import FeatureLevelRecord, OpaqueRecord, RemoveTopicRecord, TopicRecord
+from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
@@ -49,8 +50,11 @@ def loaded(batches):
 
 
 def in_kafkas_form(batches):
+    """(offset, epoch, record) as a Kafka broker reads them."""
     return [
-        one for batch in decode_batches(b"".join(snapshot_in_kafkas_form(batches))) for one in batch.records
+        (offset, batch.epoch, one)
+        for batch in decode_batches(b"".join(snapshot_in_kafkas_form(batches)))
+        for offset, one in enumerate(batch.records, batch.base_offset)
     ]
 
 
@@ -91,6 +95,16 @@ def test_blocks_are_bounded_for_wide_rows_and_the_last_partition_number():
     assert len(image.topics.by_name("t1").chunks[0]) > BLOCK_BYTES
     assert max(len(block.data) for block in topic_blocks(image.topics)) == 1 + BLOCK_BYTES
     assert loaded(snapshot(packed_snapshot_records(image))).image().topics == image.topics
+
+
+@pytest.mark.parametrize("partitions", [dict.fromkeys(range(700), 3), dict.fromkeys(range(8), 2_000)])
+def test_batches_for_kafkas_brokers_are_bounded(partitions):
+    image = image_of([LEVEL, *topic(1, partitions)])
+    packed = snapshot(packed_snapshot_records(image))
+    data = [*snapshot_in_kafkas_form(packed)][1:-1]
+    assert len(data) >= 3
+    assert max(map(len, data)) <= SNAPSHOT_BATCH.max_bytes
+    assert in_kafkas_form(packed) == in_kafkas_form(snapshot(snapshot_records(image)))
 
 
 def test_a_loaded_image_takes_further_records():
@@ -145,6 +159,7 @@ def put(block, at, data):
         ([T, put(C, 14, b"\x01"), I, N], "impossible row"),
         ([T, put(C, FIRST_ROW + 1, b"\2"), I, N], "impossible row"),
         ([T, put(C, FIRST_ROW + 6, b"\2"), I, N], "impossible row"),
+        ([T, put(C, (FIRST_ROW + SECOND_CHUNK) // 2 + 6, b"\2"), I, N], "impossible row"),
         ([T, put(C, FIRST_ROW, b"\xff"), I, N], "impossible row"),
         ([T, put(C, SECOND_CHUNK, C[1:5]), I, N], "two chunks have the number"),
         ([T, C, I, I, N], "repeated or out of order"),
