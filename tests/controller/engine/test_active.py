@@ -531,6 +531,7 @@ def test_idle_controller_writes_no_op_records(node: SteppedController) -> None:
         log += 1
         assert len(node.log) == log
         assert [type(r) for r in node.log[-1].records()] == [NoOpRecord]
+        node.commit()
 
 
 def test_write_postpones_the_next_no_op_record(node: SteppedController) -> None:

@@ -327,7 +327,7 @@ def test_unclean_elections_of_a_topic_run_in_slices(monkeypatch: pytest.MonkeyPa
 
 
 def test_no_no_op_is_written_while_records_are_uncommitted() -> None:
-    node = cluster(max_idle_interval_ms=100)
+    node = SteppedController(config=config(max_idle_interval_ms=100)).lead()
 
     def turn_later() -> int:
         node.now_ms += 100
