@@ -1,10 +1,11 @@
-"""With this folder in PYTHONPATH, Python on Linux has only the calls that it has on macOS. Trio keeps its epoll."""
+"""With this folder in PYTHONPATH, Python on Linux has only the calls that it has on macOS. Event loops keep epoll."""
 
 import errno
 import fcntl
 import os
 import resource
 import select
+import selectors
 import signal
 import sys
 import sysconfig
@@ -55,7 +56,7 @@ def control(fd, command, *arguments, real=fcntl.fcntl):
 
 
 sysconfig.get_config_vars()
-trio._core._io_epoll.select = types.SimpleNamespace(**vars(select))
+trio._core._io_epoll.select = selectors.select = types.SimpleNamespace(**vars(select))
 for module, prefixes in HIDDEN.items():
     for name in [name for name in vars(module) if name.startswith(prefixes)]:
         delattr(module, name)
