@@ -14,6 +14,7 @@ from typing import Final
 
 _MAX_DEPTH: Final = 50
 _ANY: Final = "(?s:.)"
+_QUANTIFIER: Final = r"[*+?]|\{\d+(?:,\d*)?\}"
 _LINE_ENDS: Final = r"\n\r\x85\u2028\u2029"
 _CONTROLS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
 _SHORTHANDS: Final = {
@@ -101,10 +102,14 @@ class _Translator:
             self._skip_comments()
             if self._text[self._at : self._at + 1] in ("", ")"):
                 return "".join(parts)
-            parts.append(self._item(depth))
+            if parts and (found := self._take(rf"({_QUANTIFIER})\+")):
+                # Python before 3.11.5 gets a possessive quantifier wrong after a lookahead.
+                parts[-1] = f"(?>{parts[-1]}{found[1]})"
+            else:
+                parts.append(self._item(depth))
 
     def _item(self, depth: int) -> str:
-        if found := self._take(r"[|*+?]|\{\d+(?:,\d*)?\}"):
+        if found := self._take(rf"\||{_QUANTIFIER}"):
             return found[0]
         if found := self._take(r"\(\?([idmsuxU]*)(?:-([idmsuxU]*))?\)"):
             self._set_flags(found)

@@ -112,6 +112,8 @@ RULES = [  # the rules, a name, the user; None: no rule matches
     (r"RULE:(?x) ^CN= (\w+) , .* # the rest/$1/", ALICE, "alice"),
     (r"RULE:^CN=(?<a>\w++),O=\k<a>,L=\1$/$1/", "CN=x,O=x,L=x", "x"),
     (r"RULE:^(?=.*\bOU=Ops\b)(?>CN=)(?<![,;])(\w{2,3}?)(?!i).*$/$1/", ALICE, "ali"),
+    ("RULE:^CN=([^,]++),.*$/$1/", ALICE, "alice"),
+    ("RULE:^CN=([^,]*+)e,.*$/$1/", ALICE, None),
     ("RULE:^CN=(.*)$/$1/", "CN=a\u2028b", None),
 ]
 
