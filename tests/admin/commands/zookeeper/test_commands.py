@@ -155,7 +155,7 @@ def test_errors_match_their_golden_texts(tmp_path: pathlib.Path) -> None:
     broken.write_text('{"path": "/a"}\n')
     settings = tmp_path / "client.properties"
     settings.write_text(
-        "zookeeper.ssl.client.enable=perhaps\nzookeeper.ssl.keystore.location=a.jks\n"
+        "zookeeper.ssl.client.enable=perhaps\n"
         "zookeeper.sesion.timeout.ms=1\nquorate.zookeeper.digest=secret\n"
     )
     nobody = "127.0.0.1:1"
