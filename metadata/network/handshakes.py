@@ -3,6 +3,11 @@
 import ssl
 from typing import Final
 
+WRONG_HOST: Final = 62
+"""OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH."""
+_UNKNOWN_ISSUER: Final = (2, 18, 19, 20, 21)
+"""OpenSSL's codes for a chain that reaches no trusted certificate."""
+
 
 def closed_without_alert(error: BaseException) -> bool:
     """Whether the other side closed the connection without a TLS alert."""
@@ -17,6 +22,11 @@ def _is_end(cause: ssl.SSLError) -> bool:
     return isinstance(cause, ssl.SSLEOFError | ssl.SSLZeroReturnError) or cause.reason == _END
 
 
+def is_wrong_host(error: BaseException | None) -> bool:
+    """Whether the server's certificate is trusted, but is for another host."""
+    return isinstance(error, ssl.SSLCertVerificationError) and error.verify_code == WRONG_HOST
+
+
 def explain_handshake(error: BaseException) -> str:
     """Why a handshake failed, for logs and operators."""
     cause: BaseException | None = error
@@ -27,7 +37,12 @@ def explain_handshake(error: BaseException) -> str:
     if _is_end(cause):
         return _REASONS[_END]
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {cause.verify_message.rstrip('.')}"
+        if is_wrong_host(cause):
+            return cause.verify_message
+        why = cause.verify_message.rstrip(".")
+        if cause.verify_code in _UNKNOWN_ISSUER:
+            why = f"its authority is not in the truststore, or its chain lacks an intermediate ({why})"
+        return f"its certificate is not trusted: {why}"
     return _REASONS.get(cause.reason or "", (cause.reason or "TLS failed").replace("_", " ").lower())
 
 
@@ -47,5 +62,6 @@ _REASONS: Final = {
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other side requires a client certificate (ssl.keystore.location)",
     "SSLV3_ALERT_HANDSHAKE_FAILURE": "the other side refused the handshake; it may require a client certificate",
     "NO_SHARED_CIPHER": "the two sides have no cipher in common",
+    "TLSV1_ALERT_PROTOCOL_VERSION": "the two sides have no TLS version in common (ssl.enabled.protocols)",
     "UNSUPPORTED_PROTOCOL": "the two sides have no TLS version in common (ssl.enabled.protocols)",
 }

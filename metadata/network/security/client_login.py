@@ -13,7 +13,7 @@ import trio
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
-from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
+from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake, is_wrong_host
 from quorate.metadata.network.security.sasl_mechanisms import (
     ClientMechanism,
     SaslAuthenticationError,
@@ -94,10 +94,10 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
         await secured.do_handshake()
     except trio.BrokenResourceError as error:
         failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
-        raise failure(
-            f"cannot connect to {address} over TLS: {explain_handshake(error)}. Check the port, "
-            "security.protocol, and ssl.truststore.location"
-        ) from None
+        remedy = "Check the port, security.protocol, and ssl.truststore.location"
+        if is_wrong_host(error.__cause__):
+            remedy = "Connect to a host that it names, or add this one to its subject alternative names"
+        raise failure(f"cannot connect to {address} over TLS: {explain_handshake(error)}. {remedy}") from None
     tls.reached(address)
     return secured
 

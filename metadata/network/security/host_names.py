@@ -11,6 +11,8 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 
+from quorate.metadata.network.handshakes import WRONG_HOST
+
 _MAX_NAMES_SHOWN: Final = 5
 
 
@@ -34,7 +36,7 @@ class _VerifyingSocket(ssl.SSLSocket):
 def _verify(certificate: Mapping[str, Any] | None, host: str | None) -> None:
     if (why := host_mismatch(certificate or {}, host or "")) is not None:
         error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, why)
-        error.reason, error.verify_message = "CERTIFICATE_VERIFY_FAILED", why
+        error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", WRONG_HOST, why
         raise error
 
 
@@ -56,7 +58,7 @@ def host_mismatch(certificate: Mapping[str, Any], host: str) -> str | None:
         return None
     known = [*(f"DNS:{name}" for name in names), *(f"IP:{one}" for one in addresses)]
     shown = ", ".join([*known[:_MAX_NAMES_SHOWN], *(["..."] if len(known) > _MAX_NAMES_SHOWN else [])])
-    return f"it is not valid for the host {host!r}, but for {shown or 'no host'!r}"
+    return f"its certificate is not valid for the host {host!r}, but for {shown or 'no host'!r}"
 
 
 def _address(text: str) -> bytes | None:

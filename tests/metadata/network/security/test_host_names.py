@@ -50,5 +50,5 @@ def test_blocking_socket_rejects_another_host_and_names_the_valid_ones():
             client.wrap_socket(near, server_hostname="b.test").close()
 
     assert refusal.value.verify_message == (
-        "it is not valid for the host 'b.test', but for 'DNS:a.test, IP:127.0.0.1'"
+        "its certificate is not valid for the host 'b.test', but for 'DNS:a.test, IP:127.0.0.1'"
     )

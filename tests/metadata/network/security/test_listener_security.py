@@ -502,7 +502,10 @@ async def test_client_without_a_trusted_certificate_is_refused(
 
 @pytest.mark.parametrize(
     ("address", "check_host", "why"),
-    [("other.example.org", True, "not valid for|mismatch"), ("other.example.org", False, None)],
+    [
+        ("other.example.org", True, "not valid for the host .*localhost.*Connect to a host"),
+        ("other.example.org", False, None),
+    ],
 )
 async def test_client_checks_the_host_name_of_the_server_certificate(
     autojump_clock: trio.testing.MockClock,

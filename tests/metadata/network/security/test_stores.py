@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
 from quorate.admin.cli.client_settings import load_client_settings
 from quorate.metadata import system
+from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.settings import TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_contexts import TlsContexts
@@ -142,8 +143,10 @@ def test_any_certificate_of_the_chain_is_a_trust_anchor(tmp_path, anchor):
     ids=["peer", "sibling", "namesake"],
 )
 def test_certificate_beside_the_chain_is_not_a_trust_anchor(tmp_path, anchor):
-    with pytest.raises(ssl.SSLCertVerificationError):
+    with pytest.raises(ssl.SSLCertVerificationError) as refusal:
         connects(settings(tmp_path, keystore=NODE.keystore(ISSUING, ROOT), truststore=anchor.pem))
+
+    assert "its authority is not in the truststore" in explain_handshake(refusal.value)
 
 
 def block(label, body="AAAA"):
