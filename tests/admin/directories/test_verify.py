@@ -12,6 +12,7 @@ from quorate.admin.directories.verify import verify_directory
 from quorate.metadata import records as r
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
 from tests.admin.directories.test_kraft_log import ARTEFACTS
+from tests.admin.disks import BATCHES, Disk, topic
 
 UPGRADED, MIGRATED = ARTEFACTS / "upgraded-4.4.0", ARTEFACTS / "migrated-4.4.0"
 FIRST_OF_KAFKA_4 = f"{PARTITION}/00000000000000000056-0000000002.checkpoint"
@@ -130,3 +131,14 @@ def test_verify_names_ten_differences_and_counts_the_others(tmp_path):
     lines = differences_after(added(*(config(2, f"t{number}", "flush.ms") for number in range(25))), tmp_path)
 
     assert (len(lines), lines[-1]) == (11, "and 15 more")
+
+
+def test_verify_rejects_a_snapshot_of_quorate_that_lacks_a_removed_key(tmp_path):
+    disk = Disk(
+        tmp_path / "data", batches=[BATCHES[0], [topic("a"), config(2, "a", "message.format.version")]]
+    )
+    with disk.opened() as log:
+        disk.snapshot(log, 4, [*BATCHES[0], topic("a")])
+
+    with pytest.raises(Refused, match=r"config 'message\.format\.version' of topic 'a' is only in the log"):
+        verify_directory(disk.path)
