@@ -28,6 +28,13 @@ _VERSION: Final = 1
 _ANY_DIRECTORY: Final = "any"
 _HIGHEST_NUMBER: Final = 2**31 - 1
 _SHOWN: Final = 80
+_SYNTAX_HINTS: Final = {
+    "#/": "JSON has no comments",
+    "`": "remove the lines with backticks",
+    "'“”‘’": 'JSON needs straight double quotation marks (")',
+    "$": "a variable was not replaced",
+}
+"""By the characters at which the parser stops."""
 
 
 def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
@@ -110,10 +117,22 @@ def _document(path: pathlib.Path) -> Any:
     try:
         document = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise _unusable(path, f"it is not valid JSON: {error}") from error
+        raise _unusable(path, f"it is not valid JSON: {error}{_syntax_hint(error)}") from error
     if isinstance(document, dict):
         return next((document[one] for one in ("proposed", "previous") if one in document), document)
     return document
+
+
+def _syntax_hint(error: Exception) -> str:
+    """The end of a message: the usual cause of an error at this place."""
+    if not isinstance(error, json.JSONDecodeError):
+        return ""
+    if not error.doc.strip():
+        return "; the file is empty"
+    before, found = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos : error.pos + 1]
+    if (before == "," and found in ("]", "}")) or "trailing comma" in error.msg:
+        return "; remove the comma before the closing bracket"
+    return next((f"; {hint}" for starts, hint in _SYNTAX_HINTS.items() if found and found in starts), "")
 
 
 def _items(path: pathlib.Path, member: str, *, versioned: bool = True) -> Iterator[dict[str, Any]]:

@@ -121,3 +121,19 @@ def test_error_names_the_member_its_value_and_the_right_form(write, top, entry, 
         read_assignments(write({"version": 1, "partitions": [ONE | entry]} | top))
 
     assert why in caught.value.why
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ("\n", "the file is empty"),
+        (f"// plan\n{NOW}", "no comments"),
+        (f"```json\n{NOW}\n```", "backticks"),
+        (NOW.replace('"', "'"), "straight double quotation marks"),
+        (NOW.replace("2]", "2, ]"), "remove the comma"),
+        (NOW.replace("2]", "$ID]"), "a variable was not replaced"),
+    ],
+)
+def test_syntax_error_names_its_usual_cause(write, text, why):
+    with pytest.raises(WrongUsage, match=why):
+        read_assignments(write(text))
