@@ -29,8 +29,14 @@ def check_hosts(hosts: str) -> None:
     servers, slash, chroot = hosts.partition("/")
     try:
         for one in servers.split(","):
-            parse_server(one if ":" in one else f"{one}:{_PORT}")
+            _check_server(one)
     except ValueError as error:
         raise WrongUsage("Invalid --zookeeper.", where=hosts, why=str(error)) from None
     if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
         raise WrongUsage("Invalid --zookeeper.", where=hosts, why="the chroot must be a path such as /kafka")
+
+
+def _check_server(text: str) -> None:
+    server = parse_server(text if ":" in text else f"{text}:{_PORT}")
+    if "[" in text and ":" not in server.host:
+        raise ValueError(f"{text} has {server.host} in brackets, which is not an IPv6 address")

@@ -103,12 +103,14 @@ def _bootstrap_server(text: str) -> Address:
 
 
 def parse_server(text: str) -> Address:
-    """`host:port` of one server to connect to.
+    """`host:port` of one server to connect to. As in Kafka's lists of voters, an IPv6 address needs brackets.
 
     Raises:
         ValueError: with the reason.
     """
     server = Address(*_host_and_port(text.strip()))
+    if ":" in server.host and "[" not in text:
+        raise ValueError(f"{text}: an IPv6 address is written in brackets, as in [::1]:9092")
     if is_wildcard(server.host):
         raise ValueError(
             f"{server} is a wildcard address, which no client can connect to; write the server's own name or address"

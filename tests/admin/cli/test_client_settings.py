@@ -5,6 +5,8 @@ import pathlib
 import pytest
 
 from quorate.admin.cli.client_settings import ClientSettings, load_client_settings
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.zookeeper_option import check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
@@ -140,3 +142,9 @@ def test_unknown_zookeeper_key_is_an_error_only_if_it_asks_for_security(tmp_path
     else:
         assert load_zookeeper_settings("one:1", path).hosts == "one:1"
         assert key in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("hosts", ["[10.0.0.1]:2181", "::1:2181", "ZK://one:2181", "one:2181,:2181"])
+def test_zookeeper_option_rejects_forms_that_only_bootstrap_servers_have(hosts):
+    with pytest.raises(WrongUsage, match="Invalid --zookeeper"):
+        check_hosts(hosts)
