@@ -113,5 +113,5 @@ async def _echo_ms() -> float:
         await stream.aclose()
     finally:
         process.kill()
-        process.wait()
+        process.communicate()
     return statistics.median(times) * 1000

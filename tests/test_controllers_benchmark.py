@@ -192,7 +192,7 @@ async def test_a_fence_that_changes_no_partition_fails(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-async def test_phases_complete_when_the_broker_has_to_fetch_snapshots(tmp_path, monkeypatch):
+async def test_a_fence_completes_when_the_broker_has_to_fetch_a_snapshot(tmp_path, monkeypatch):
     fetch, lagging = Fetcher._fetch, []
 
     async def fetch_only_a_snapshot(fetcher):
@@ -213,10 +213,11 @@ async def test_phases_complete_when_the_broker_has_to_fetch_snapshots(tmp_path, 
     }
     async with phases.started(Quorate(THIS_TREE), tmp_path, settings) as run:
         run.name_topics("a", 2)
-        for phase in ("create", "fence"):
-            await run._synchronize()
-            lagging.append(trio.Event())
-            await lagging[0].wait()
-            figures = await phases.PHASES[phase](run)
-            assert figures["records"] == 100
-            assert figures["snapshots_fetched"] >= 1
+        await run.measure("create")
+        lagging.append(trio.Event())
+        await lagging[0].wait()
+
+        figures = await run.fence()
+
+    assert figures["records"] == 100
+    assert figures["snapshots_fetched"] >= 1

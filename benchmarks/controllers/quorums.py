@@ -155,11 +155,12 @@ class _QuorateProcess(ChildProcess[_Files]):
 
     async def format(self, options: Sequence[str]) -> None:
         command = [*self._program, "storage", "format", str(self.files.config), *options]
-        done = await trio.run_process(
-            command, capture_stdout=True, stderr=subprocess.STDOUT, check=False, env=self._environment()
-        )
+        with self.files.log.open("ab") as log:
+            done = await trio.run_process(
+                command, stdout=log, stderr=log, check=False, env=self._environment()
+            )
         if done.returncode:
-            raise LoadFailed(f"{self.name} could not be formatted:\n{done.stdout.decode(errors='replace')}")
+            raise LoadFailed("\n".join([f"{self.name} could not be formatted:", *self.lines()]))
 
     def _command(self) -> list[str]:
         return [*self._program, "controller", "start", str(self.files.config), "--stop-at-eof"]
