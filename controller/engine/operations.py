@@ -166,9 +166,10 @@ class Operations(abc.ABC, Generic[U]):
         return pending.reject_for(Situation.EXPIRED)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
-        """Runs tasks that the operator's log names."""
+        """Runs tasks that the operator's log names; of a job's slices it names the first."""
         for task in tasks:
-            outcome.notes.append(task.name)
+            if task.is_logged:
+                outcome.notes.append(task.name)
             self.run_task(task, outcome)
 
     def run_task(self, task: Task, outcome: Outcome) -> None:

@@ -43,6 +43,7 @@ class Task:
     name: str
     run: Callable[[Context], ControllerResult[None]]
     ends_session: bool = False
+    is_logged: bool = True
 
 
 @attrs.define
@@ -82,7 +83,7 @@ def _elect(
     return elect(context, found)
 
 
-@attrs.frozen
+@attrs.define
 class _Job:
     """Work on many partitions."""
 
@@ -93,6 +94,7 @@ class _Job:
     """The broker whose partitions match its state when the job ends."""
     then: "_Job | None" = None
     """Follows in the queue of failures."""
+    has_begun: bool = False
 
 
 _Jobs = dict[Hashable, _Job]
@@ -170,7 +172,10 @@ class Tasks:
         name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
         if broker is None or broker.fenced:
             self._leaders[broker_id] = _Job(
-                name, led, change, then=_Job(name, others, change, settles=broker_id)
+                f"move the leaders of broker {broker_id}",
+                led,
+                change,
+                then=_Job(name, others, change, settles=broker_id),
             )
         else:
             jobs = self._stopping if broker.in_controlled_shutdown else self._elections
@@ -195,7 +200,8 @@ class Tasks:
             found = next(job.slices, None)
             if found is not None:
                 jobs[subject] = job
-                return Task(job.name, partial(_elect, job.change, found))
+                is_first, job.has_begun = not job.has_begun, True
+                return Task(job.name, partial(_elect, job.change, found), is_logged=is_first)
             if job.then is not None:
                 self._failures[subject] = job.then
             if job.settles is not None:

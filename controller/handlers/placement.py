@@ -15,6 +15,7 @@ As in Kafka, disks, load and the replicas of other topics have no influence. The
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from itertools import chain
 from typing import TypeVar
 
@@ -83,7 +84,8 @@ def _shuffled(items: list[_T], rng: random.Random) -> list[_T]:
     return sorted(items, key=lambda _: rng.random())
 
 
-def _starts(leaders: int, size: int, racks: int, factor: int) -> list[int]:
+@lru_cache(256)
+def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]:
     """Where the window of each replica begins: after the last one, or as little further as the rules require."""
     starts = [0]
     while len(starts) < factor:
@@ -92,7 +94,7 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> list[int]:
         while start in starts or start % racks in used_racks:
             start = (start + 1) % size
         starts.append(start)
-    return starts
+    return tuple(starts)
 
 
 def _require_enough(brokers: list[Candidate], replication_factor: int) -> None:

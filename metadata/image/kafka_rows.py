@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from struct import Struct, pack
 from typing import Final
 
-from quorate.metadata.image.rows import HEAD_BYTES, IsrChange
+from quorate.metadata.image.rows import CHUNK_SLOTS, HEAD_BYTES, IsrChange
 from quorate.metadata.image.steps import Steps
 from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.memo import Memo, by_value_length
@@ -42,15 +42,21 @@ _CHANGE_TAGS: Final = Memo(_change_tags, by_value_length)
 
 
 def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | PartitionRows]) -> Steps[bytes]:
-    """These records as one batch with the offset, epoch and time of `batch`; a step for each record or run."""
-    count, pieces = 0, []
+    """These records as one batch with the offset, epoch and time of `batch`.
+
+    A step converts one record, or runs of about a chunk of records.
+    """
+    count, paused_at, pieces = 0, 0, []
     for record in records:
         if isinstance(record, PartitionRows):
             pieces.append(encode_entries(count, _values(record)))
             count += len(record.rows)
+            if count - paused_at < CHUNK_SLOTS:
+                continue
         else:
             pieces.append(encode_entry(count, record))
             count += 1
+        paused_at = count
         yield
     return seal_entries(batch, count, b"".join(pieces))
 

@@ -70,7 +70,6 @@ _TAILS: Final = {
     _CHANGE_HEADS[1]: _CHANGE_TAIL,
     _CHANGE_HEADS[2]: _CHANGE_TAIL + _NULL * 2,
 }
-_BEFORE_TAIL: Final = re.compile(b"(%b)(%b)(%b)" % (b"|".join(_TAILS), _INTEGER, _UUID), re.DOTALL)
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the patterns."""
 
@@ -140,6 +139,10 @@ def _by_counts(counts: bytes, _value: object) -> int:
 _PATTERNS: Final = Memo[bytes, re.Pattern[bytes]](
     lambda head: re.compile(_TAILS[head], re.DOTALL), small_entry
 )
+_BEFORE_TAIL: Final = Memo[bytes, re.Pattern[bytes]](
+    lambda heads: re.compile(b"(%b)(%b)(%b)" % (heads, _INTEGER, _UUID), re.DOTALL), small_entry
+)
+"""By the heads that a batch has. Most have one, and a pattern that begins with fixed bytes is found much faster."""
 _ENCODED: Final = Memo(dumps, small_entry)
 _PARTITION_IDS: Final = Memo(_partition_id, small_entry)
 _LAYOUTS: Final = Memo(row_layout, _by_counts)
@@ -190,22 +193,24 @@ def packed_records(batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows]:
 
 
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | PartitionRows]]:
-    """As `packed_records`, with a step for each run."""
-    if not batch.is_control and _BEFORE_TAIL.search(batch.data):
+    """As `packed_records`, in steps of about a chunk of records."""
+    if not batch.is_control and (heads := b"|".join([head for head in _TAILS if head in batch.data])):
         with suppress(ValueError, LookupError, TypeError, struct.error, CBORDecodeError):
-            return (yield from _read(bytes(batch.payload), batch.record_count))
+            return (yield from _read(bytes(batch.payload), batch.record_count, _BEFORE_TAIL[heads]))
     return batch.records()
 
 
-def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
+def _read(
+    payload: bytes, count: int, before_tail: re.Pattern[bytes]
+) -> Steps[list[AnyRecord | PartitionRows]]:
     """Cuts the payload before each tail. A cut inside another record leaves a piece that `_split` rejects."""
     if not payload.startswith(array_head(count)):
         raise ValueError("another number of records")
-    pieces = iter(_BEFORE_TAIL.split(payload))
+    pieces = iter(before_tail.split(payload))
     others = _split(next(pieces), len(array_head(count)))
     found: list[PartitionRows | None] = [None] * len(others)
     rows: dict[int, bytes | IsrChange] = {}
-    last_topic, version = b"", 0
+    last_topic, version, unpaused = b"", 0, 0
     for head, number, topic, rest in zip(pieces, pieces, pieces, pieces, strict=True):
         row, following = _DECODED_TAILS[head].get(rest), None
         if row is None:
@@ -219,7 +224,9 @@ def _read(payload: bytes, count: int) -> Steps[list[AnyRecord | PartitionRows]]:
         if row is not None:
             index = _PARTITION_IDS[number]
             if topic != last_topic or head[-1] != version or index in rows or len(rows) == CHUNK_SLOTS:
-                yield
+                if (unpaused := unpaused + len(rows)) >= CHUNK_SLOTS:
+                    unpaused = 0
+                    yield
                 last_topic, version, rows = topic, head[-1], {}
                 found.append(PartitionRows(uuid_from_bytes(topic[1:]), rows, version))
             rows[index] = row

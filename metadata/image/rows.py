@@ -309,37 +309,46 @@ def rows_of(chunk: bytes) -> Iterator[tuple[int, int]]:
             yield slot, offsets[slot]
 
 
-def rows_with(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
+def rows_with(chunk: bytes, broker_id: int) -> list[tuple[int, bytes]]:
     """(slot, row) of every row with a replica on the broker."""
-    return ((slot, row) for slot, row in _rows_naming(chunk, broker_id) if broker_id in row_replicas(row))
+    return [(slot, row) for slot, row in _rows_naming(chunk, broker_id) if broker_id in row_replicas(row)]
 
 
-def rows_with_key(chunk: bytes, key: int) -> Iterator[tuple[int, bytes]]:
+def rows_with_key(chunk: bytes, key: int) -> list[tuple[int, bytes]]:
     """(slot, row) of every row with this key in the index. Most other rows are skipped without being read."""
-    if key in (LEADERLESS, NOT_PREFERRED, HAS_ELR):
-        candidates = _unusual_rows(chunk)
-    else:
-        candidates = _rows_naming(chunk, (key + 2**31) % 2**32 - 2**31)
-    for slot, row in candidates:
+    return [one for one in _candidates(chunk, key) if key in _INDEX_KEYS[without_epochs(one[1])]]
+
+
+def has_key(chunk: bytes, key: int) -> bool:
+    """Whether any row has this key in the index."""
+    for _, row in _candidates(chunk, key):  # noqa: SIM110  a generator more would cost as much as the search
         if key in _INDEX_KEYS[without_epochs(row)]:
-            yield slot, row
+            return True
+    return False
 
 
-def _rows_naming(chunk: bytes, broker_id: int) -> Iterator[tuple[int, bytes]]:
-    """The rows that have the broker's four bytes behind their head."""
+def _candidates(chunk: bytes, key: int) -> Iterator[tuple[int, bytes]]:
+    if key >= LEADERLESS:
+        return _unusual_rows(chunk)
+    broker_id = (key + 2**31) % 2**32 - 2**31
+    return _rows_naming(chunk, broker_id, twice=key - broker_id == IN_SYNC)  # as a replica, and in the ISR
+
+
+def _rows_naming(chunk: bytes, broker_id: int, *, twice: bool = False) -> Iterator[tuple[int, bytes]]:
+    """The rows that have the broker's four bytes behind their head, once or twice at least."""
     offsets = row_offsets(chunk)
     if not offsets:
         return
-    wanted = broker_id.to_bytes(_INT_BYTES, signed=True)
-    at = chunk.find(wanted, offsets[0] + HEAD_BYTES)
+    wanted, find = broker_id.to_bytes(_INT_BYTES, signed=True), chunk.find
+    at = find(wanted, offsets[0] + HEAD_BYTES)
     while at >= 0:
         after = bisect_right(offsets, at)
         begin, end = offsets[after - 1], offsets[after]
         if at < begin + HEAD_BYTES:
-            at = chunk.find(wanted, begin + HEAD_BYTES)
-        else:
+            at = find(wanted, begin + HEAD_BYTES)
+        elif not twice or 0 <= (at := find(wanted, at + _INT_BYTES)) < end:
             yield after - 1, chunk[begin:end]
-            at = chunk.find(wanted, end + HEAD_BYTES)
+            at = find(wanted, end + HEAD_BYTES)
 
 
 def _unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
@@ -352,7 +361,10 @@ def _unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
 def index_keys_of(rows: Iterable[bytes]) -> set[int]:
     """The keys of all these rows in the index of replicas. Empty rows have none."""
     keys: set[int] = set()
-    return keys.union(*[_INDEX_KEYS[without_epochs(row)] for row in rows if row])
+    for row in rows:
+        if row:  # `without_epochs`, inline: this runs twice for each change on every node
+            keys.update(_INDEX_KEYS[row if row[0] == _WIDE else row[:_EPOCHS_AT] + row[HEAD_BYTES:]])
+    return keys
 
 
 def split_chunk(chunk: bytes) -> list[bytes]:
@@ -372,20 +384,20 @@ _IN_EACH_OFFSET: Final = [sum([1 << 32 * at for at in range(count)]) for count i
 
 def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[bytes]]:
     """The chunk with these rows by slot, and the rows that they replace. The other rows are copied, not read."""
-    offsets, slots = row_offsets(chunk), sorted(rows)
-    count = len(offsets) - 1
+    slots, count = sorted(rows), chunk[_SLOTS_AT]
     if slots[-1] >= count:
         padded = split_chunk(chunk) + [b""] * (slots[-1] + 1 - count)
         return with_rows(join_chunk(chunk_number(chunk), padded), rows)
-    at = offsets[0]
-    table = int.from_bytes(chunk[_OFFSETS_AT:at])
-    pieces, replaced = [chunk[:_OFFSETS_AT], b""], []
+    at = table_end = _OFFSETS_AT + (count + 1) * _OFFSET_BYTES
+    pieces, replaced, moved = [chunk[:_OFFSETS_AT], b""], [], 0
     for slot in slots:
-        begin, end, row = offsets[slot], offsets[slot + 1], rows[slot]
+        row = rows[slot]
+        begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
         replaced.append(chunk[begin:end])
         pieces += (chunk[at:begin], row)
-        table += (len(row) - end + begin) * _IN_EACH_OFFSET[count - slot]
+        moved += (len(row) - end + begin) * _IN_EACH_OFFSET[count - slot]
         at = end
-    pieces[1] = table.to_bytes(offsets[0] - _OFFSETS_AT)
+    table = chunk[_OFFSETS_AT:table_end]
+    pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
     pieces.append(chunk[at:])
     return b"".join(pieces), replaced

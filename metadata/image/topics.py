@@ -6,6 +6,7 @@ so it skips topics without a replica on the broker.
 
 import uuid
 from collections.abc import Iterator, Mapping
+from itertools import repeat
 from operator import attrgetter
 from typing import Any, ClassVar, Final, TypeAlias, cast
 
@@ -26,6 +27,7 @@ from quorate.metadata.image.rows import (
     chunk_content,
     chunk_number,
     directories_for,
+    has_key,
     index_keys,
     index_keys_of,
     join_chunk,
@@ -457,9 +459,10 @@ class TopicsDelta:
         changed = topics.mutate()
         for topic_id, rows in self._rows.items():
             before = changed.get(topic_id.int) or TopicImage(self._names[topic_id], topic_id, 0, ())
-            chunks, new_partitions = list(before.chunks), 0
+            chunks, new_partitions = list(before._chunks), 0
             for place, slots in _by_chunk(rows).items():
-                chunks += [b""] * (place + 1 - len(chunks))
+                if place >= len(chunks):
+                    chunks += [b""] * (place + 1 - len(chunks))
                 chunks[place], added = _rewrite(topic_id, chunks[place], slots, index)
                 new_partitions += added
                 yield
@@ -492,13 +495,14 @@ def _rewrite(
     if not chunk:
         number = index.new_chunk(topic_id)
         index.add(number, index_keys_of(slots.values()))
-        return join_chunk(number, [slots.get(slot, b"") for slot in range(max(slots) + 1)]), len(slots)
+        return join_chunk(number, [*map(slots.get, range(max(slots) + 1), repeat(b""))]), len(slots)
     number = chunk_number(chunk)
     chunk, replaced = with_rows(chunk, slots)
     before, after = index_keys_of(replaced), index_keys_of(slots.values())
     index.add(number, after - before)
-    # Another row of the chunk may still have the key.
-    index.drop(number, [key for key in before - after if next(rows_with_key(chunk, key), None) is None])
+    for key in before - after:
+        if not has_key(chunk, key):  # another row of the chunk may still have it
+            index.drop(number, (key,))
     return chunk, replaced.count(b"")
 
 
