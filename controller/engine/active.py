@@ -10,7 +10,8 @@ Handler, replay and append happen in one step. A turn processes the queued reque
 of their records. A response that depends on uncommitted records waits until they are committed. Heartbeats that change
 nothing get their response at once.
 
-A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`).
+A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`). Short
+requests of other connections go first, so they wait for one long request at most.
 
 On loss of leadership the uncommitted state is dropped; responses whose records were appended wait until the next
 leader commits or replaces these (`purgatory`). `faults` has the table of errors and their consequences.
@@ -18,7 +19,7 @@ leader commits or replaces these (`purgatory`). `faults` has the table of errors
 
 import random
 from collections.abc import Iterator, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, assert_never
 
 from quorate.controller.config import ControllerConfig
@@ -135,6 +136,9 @@ class _Leadership(Operations[UncommittedState]):
                     one.delta.image, one.image, one.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
                 )
         return groups
+
+    def costs_at_most(self, limit: int, pending: PendingRequest) -> bool:
+        return self.cost(pending) <= limit
 
     def may_start(self, long_request: Any, now_ms: int) -> bool:
         """Tasks wait for a long request. New leaders never wait for the requests that bring a broker back."""
@@ -477,7 +481,11 @@ class ActiveController:
                 continue
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
-                if leadership.may_start(pending.request, outcome.now_ms):
+                may_start = leadership.may_start(pending.request, outcome.now_ms)
+                is_short = partial(leadership.costs_at_most, limits.long_cost)
+                if queue.let_pass(is_short, limits.operations_per_turn, again=not may_start):
+                    continue
+                if may_start:
                     leadership.start_long_request(outcome)
                 return
             outcome.cost += cost

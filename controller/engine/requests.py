@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
+from itertools import islice
 from typing import Any, Final
 
 import attrs
@@ -72,7 +73,7 @@ class PendingRequest:
     """See `Context`."""
     permits: Permits = permit_everything
     connected: Callable[[], bool] = lambda: True
-    """Whether the request's connection is still open; callable at any later time."""
+    """Whether the request's connection is still open; callable at any later time. Equal for one connection."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The observers that the leader knows of, without Apache Kafka's brokers."""
     size_bytes: int = 0
@@ -112,6 +113,7 @@ class RequestQueue:
         self._requests: deque[PendingRequest] = deque()
         self._sizes: deque[int] = deque()
         self._memory_bytes = 0
+        self._overtaken: PendingRequest | None = None
 
     def __len__(self) -> int:
         return len(self._requests)
@@ -134,7 +136,34 @@ class RequestQueue:
 
     def popleft(self) -> PendingRequest:
         self._memory_bytes -= self._sizes.popleft()
+        if self._requests[0] is self._overtaken:
+            self._overtaken = None
         return self._requests.popleft()
+
+    def let_pass(self, is_short: Callable[[PendingRequest], bool], limit: int, *, again: bool) -> bool:
+        """Moves short requests among the next `limit` ahead of the first one. True if there were any.
+
+        The requests of one connection keep their order. The first request is overtaken only once, unless `again`.
+        """
+        if self.first is self._overtaken and not again:
+            return False
+        self._overtaken = self.first
+        waiting, passing = {self.first.connected}, []
+        for place, pending in enumerate(islice(self._requests, 1, limit + 1), 1):
+            if pending.connected not in waiting and is_short(pending):
+                passing.append(place)
+            else:
+                waiting.add(pending.connected)
+        for ahead, place in enumerate(passing):
+            _move(self._requests, place, ahead)
+            _move(self._sizes, place, ahead)
+        return bool(passing)
 
     def take_all(self) -> list[PendingRequest]:
         return [self.popleft() for _ in range(len(self))]
+
+
+def _move(items: deque[Any], source: int, target: int) -> None:
+    item = items[source]
+    del items[source]
+    items.insert(target, item)

@@ -19,6 +19,7 @@ from quorate.metadata.protocol.topics import (
     CreatePartitionsTopic,
     ElectLeadersRequest,
 )
+from quorate.metadata.records import TopicRecord
 from tests.controller.cluster_state import CLUSTER_ID, config
 from tests.controller.stepped_controller import SteppedController, control_batch, create, set_config
 
@@ -173,6 +174,35 @@ def test_long_election_waits_until_a_fenced_broker_leads_nothing(
     assert any(node.turn().run for _ in range(20))
     topic = node.controller.newest_image.topics.by_name("t")
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
+
+
+def test_short_request_of_another_connection_waits_for_one_long_request_at_most(
+    node: SteppedController,
+) -> None:
+    for name in "abc":
+        node.submit(create(name, partitions=LONG))
+    node.submit(create("same-connection"))
+    running = node.turn().run
+    for name in "de":
+        node.submit(create(name), connected=lambda: True)
+
+    while running or node.controller.queue_length:
+        if running:
+            running.run()
+        running = node.turn().run
+
+    created = [one.name for batch in node.log for one in batch.records() if isinstance(one, TopicRecord)]
+    assert created == [*"adebc", "same-connection"]
+
+
+def test_steady_short_requests_do_not_starve_a_long_one(node: SteppedController) -> None:
+    node.submit(create("long", partitions=LONG))
+
+    def turn_after_short_request(number: int) -> Any:
+        node.submit(create(f"t{number}"), connected=lambda: True)
+        return node.turn().run
+
+    assert any(map(turn_after_short_request, range(3)))
 
 
 def test_one_turn_takes_requests_up_to_a_limit_of_cost(node: SteppedController) -> None:
