@@ -24,9 +24,10 @@ def downgrade_storage(
         typer.Argument(metavar="CONFIG|DIRECTORY", help="A node's configuration, or a metadata directory."),
     ],
 ) -> None:
-    """Rewrites a stopped node's snapshots for release 0.1.0.
+    """Rewrites snapshots for release 0.1.0.
 
-    They get format 1, with the same metadata. Each is replaced atomically, so an interrupted command can be run again.
+    The node must be stopped. Its snapshots get format 1, with the same metadata. Each is replaced atomically, so an
+    interrupted command can be run again.
     """
     directory = path if path.is_dir() else load_either(path).metadata_log_dir
     refuse_kafka_directory(directory)
