@@ -118,18 +118,7 @@ async def _run(
     rng = random.Random()
     active = _active(config, directory.meta.cluster_id, rng, policies)
     machine = ControllerMachine(active, wall_ms=wall_ms)
-    parts = assemble(
-        config.quorum,
-        directory,
-        machine,
-        is_controller=True,
-        rng=rng,
-        endpoints=_voter_endpoints(config, bound),
-        auto_join=config.auto_join,
-        login=certificates.login(),
-    )
-    machine.node = parts.node
-    machine.run_on(parts.node)
+    parts = _node_parts(config, certificates, directory, bound, machine, rng)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
@@ -168,6 +157,30 @@ async def _run(
         await stop.wait()
         await _shut_down(config, parts, listeners)
         nursery.cancel_scope.cancel()
+
+
+def _node_parts(
+    config: ControllerConfig,
+    certificates: NodeCertificates,
+    directory: OpenDirectory,
+    bound: list[BoundListener],
+    machine: ControllerMachine,
+    rng: random.Random,
+) -> NodeParts:
+    """The Raft node around the machine; the two refer to each other."""
+    parts = assemble(
+        config.quorum,
+        directory,
+        machine,
+        is_controller=True,
+        rng=rng,
+        endpoints=_voter_endpoints(config, bound),
+        auto_join=config.auto_join,
+        login=certificates.login(),
+    )
+    machine.node = parts.node
+    machine.run_on(parts.node)
+    return parts
 
 
 def _active(
