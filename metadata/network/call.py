@@ -505,6 +505,7 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
             client_host=host,
             listener_name=outer.listener_name,
             connection_id=outer.connection_id,
+            connected=outer.connected,
             received_ms=outer.received_ms,
             forwarded=True,
             forwarded_by=_forwarding_broker(request),
