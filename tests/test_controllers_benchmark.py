@@ -192,7 +192,7 @@ async def test_a_fence_that_changes_no_partition_fails(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-async def test_a_fence_completes_when_the_broker_has_to_fetch_a_snapshot(tmp_path, monkeypatch):
+async def test_phases_complete_when_the_broker_has_to_fetch_a_snapshot(tmp_path, monkeypatch):
     fetch, lagging = Fetcher._fetch, []
 
     async def fetch_only_a_snapshot(fetcher):
@@ -207,17 +207,17 @@ async def test_a_fence_completes_when_the_broker_has_to_fetch_a_snapshot(tmp_pat
 
     monkeypatch.setattr(Fetcher, "_fetch", fetch_only_a_snapshot)
     settings = {
-        "metadata.log.max.record.bytes.between.snapshots": "1",
+        "metadata.log.max.record.bytes.between.snapshots": "8000",
         "metadata.log.segment.ms": "1",
         "metadata.max.retention.bytes": "0",
     }
     async with phases.started(Quorate(THIS_TREE), tmp_path, settings) as run:
-        run.name_topics("a", 2)
-        await run.measure("create")
+        run.name_topics("a", 4)
         lagging.append(trio.Event())
         await lagging[0].wait()
 
-        figures = await run.fence()
+        created = await run.create()
+        fenced = await run.measure("fence")
 
-    assert figures["records"] == 100
-    assert figures["snapshots_fetched"] >= 1
+    assert created["snapshots_fetched"] >= 1
+    assert created["records"] == fenced["records"] == 200
