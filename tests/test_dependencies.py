@@ -1,5 +1,6 @@
-"""The oldest dependencies that pyproject.toml allows have the features that the code uses."""
+"""The oldest dependencies that pyproject.toml allows have the features that the code uses, and none has a cap."""
 
+import itertools
 import pathlib
 import re
 import tomllib
@@ -20,10 +21,22 @@ FLOORS = {
         ("cbor2", (6, 2), "strict_hashable_types"),
         ("scramp", (1, 4, 18), "scramp.utils.saslprep"),
         ("kazoo", (2, 11), "check_hostname"),
-        ("rich", (13, 8), "typer"),
+        ("trio", (0, 27), "move_on_after with a shield"),
+        ("structlog", (22, 2), "structlog.typing"),
+        ("kio", (0, 6, 3), "the newest of Kafka's schemas"),
+        ("typer", (0, 18), "a missing argument as a usage error under click 8.3"),
+        ("cryptography", (42,), "not_valid_after_utc"),
     ],
 )
 def test_the_oldest_allowed_dependency_has_the_feature_that_we_use(
     package: str, release: tuple[int, ...], what: str
 ) -> None:
     assert FLOORS[package] >= release, f"{what} came with {package} {release}"
+
+
+def test_only_the_test_extra_has_caps() -> None:
+    project = PROJECT["project"]
+    extras = [lines for name, lines in project["optional-dependencies"].items() if name != "test"]
+    lines = [*project["dependencies"], *itertools.chain(*extras), f"python{project['requires-python']}"]
+
+    assert [line for line in lines if not re.fullmatch(r"[\w-]+(\[\w+\])?>=[\d.]+", line)] == []

@@ -25,6 +25,8 @@ def parsed(line):
                 for param in command.params
                 if context.get_parameter_source(param.name).name == "COMMANDLINE"
             }
+            # Older releases of typer have tuples here.
+            given |= {name: list(value) for name, value in given.items() if isinstance(value, tuple)}
             return context.command_path.removeprefix("quorate "), given
         name, command, words = command.resolve_command(context, [*context._protected_args, *context.args])
 
