@@ -248,13 +248,13 @@ class Raft(Model):
 
     def scene(self) -> Scene:
         tables = []
-        if shown := self.requests[-_SHOWN_REQUESTS:]:
-            rows = tuple((one.text, one.node.name, one.response) for one in shown)
-            tones: tuple[Tone, ...] = tuple(one.tone for one in shown)
-            tables.append(Table("What clients see", ("request", "at", "response"), rows, tones=tones))
         if observers := [name for name in self.nodes if name not in self.voters]:
             seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
             tables.append(Table("What observers have applied", ("observer", "since its start"), seen))
+        if shown := self.requests[-_SHOWN_REQUESTS:]:  # last: the page keeps the last row in view
+            rows = tuple((one.text, one.node.name, one.response) for one in shown)
+            tones: tuple[Tone, ...] = tuple(one.tone for one in shown)
+            tables.append(Table("What clients see", ("request", "at", "response"), rows, tones=tones))
         summary, tone = self._views.summary()
         nodes = tuple(map(self._views.node, self.nodes.values()))
         return Scene(nodes, summary, tone, cut=self._cut, tables=tuple(tables))

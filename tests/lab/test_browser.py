@@ -7,8 +7,35 @@ from quorate.admin import app
 from quorate.lab.lessons.menu import lessons
 from quorate.lab.state import State, from_text
 from tests.browser import served_command
+from tests.sizes import size
 
 MARKUP = "<!--<script><img src=x>"
+LAPTOP, PHONE = {"width": 1366, "height": 768}, {"width": 380, "height": 800}
+
+# For each time: the texts of the labels, and what is covered by a label, as the browser has drawn it.
+MEASURE_LABELS = """(times) => times.map((time) => {
+  const [slider, stage] = ["time", "stage"].map((id) => document.getElementById(id));
+  slider.value = time;
+  slider.dispatchEvent(new Event("input"));
+  stage.getAnimations({ subtree: true }).forEach((one) => one.finish());
+  const boxes = (selector) => [...stage.querySelectorAll(selector)]
+    .map((one) => ({ name: one.parentNode.textContent, box: one.getBoundingClientRect() }));
+  const [labels, texts] = [boxes(".labels rect"), boxes(".labels text")];
+  const others = [...labels, ...boxes(".halo, .role, .badge, .heading")];
+  const meet = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+  const holds = (a, b) => a.left <= b.left + 1 && b.right <= a.right + 1;
+  return [labels.map((one) => one.name), labels.flatMap((one, index) => [
+    ...others.filter((other) => other !== one && meet(one.box, other.box))
+      .map((other) => `${one.name} covers ${other.name}`),
+    ...holds(one.box, texts[index].box) && holds(stage.getBoundingClientRect(), one.box) ? [] : [`${one.name} is cut`],
+  ])];
+})"""
+
+# Whether the middle of an element is in the window, and neither covered nor scrolled away.
+IS_SEEN = """(element) => {
+  const { x, y, width, height } = element.getBoundingClientRect();
+  return element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+}"""
 
 # At the highest speed, frames follow each other without a pause, and each counts as 100 ms.
 FAST_FRAMES = """
@@ -68,10 +95,39 @@ def test_the_first_page_plays_an_election_by_itself(lab, page):
     expect(page.locator("#menu a")).to_have_text([lesson.title for lesson in lessons()])
 
 
+def check_labels(page, run):
+    """At each caption and in the flight of some messages, every text is shown, and no label covers anything."""
+    messages = [
+        one for one in run["messages"] if one["kind"] != "heartbeat" and one["sent_ms"] >= run["begin_ms"]
+    ]
+    flights = {
+        one["sent_ms"] + (one["arrives_ms"] - one["sent_ms"]) * part // 6
+        for one in messages
+        for part in (1, 3, 5)
+    }
+    times = sorted(flights)[:: len(flights) // size(8, full=1000) + 1] + [
+        one["at_ms"] for one in run["captions"]
+    ]
+    times = [time for time in times if run["begin_ms"] <= time <= run["end_ms"]]
+    for screen in (LAPTOP, PHONE):
+        page.set_viewport_size(screen)
+        page.wait_for_function("width => window.resizedTo === width", arg=screen["width"], polling=10)
+        for time, (texts, faults) in zip(times, page.evaluate(MEASURE_LABELS, times), strict=True):
+            flying = {
+                one["label"]
+                for one in messages
+                if one["sent_ms"] < time < one["arrives_ms"] and not one["lost"]
+            }
+            assert (faults, flying - set(texts)) == ([], set()), (run["text"], screen, time)
+
+
 @pytest.mark.parametrize("lesson", lessons()[:-1], ids=lambda lesson: lesson.name)
-def test_every_lesson_plays_through_on_a_phone_screen(lab, page, lesson):
+def test_every_lesson_plays_through_on_a_phone_screen_and_its_labels_cover_nothing(lab, page, lesson):
     page.add_init_script(FAST_FRAMES)
-    page.set_viewport_size({"width": 380, "height": 800})
+    page.add_init_script('addEventListener("resize", () => { window.resizedTo = innerWidth; })')
+    page.set_viewport_size(PHONE)
+    runs = []
+    page.on("response", lambda response: response.url.endswith("/api/run") and runs.append(response))
     page.goto(lab.entry_url(lesson.name))
 
     for step in lesson.steps:
@@ -81,9 +137,49 @@ def test_every_lesson_plays_through_on_a_phone_screen(lab, page, lesson):
         assert page.locator("#story li").count() == page.locator("#marks .caption").count()
         assert page.locator(".node, #measured td").count() > 0
         assert page.evaluate("document.documentElement.scrollWidth") <= 380
+        check_labels(page, runs[-1].json())
         if step is not lesson.steps[-1]:
+            page.fill("#time", page.get_attribute("#time", "max"), force=True)
             page.locator("#next").dispatch_event("click")
     expect(page.locator("#ending")).to_contain_text(lesson.challenge)
+
+
+@pytest.mark.parametrize("screen", [LAPTOP, PHONE, {"width": 390, "height": 664}], ids=str)
+def test_the_outcome_of_a_click_is_in_view_with_the_picture_and_the_logs(lab, page, screen):
+    page.set_viewport_size(screen)
+    open_paused(page, lab.entry_url(State("split-brain", 2, at_ms=3700).text()))
+
+    def click(name, action, outcome):
+        node(page, name).click()
+        page.click(f"#action-{action}")
+        expect(page.locator("#caption")).to_contain_text(outcome)
+        ready(page)
+        assert page.locator("#caption").evaluate(IS_SEEN)
+
+    click("n4", "crash", "n4 crashes")
+    for value in ("v1", "v2", "v3"):
+        click("n3", "write", f"Your write {value} at n3: waiting")
+        newest = page.locator("#tables tr").last
+        expect(newest).to_contain_text(f"write {value}")
+        assert newest.evaluate(IS_SEEN)
+    assert all(one.evaluate(IS_SEEN) for one in page.locator(".node, .log:first-child").all())
+    if screen["height"] >= 768:
+        assert page.locator(".log").last.evaluate(IS_SEEN)
+    page.fill("#time", "9000")
+    expect(page.locator("#caption")).to_contain_text("not acknowledged")
+    assert page.locator("#caption").evaluate(IS_SEEN)
+
+
+def test_a_slider_brings_its_result_into_view(lab, page):
+    page.set_viewport_size(PHONE)
+    open_paused(page, lab.entry_url("quorums/4"))
+
+    page.press("#option-down", "End")
+    expect(page.locator("#measured tr").last).to_contain_text("50.000%")
+    expect(page.locator("#measured tr").last).to_be_in_viewport()
+    page.press("#option-w", "End")
+    expect(node(page, "writer")).to_contain_text("W = 5")
+    expect(node(page, "writer")).to_be_in_viewport()
 
 
 def test_a_written_value_stays_text_and_is_committed(cluster):
