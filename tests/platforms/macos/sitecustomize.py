@@ -24,7 +24,6 @@ HIDDEN = {
         "MFD_",
         "pwritev",
         "pipe2",
-        "sched_",
     ),
     select: ("epoll", "EPOLL"),
     fcntl: ("F_SETLEASE", "F_GETLEASE", "F_OFD_", "F_SETPIPE_SZ"),
