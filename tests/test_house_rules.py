@@ -326,6 +326,7 @@ def test_folders_have_at_most_30_modules() -> None:
         "ids",
         "memo",
         "slices",
+        "system",
         "values",
     ]
 
