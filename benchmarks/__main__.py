@@ -37,7 +37,8 @@ def main() -> None:
         work = _WORK[arguments.what](arguments)
     except controller_options.InvalidOptions as error:
         raise SystemExit(str(error)) from None
-    # SIGTERM acts like Ctrl-C, so that no server stays behind.
+    # SIGTERM acts like Ctrl-C, so that no server stays behind. A shell's background job ignores SIGINT by default.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     with tempfile.TemporaryDirectory(dir=arguments.directory, prefix="quorate-benchmark-") as directory:
         found = trio.run(work, pathlib.Path(directory))
