@@ -32,6 +32,7 @@ def start_seconds(page: Page) -> float:
     began = time.monotonic()
     with served_command("lab") as served:
         page.goto(served.entry_url())
+        page.click("#next")  # ends the reading time of the first caption
         page.wait_for_selector(".message.vote")
         return time.monotonic() - began
 

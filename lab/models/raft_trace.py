@@ -1,5 +1,6 @@
 """Turns the simulator's trace into the messages and the narration of a model."""
 
+import re
 from collections.abc import Callable
 
 import attrs
@@ -33,18 +34,16 @@ class RaftTrace(Trace):
         self.lines: list[Line] = []
         self.after_step: Callable[[SimNode], None] = lambda node: None
         self.in_paper_words = False
-        self.successors: set[str] = set()
-        """The nodes whose latest role came from a resigning leader that named them."""
+        self.successors: set[tuple[str, int]] = set()
+        """The nodes that stood because a resigning leader named them, each with that epoch."""
         self._pre_voters: set[str] = set()
         """The nodes whose latest decision was on a pre-vote. The response itself does not say."""
         self._fetch_offsets: dict[NodeId, int] = {}
         self._high_watermarks: dict[NodeId, int] = {}
 
     def line(self, who: str, text: str) -> None:
-        if text.endswith(Why.SUCCESSOR.value):
-            self.successors.add(who)
-        elif "->" in text:
-            self.successors.discard(who)
+        if named := re.search(rf"epoch (\d+): {Why.SUCCESSOR.value}", text):
+            self.successors.add((who, int(named[1])))
         if " its pre-vote in " in text:
             self._pre_voters.add(who)
         elif " its vote in " in text:

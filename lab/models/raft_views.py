@@ -113,8 +113,12 @@ class RaftViews:
         if node.core.leads:
             return f"Leads and {self._commit_ability(node)}."
         reached = self._reached(node)
-        if len(reached) < self._majority and node.name in self._trace.successors:
-            return f"The old leader named it as successor. It cannot win with {len(reached)} of {len(self._voters)}."
+        election = node.core.election
+        is_successor = election.leader_id is None and (node.name, election.epoch) in self._trace.successors
+        if len(reached) < self._majority and is_successor:
+            return (
+                f"Stood as the old leader's successor. It reaches only {len(reached)} of {len(self._voters)}."
+            )
         if len(reached) < self._majority:
             return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."
         newer = [one.name for one in reached if _last_entry(one) > _last_entry(node)]

@@ -87,12 +87,13 @@ def test_committed_entries_stay_committed_in_a_crash_and_a_restart():
         assert [(one.text, one.state) for one in node.log][1:] == [("A", "committed"), ("X", "disk")]
 
 
-def test_a_successor_in_the_minority_is_explained(seed):
-    notes = [
-        node.note for node in at_end(split_brain.LESSON, 2, seed).scene().nodes if node.role == "candidate"
-    ]
-
-    assert notes == ["The old leader named it as successor. It cannot win with 2 of 5."]
+def test_the_epoch_that_a_successor_starts_in_the_minority_is_explained(seed):
+    run = split_brain.LESSON.steps[1].play(seed)
+    (successor,) = run.model.in_role("candidate")
+    for _ in range(2):
+        notes = {node.name: node.note for node in run.model.scene().nodes}
+        assert notes[successor] == "Stood as the old leader's successor. It reaches only 2 of 5."
+        run.wait(4000)
 
 
 def test_a_write_is_acknowledged_after_a_majority_has_it(seed):
