@@ -17,7 +17,8 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-with contextlib.suppress(ImportError):
+# pyright: reportPossiblyUnboundVariable=false
+with contextlib.suppress(ImportError):  # on an unsupported system
     import fcntl
     import resource
 
