@@ -49,7 +49,7 @@ _PAGE_BITS: Final = 1024
 _TOPIC: Final = struct.Struct(">16sHH")
 _PAGE: Final = struct.Struct(f">qI{_PAGE_BITS // 8}s")
 _NEXT_NUMBER: Final = struct.Struct(">Q")
-_CHUNK_HEAD_BYTES: Final = 6
+_CHUNK_HEAD: Final = struct.Struct(">IH")
 _INT_BYTES: Final = 4
 _UUID_BYTES: Final = 16
 _STATE_BYTES: Final = 13
@@ -216,10 +216,11 @@ class BlockReader:
 
 def _checked_rows(chunk: bytes, name: str) -> int:
     """The number of rows. Rows with equal counts, recovery state and length are checked once."""
-    offsets = row_offsets(chunk)
+    _, slots = _CHUNK_HEAD.unpack_from(chunk)
+    offsets = row_offsets(chunk) if 0 < slots <= CHUNK_SLOTS else ()
     if not (
-        1 < len(offsets) <= CHUNK_SLOTS + 1
-        and offsets[0] == _CHUNK_HEAD_BYTES + len(offsets) * _INT_BYTES
+        offsets
+        and offsets[0] == _CHUNK_HEAD.size + len(offsets) * _INT_BYTES
         and offsets[-2] < offsets[-1] == len(chunk)
     ):
         raise MalformedRecord(f"a chunk of topic {name!r:.300} has impossible offsets")

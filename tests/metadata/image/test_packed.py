@@ -154,6 +154,7 @@ def put(block, at, data):
         ([T[:-4] + bytes(4), C, I, N], "empty last one"),
         ([T[:17] + struct.pack(">HH", 0, 15_626) + b"\1" * 4 * 15_626], "too many chunks"),
         ([T, C + b"\0", I, N], "after the last chunk"),
+        ([T, put(C, 5, b"\1"), I, N], "impossible offsets"),
         ([T, put(C, 6, b"\1"), I, N], "impossible offsets"),
         ([T, put(C, 14, b"\x13"), I, N], "impossible row"),
         ([T, put(C, 14, b"\x01"), I, N], "impossible row"),
