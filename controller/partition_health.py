@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.metadata.image.rows import row_leaders, rows_of
+from quorate.metadata.image.rows import row_leaders, unusual_rows
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.slices import in_slices
@@ -63,8 +63,8 @@ def recount(before: PartitionCounts, after: PartitionCounts) -> Iterator[None]:
 def _count(topic: TopicImage) -> Generator[None, None, tuple[int, int]]:
     offline = not_preferred = 0
     for chunk in topic.chunks:
-        for _, begin in rows_of(chunk):
-            leader, preferred = row_leaders(chunk, begin)
+        for _, row in unusual_rows(chunk):
+            leader, preferred = row_leaders(row)
             offline += leader < 0
             not_preferred += leader < 0 or leader != preferred
         yield

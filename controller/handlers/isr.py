@@ -40,6 +40,8 @@ from quorate.metadata.image.rows import (
     OUT_OF_SYNC,
     PartitionRegistration,
     row_leaders,
+    rows_at,
+    slots_in_sync,
     unpack_row,
 )
 from quorate.metadata.image.topics import Rows, TopicImage
@@ -147,21 +149,14 @@ def find_partitions(image: MetadataImage, broker_id: int) -> tuple[Iterator[Slic
         )
     followed: Slice = []
 
-    def led() -> Iterator[Slice]:
-        for part in _limited(image.topics.rows_with_key(IN_SYNC + broker_id), _slice_size()):
-            found: Slice = []
-            for topic, rows in part:
-                leads: list[int] = []
-                follows: list[int] = []
-                for index, row in rows:
-                    (leads if row_leaders(row)[0] == broker_id else follows).append(index)
-                if leads:
-                    found.append((topic.id, leads))
-                if follows:
-                    followed.append((topic.id, follows))
-            yield found
+    def led() -> Iterator[tuple[UUID, list[int]]]:
+        for topic, first, chunk in image.topics.chunks_with_key(IN_SYNC + broker_id):
+            leads, follows = slots_in_sync(chunk, broker_id, first)
+            if follows:
+                followed.append((topic.id, follows))
+            yield topic.id, leads
 
-    return led(), _limited(followed, _slice_size())
+    return _limited(led(), _slice_size()), _limited(followed, _slice_size())
 
 
 def in_slices(partitions: Iterable[Rows]) -> Iterator[Slice]:
@@ -227,7 +222,7 @@ def newest(context: Context, candidates: Slice) -> Iterator[Rows]:
     topics = context.image.topics
     for topic_id, indexes in candidates:
         if (topic := topics.by_id(topic_id)) is not None:
-            yield topic, [(index, row) for index in indexes if (row := topic.row(index))]
+            yield topic, rows_at(topic.chunks, indexes)
 
 
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:

@@ -88,17 +88,17 @@ class ReplicaIndexEdit:
 
     def add(self, number: int, keys: Iterable[int]) -> None:
         """Adds these keys to the chunk."""
-        self._mark(self._add, number, keys)
-
-    def drop(self, number: int, keys: Iterable[int]) -> None:
-        """Removes these keys from the chunk."""
-        self._mark(self._drop, number, keys)
-
-    @staticmethod
-    def _mark(marks: dict[tuple[int, int], int], number: int, keys: Iterable[int]) -> None:
         page, bit = divmod(number, _PAGE_BITS)
         for key in keys:
-            marks[key, page] = marks.get((key, page), 0) | 1 << bit
+            self._add[key, page] = self._add.get((key, page), 0) | 1 << bit
+
+    def drop(self, number: int, keys: Iterable[int]) -> None:
+        """Removes these keys from the chunk, even if they were added before."""
+        page, bit = divmod(number, _PAGE_BITS)
+        for key in keys:
+            self._drop[key, page] = self._drop.get((key, page), 0) | 1 << bit
+            if (key, page) in self._add:
+                self._add[key, page] &= ~(1 << bit)
 
     def _drop_forgotten(self) -> None:
         gone: dict[int, int] = {}

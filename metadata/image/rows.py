@@ -21,10 +21,10 @@ from functools import cache, lru_cache
 from itertools import accumulate, compress, pairwise, repeat
 from operator import not_
 from struct import Struct
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
-from quorate.metadata.memo import Memo, by_key_length
+from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length
 from quorate.metadata.records import RECOVERED, PartitionRecord
 from quorate.metadata.values import value_class
 
@@ -48,6 +48,9 @@ _WIDE_HEAD: Final = Struct(">BHHHHHHbiii")
 _LEADERS: Final = Struct(">7xi8xi")
 """Of a row with `_HEAD`: its leader, and its first broker behind the head."""
 _EPOCHS_AT: Final = 11
+_BEFORE_EPOCHS: Final = Struct(">BBBBBBbi")
+_EPOCHS: Final = Struct(">ii")
+_LEADER_AT: Final = _EPOCHS_AT - 4
 HEAD_BYTES: Final = _HEAD.size
 _ORDINARY: Final = re.compile(rb"[\x01-\xfe]...\0\0.([\0-\x7f]...).{8}\1", re.DOTALL)
 """Matches a row that its preferred replica leads, without eligible replicas: it has only the keys of its brokers."""
@@ -236,15 +239,17 @@ def _index_keys(key: bytes) -> tuple[int, ...]:
         if keys or partition.last_known_elr:
             keys.append(HAS_ELR)
     else:
-        brokers = _ints(1 + count + in_sync).unpack_from(key, _EPOCHS_AT - _INT_BYTES)
+        brokers = _ints(1 + count + in_sync).unpack_from(key, _LEADER_AT)
         leader, replicas, isr, keys = brokers[0], brokers[1 : 1 + count], brokers[1 + count :], []
     for broker in replicas:
         keys.append(broker + (IN_SYNC if broker in isr else OUT_OF_SYNC))
+    return (*keys, *_leader_keys(leader, replicas, isr))
+
+
+def _leader_keys(leader: int, replicas: Sequence[int], isr: Sequence[int]) -> tuple[int, ...]:
     if leader < 0:
-        keys.append(LEADERLESS)
-    elif replicas and leader != replicas[0] and replicas[0] in isr:
-        keys.append(NOT_PREFERRED)
-    return tuple(keys)
+        return (LEADERLESS,)
+    return (NOT_PREFERRED,) if replicas and leader != replicas[0] and replicas[0] in isr else ()
 
 
 _INDEX_KEYS: Final = Memo(_index_keys, by_key_length)
@@ -291,6 +296,18 @@ def row_at(chunk: bytes, slot: int) -> bytes:
     return chunk[begin:end]
 
 
+def rows_at(chunks: Sequence[bytes], indexes: Iterable[int]) -> list[tuple[int, bytes]]:
+    """(partition, row) of those of these partitions that a topic's chunks have."""
+    rows: list[tuple[int, bytes]] = []
+    for index in indexes:
+        place, slot = divmod(index, CHUNK_SLOTS)
+        if 0 <= place < len(chunks) and (chunk := chunks[place]) and slot < chunk[_SLOTS_AT]:
+            begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
+            if begin < end:
+                rows.append((index, chunk[begin:end]))
+    return rows
+
+
 def row_offsets(chunk: bytes) -> tuple[int, ...]:
     """Where each row begins, and the chunk's end."""
     return _offsets(chunk[_SLOTS_AT] + 1).unpack_from(chunk, _OFFSETS_AT) if chunk else ()
@@ -319,6 +336,20 @@ def rows_with_key(chunk: bytes, key: int) -> list[tuple[int, bytes]]:
     return [one for one in _candidates(chunk, key) if key in _INDEX_KEYS[without_epochs(one[1])]]
 
 
+def slots_in_sync(chunk: bytes, broker_id: int, first: int) -> tuple[list[int], list[int]]:
+    """The partitions that the broker leads, and the others with it in their ISR; slot 0 is partition `first`.
+
+    It searches bytes and reads no row, so the second list may have a few more.
+    """
+    led: list[int] = []
+    followed: list[int] = []
+    wanted = broker_id.to_bytes(_INT_BYTES, signed=True)
+    for slot, row in _rows_naming(chunk, broker_id, twice=True):
+        leads = row_leaders(row)[0] == broker_id if row[0] == _WIDE else row[_LEADER_AT:_EPOCHS_AT] == wanted
+        (led if leads else followed).append(first + slot)
+    return led, followed
+
+
 def has_key(chunk: bytes, key: int) -> bool:
     """Whether any row has this key in the index."""
     for _, row in _candidates(chunk, key):  # noqa: SIM110  a generator more would cost as much as the search
@@ -329,7 +360,7 @@ def has_key(chunk: bytes, key: int) -> bool:
 
 def _candidates(chunk: bytes, key: int) -> Iterator[tuple[int, bytes]]:
     if key >= LEADERLESS:
-        return _unusual_rows(chunk)
+        return unusual_rows(chunk)
     broker_id = (key + 2**31) % 2**32 - 2**31
     return _rows_naming(chunk, broker_id, twice=key - broker_id == IN_SYNC)  # as a replica, and in the ISR
 
@@ -351,7 +382,8 @@ def _rows_naming(chunk: bytes, broker_id: int, *, twice: bool = False) -> Iterat
             at = find(wanted, end + HEAD_BYTES)
 
 
-def _unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
+def unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
+    """(slot, row) of all rows but those that their preferred replica leads and that have no eligible replicas."""
     offsets = row_offsets(chunk)
     for slot in compress(range(len(offsets) - 1), map(not_, map(_ORDINARY.match, repeat(chunk), offsets))):
         if row := chunk[offsets[slot] : offsets[slot + 1]]:
@@ -401,3 +433,76 @@ def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[byte
     pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
     pieces.append(chunk[at:])
     return b"".join(pieces), replaced
+
+
+_Transition: TypeAlias = tuple[bytes, bytes, bool, int, tuple[int, ...], tuple[int, ...]]
+"""What a change makes of any row that is equal but for its epochs: the bytes before and after the epochs, whether the
+leader epoch rises, the growth in bytes, the keys that the row gains, and those that it loses."""
+
+
+def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition | None:
+    first, rest, (isr, leader) = key
+    count, in_sync = first[0], first[1]
+    if count == _WIDE or (isr is not None and len(isr) >= _WIDE):
+        return None
+    *counts, old_leader = _BEFORE_EPOCHS.unpack(first)
+    brokers = _ints(count + in_sync).unpack_from(rest)
+    replicas, old_isr = brokers[:count], brokers[count:]
+    gained: tuple[int, ...] = ()
+    lost: tuple[int, ...] = ()
+    if isr is None:
+        isr = old_isr
+    else:
+        counts[1], at = len(isr), count * _INT_BYTES
+        rest = b"".join((rest[:at], _ints(len(isr)).pack(*isr), rest[at + in_sync * _INT_BYTES :]))
+        for broker in replicas:
+            if (broker in isr) != (broker in old_isr):
+                new, old = (IN_SYNC, OUT_OF_SYNC) if broker in isr else (OUT_OF_SYNC, IN_SYNC)
+                gained, lost = (*gained, new + broker), (*lost, old + broker)
+    new_leader = old_leader if leader is None else leader
+    before, after = _leader_keys(old_leader, replicas, old_isr), _leader_keys(new_leader, replicas, isr)
+    if before != after:
+        gained, lost = gained + after, lost + before
+    growth = (len(isr) - in_sync) * _INT_BYTES
+    return _BEFORE_EPOCHS.pack(*counts, new_leader), rest, leader is not None, growth, gained, lost
+
+
+_TRANSITIONS: Final = Memo(
+    _transition, lambda key, _: 3 * ENTRY_BYTES + 2 * len(key[1]) + 64 * len(key[2].isr or ())
+)
+
+
+def with_isrs(
+    chunk: bytes, changes: Iterable[tuple[int, IsrChange]]
+) -> tuple[bytes, set[int], set[int]] | None:
+    """As `with_isr` and `with_rows` together, for (slot, change) in ascending order.
+
+    Returns the chunk, the keys that its rows have gained, and those that some row has lost. None: a slot is out of
+    order or has no row, or `with_isr` does not apply.
+    """
+    count = chunk[_SLOTS_AT]
+    at = table_end = _OFFSETS_AT + (count + 1) * _OFFSET_BYTES
+    pieces, moved = [chunk[:_OFFSETS_AT], b""], 0
+    gained: set[int] = set()
+    lost: set[int] = set()
+    for slot, change in changes:
+        if slot >= count:
+            return None
+        begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
+        if not at <= begin < end:
+            return None
+        epochs_at = begin + _EPOCHS_AT
+        leader_epoch, partition_epoch = _EPOCHS.unpack_from(chunk, epochs_at)
+        transition = _TRANSITIONS[chunk[begin:epochs_at], chunk[begin + HEAD_BYTES : end], change]
+        if transition is None or leader_epoch == LAST_EPOCH or partition_epoch == LAST_EPOCH:
+            return None
+        first, rest, raised, growth, gained_keys, lost_keys = transition
+        pieces += (chunk[at:begin], first, _EPOCHS.pack(leader_epoch + raised, partition_epoch + 1), rest)
+        moved += growth * _IN_EACH_OFFSET[count - slot]
+        gained.update(gained_keys)
+        lost.update(lost_keys)
+        at = end
+    table = chunk[_OFFSETS_AT:table_end]
+    pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
+    pieces.append(chunk[at:])
+    return b"".join(pieces), gained, lost - gained

@@ -5,10 +5,10 @@ so it skips topics without a replica on the broker.
 """
 
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import repeat
 from operator import attrgetter
-from typing import Any, ClassVar, Final, TypeAlias, cast
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 import attrs
 from immutables import Map
@@ -35,11 +35,13 @@ from quorate.metadata.image.rows import (
     row_at,
     row_is_reassigning,
     row_replicas,
+    rows_at,
     rows_of,
     rows_with,
     rows_with_key,
     unpack_row,
     with_isr,
+    with_isrs,
     with_rows,
 )
 from quorate.metadata.image.sorted_keys import SortedKeys
@@ -55,6 +57,8 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.values import value_class
+
+_T = TypeVar("_T")
 
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """Replay rejects a partition number at or above this, because a topic's rows are indexed by number."""
@@ -259,8 +263,12 @@ class TopicsImage:
 
     def rows_with_key(self, key: int) -> Iterator[Rows]:
         """The partitions that have this key (`rows.index_keys`), a chunk at a time; topics by age."""
-        for topic, first, chunk in self._chunks_in(self.index.chunks_of((key,))):
+        for topic, first, chunk in self.chunks_with_key(key):
             yield topic, [(first + slot, row) for slot, row in rows_with_key(chunk, key)]
+
+    def chunks_with_key(self, key: int) -> Iterator[tuple[TopicImage, int, bytes]]:
+        """(topic, its first partition in the chunk, chunk) of the chunks that have this key; topics by age."""
+        return self._chunks_in(self.index.chunks_of((key,)))
 
     def _chunks_in(self, numbers: ChunkSet) -> Iterator[tuple[TopicImage, int, bytes]]:
         """(topic, its first partition in the chunk, chunk)"""
@@ -292,10 +300,34 @@ class TopicsImage:
 TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 0)
 
 
+class _Rewritten(NamedTuple):
+    """A topic of the base image after one run of ISR changes, which went straight into its chunks."""
+
+    topic: TopicImage
+    indexes: Iterable[int]
+    keys: list[tuple[int, set[int], list[int]]]
+    """Of each changed chunk: its number, the keys that it has gained, and those that it has lost."""
+
+
+def _with_changes(topic: TopicImage, changes: Mapping[int, Any]) -> _Rewritten | None:
+    """None if the shortcut of `with_isrs` does not apply to all of them."""
+    chunks, keys = [*topic.chunks], []
+    for place, slots in _by_chunk(changes).items():
+        found = (
+            with_isrs(chunks[place], slots.items()) if 0 <= place < len(chunks) and chunks[place] else None
+        )
+        if found is None:
+            return None
+        chunk, gained, lost = found
+        chunks[place] = chunk
+        keys.append((chunk_number(chunk), gained, [key for key in lost if not has_key(chunk, key)]))
+    return _Rewritten(TopicImage(topic.name, topic.id, topic.partition_count, tuple(chunks)), changes, keys)
+
+
 class TopicsDelta:
     """Changes to topics, replayed in order. The base image is not modified."""
 
-    __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rows")
+    __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rewritten", "_rows")
 
     def __init__(self, base: TopicsImage) -> None:
         self._base = base
@@ -304,6 +336,8 @@ class TopicsDelta:
         self._names: dict[uuid.UUID, str] = {}
         self._deleted: dict[uuid.UUID, TopicImage] = {}
         self._rows: dict[uuid.UUID, dict[int, bytes]] = {}
+        self._rewritten: dict[int, _Rewritten] = {}
+        """By topic id. Later changes of these topics are in `_rows`."""
 
     @property
     def created(self) -> Mapping[uuid.UUID, str]:
@@ -317,9 +351,14 @@ class TopicsDelta:
 
     def changed(self) -> dict[uuid.UUID, dict[int, PartitionRegistration]]:
         """topic -> number -> new state of each partition that was written; new topics included."""
+        written = {
+            one.topic.id: dict(rows_at(one.topic.chunks, one.indexes)) for one in self._rewritten.values()
+        }
+        for topic, rows in self._rows.items():
+            written[topic] = written.get(topic, {}) | rows
         return {
             topic: {index: unpack_row(row) for index, row in sorted(rows.items())}
-            for topic, rows in self._rows.items()
+            for topic, rows in written.items()
         }
 
     def replay_topic(self, record: TopicRecord) -> None:
@@ -337,6 +376,7 @@ class TopicsDelta:
         if name is None:
             raise ReplayError(f"{record} removes a topic that does not exist")
         self._rows.pop(record.topic_id, None)
+        self._rewritten.pop(record.topic_id.int, None)
         if record.topic_id in self._names:
             del self._names[record.topic_id], self._created[name]
         else:
@@ -357,6 +397,12 @@ class TopicsDelta:
         topic = self._base_topic(run.topic_id)
         if topic is None and run.topic_id not in self._names:
             raise ReplayError(f"a partition belongs to a topic that does not exist: {run.topic_id}")
+        is_first = run.topic_id.int not in self._rewritten and not (self._rows and run.topic_id in self._rows)
+        if topic is not None and is_first and bytes not in map(type, run.rows.values()):
+            rewritten = _with_changes(topic, run.rows)
+            if rewritten is not None:
+                self._rewritten[run.topic_id.int] = rewritten
+                return
         rows = self._rows.setdefault(run.topic_id, {})
         for index, new in run.rows.items():
             if isinstance(new, bytes):
@@ -414,6 +460,8 @@ class TopicsDelta:
 
     def _base_topic(self, topic_id: uuid.UUID) -> TopicImage | None:
         """The previous topic, unless it was deleted; a topic that has its id now is a new one."""
+        if (rewritten := self._rewritten.get(topic_id.int)) is not None:
+            return rewritten.topic
         return None if self._deleted and topic_id in self._deleted else self._base._topics.get(topic_id.int)
 
     def _name_of(self, topic_id: uuid.UUID) -> str | None:
@@ -457,6 +505,11 @@ class TopicsDelta:
             ids, topics = ids.delete(topic.name), topics.delete(topic.id.int)
             yield
         changed = topics.mutate()
+        for id_number, (topic, _, keys) in self._rewritten.items():
+            changed[id_number] = topic
+            for number, gained, lost in keys:
+                index.add(number, gained)
+                index.drop(number, lost)
         for topic_id, rows in self._rows.items():
             before = changed.get(topic_id.int) or TopicImage(self._names[topic_id], topic_id, 0, ())
             chunks, new_partitions = list(before._chunks), 0
@@ -477,11 +530,11 @@ class TopicsDelta:
         return TopicsImage(changed.finish(), ids, names, index.finish(), count)
 
 
-def _by_chunk(rows: dict[int, bytes]) -> dict[int, dict[int, bytes]]:
+def _by_chunk(rows: Mapping[int, _T]) -> Mapping[int, Mapping[int, _T]]:
     """place of the chunk -> slot -> row"""
     if rows and max(rows) < CHUNK_SLOTS:
         return {0: rows}
-    by_place: dict[int, dict[int, bytes]] = {}
+    by_place: dict[int, dict[int, _T]] = {}
     for partition, row in rows.items():
         place, slot = divmod(partition, CHUNK_SLOTS)
         by_place.setdefault(place, {})[slot] = row
@@ -489,7 +542,7 @@ def _by_chunk(rows: dict[int, bytes]) -> dict[int, dict[int, bytes]]:
 
 
 def _rewrite(
-    topic_id: uuid.UUID, chunk: bytes, slots: dict[int, bytes], index: ReplicaIndexEdit
+    topic_id: uuid.UUID, chunk: bytes, slots: Mapping[int, bytes], index: ReplicaIndexEdit
 ) -> tuple[bytes, int]:
     """The chunk with these rows written, and how many of them are new. Updates the index."""
     if not chunk:

@@ -5,9 +5,12 @@ from collections.abc import Iterator
 from uuid import UUID
 
 from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import is_index_exact
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.rows import (
     ELIGIBLE,
     HAS_ELR,
@@ -15,10 +18,14 @@ from quorate.metadata.image.rows import (
     LEADERLESS,
     NOT_PREFERRED,
     OUT_OF_SYNC,
+    IsrChange,
     PartitionRegistration,
 )
-from quorate.metadata.records import AnyDataRecord
+from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.records import AnyDataRecord, PartitionRecord, TopicRecord
+from tests.metadata.records.building import image_of
 from tests.properties.strategies import histories
+from tests.sizes import settings, size
 
 
 @settings(max_examples=40)
@@ -45,6 +52,47 @@ def test_the_index_agrees_with_a_scan_after_every_record(history: list[AnyDataRe
         for broker in topics.brokers_with_replicas():
             lagging = topics.partitions_with_replica(broker, OUT_OF_SYNC + broker)
             assert {(topic.id, index) for topic, index, _ in lagging} == scanned[OUT_OF_SYNC + broker]
+
+
+BROKER = st.sampled_from([-1, 0, 1, 2, 256, 2**31 - 1])
+BROKERS = st.lists(BROKER, max_size=4).map(tuple)
+INDEX = st.sampled_from([0, 1, 2, 63, 64, 130])
+CHANGES = st.dictionaries(INDEX, st.builds(IsrChange, st.none() | BROKERS, st.none() | BROKER), min_size=1)
+STATES = st.fixed_dictionaries({
+    "replicas": BROKERS,
+    "isr": BROKERS,
+    "leader": BROKER,
+    "eligible_leader_replicas": st.just(()) | BROKERS,
+    "leader_epoch": st.sampled_from([0] * 30 + [-1, 2**31 - 1]),
+    "partition_epoch": st.sampled_from([1] * 30 + [-1, 2**31 - 1]),
+})  # fmt: skip
+
+
+@settings(max_examples=size(150, full=1_000))
+@given(
+    st.lists(STATES, min_size=6, max_size=6), st.lists(CHANGES, min_size=1, max_size=3), st.integers(0, 20)
+)
+def test_runs_of_changes_give_the_image_and_the_index_of_their_records(states, changes, gap) -> None:
+    topic = TopicRecord(name="t", topic_id=UUID(int=1000))
+    created = [
+        PartitionRecord(version=2, partition_id=index, topic_id=topic.topic_id, **state)
+        for place, (index, state) in enumerate(zip([0, 1, 2, 63, 64, 130], states, strict=True))
+        if place != gap
+    ]
+    image = image_of([topic, *created])
+    runs = [PartitionRows(topic.topic_id, dict(sorted(one.items())) if gap % 3 else one) for one in changes]
+
+    def outcome(records):
+        delta = MetadataDelta(image)
+        try:
+            delta.replay_all(records)
+        except ReplayError as error:
+            return str(error)
+        topics = delta.apply(image.provenance).topics
+        assert is_index_exact(topics)
+        return topics, delta.changed_topics
+
+    assert outcome(runs) == outcome([record for run in runs for record in run.records()])
 
 
 def keys_of(one: PartitionRegistration) -> Iterator[int]:
