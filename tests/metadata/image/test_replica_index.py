@@ -25,7 +25,7 @@ from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.records import AnyDataRecord, PartitionRecord, TopicRecord
 from tests.metadata.records.building import image_of
 from tests.properties.strategies import histories
-from tests.sizes import settings, size
+from tests.sizes import size
 
 
 @settings(max_examples=40)
