@@ -88,6 +88,8 @@ _SIGNALS: Final = _Signals()
 
 def prepare(*, is_node: bool) -> None:
     """Call it once, from the main thread. A process that is not a node handles `stop_signals` itself."""
+    if is_node:
+        system.use_one_malloc_arena()
     _occupy_standard_descriptors()
     sys.stdout, sys.stderr = LogSink(1), LogSink(2)
     atexit.register(_close_output)

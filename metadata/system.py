@@ -26,6 +26,7 @@ _SUPPORTED: Final = ("linux", "darwin")
 _NO_FULL_FSYNC: Final = (errno.EINVAL, errno.ENOTTY, errno.ENOTSUP, errno.EOPNOTSUPP)
 _NO_FALLOCATE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 _ZEROS_AT_ONCE: Final = 256 * 1024
+_M_ARENA_MAX: Final = -8
 _OWN_DESCRIPTORS: Final = "/proc/self/fd"
 
 
@@ -240,6 +241,19 @@ def raise_open_files_limit(wanted: int) -> None:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
             return
         wanted //= 2
+
+
+def use_one_malloc_arena() -> None:
+    """Lets every thread reuse the memory that another has freed. Call it before the first thread starts.
+
+    glibc gives each thread its own arena. Worker threads create partitions and the event loop replaces them, so a node
+    would keep the memory of its image twice. Other C libraries need nothing.
+    """
+    if _is_linux():
+        with contextlib.suppress(ImportError, OSError, AttributeError):
+            import ctypes  # only nodes need it
+
+            ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
 
 
 def signal_name(number: int) -> str:

@@ -103,7 +103,7 @@ class Operations(abc.ABC, Generic[U]):
         self.uncommitted = uncommitted
         self.sessions = sessions
         sessions.restart(uncommitted.image.cluster.brokers.values(), now_ms)
-        self.tasks = Tasks(config, sessions, now_ms)
+        self.tasks = Tasks(config, sessions, lambda: uncommitted.image, now_ms)
         self.queue = RequestQueue()
         self.voters = NO_VOTERS
         self.counters = counters

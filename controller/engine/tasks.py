@@ -104,7 +104,14 @@ _Jobs = dict[Hashable, _Job]
 class Tasks:
     """The tasks of one leadership and their schedule."""
 
-    def __init__(self, config: ControllerConfig, sessions: BrokerSessions, now_ms: int) -> None:
+    def __init__(
+        self,
+        config: ControllerConfig,
+        sessions: BrokerSessions,
+        newest: Callable[[], MetadataImage],
+        now_ms: int,
+    ) -> None:
+        self._newest = newest
         self._sessions = sessions
         self._no_op_interval_ms = config.max_idle_interval_ms
         self._last_append_ms = now_ms
@@ -168,7 +175,7 @@ class Tasks:
         broker = image.cluster.broker(broker_id)
         for jobs in (self._leaders, self._failures, self._stopping, self._elections):
             jobs.pop(broker_id, None)
-        led, others = isr.find_partitions(image, broker_id)
+        led, others = isr.find_partitions(self._newest, broker_id)
         name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
         if broker is None or broker.fenced:
             self._leaders[broker_id] = _Job(

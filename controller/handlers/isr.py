@@ -44,7 +44,7 @@ from quorate.metadata.image.rows import (
     slots_in_sync,
     unpack_row,
 )
-from quorate.metadata.image.topics import Rows, TopicImage
+from quorate.metadata.image.topics import Rows, TopicImage, chunks_in
 from quorate.metadata.records import (
     NO_LEADER,
     UNCHANGED,
@@ -138,19 +138,23 @@ def continue_change(context: Context, broker_id: int, candidates: Slice) -> Cont
     return ControllerResult(_taken_from(context, broker_id, partitions), None, atomic=False)
 
 
-def find_partitions(image: MetadataImage, broker_id: int) -> tuple[Iterator[Slice], Iterator[Slice]]:
+def find_partitions(
+    current: Callable[[], MetadataImage], broker_id: int
+) -> tuple[Iterator[Slice], Iterator[Slice]]:
     """The partitions that may have to change for the broker's state, a slice at a time, in two stages.
 
     The first stage has those that an inactive broker leads, and must be finished before the second begins.
     """
+    image = current()
     if image.cluster.is_active(broker_id):
         return iter(()), in_slices(
             image.topics.rows_with_replica(broker_id, *_pending_keys(image, broker_id))
         )
     followed: Slice = []
+    numbers = image.topics.index.chunks_of((IN_SYNC + broker_id,))
 
     def led() -> Iterator[tuple[UUID, list[int]]]:
-        for topic, first, chunk in image.topics.chunks_with_key(IN_SYNC + broker_id):
+        for topic, first, chunk in chunks_in(lambda: current().topics, numbers):
             leads, follows = slots_in_sync(chunk, broker_id, first)
             if follows:
                 followed.append((topic.id, follows))

@@ -5,7 +5,7 @@ so it skips topics without a replica on the broker.
 """
 
 import uuid
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import repeat
 from operator import attrgetter
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias, TypeVar, cast
@@ -257,31 +257,16 @@ class TopicsImage:
         `keys`: only the partitions that have one of these (`rows.index_keys`). A chunk may have none.
         """
         chunks, wanted = self.index.chunks_of((IN_SYNC + broker_id, OUT_OF_SYNC + broker_id)), set(keys)
-        for topic, first, chunk in self._chunks_in(chunks & self.index.chunks_of(keys) if keys else chunks):
+        for topic, first, chunk in chunks_in(
+            lambda: self, chunks & self.index.chunks_of(keys) if keys else chunks
+        ):
             rows = [(first + slot, row) for slot, row in rows_with(chunk, broker_id)]
             yield topic, [one for one in rows if not wanted.isdisjoint(index_keys(one[1]))] if keys else rows
 
     def rows_with_key(self, key: int) -> Iterator[Rows]:
         """The partitions that have this key (`rows.index_keys`), a chunk at a time; topics by age."""
-        for topic, first, chunk in self.chunks_with_key(key):
+        for topic, first, chunk in chunks_in(lambda: self, self.index.chunks_of((key,))):
             yield topic, [(first + slot, row) for slot, row in rows_with_key(chunk, key)]
-
-    def chunks_with_key(self, key: int) -> Iterator[tuple[TopicImage, int, bytes]]:
-        """(topic, its first partition in the chunk, chunk) of the chunks that have this key; topics by age."""
-        return self._chunks_in(self.index.chunks_of((key,)))
-
-    def _chunks_in(self, numbers: ChunkSet) -> Iterator[tuple[TopicImage, int, bytes]]:
-        """(topic, its first partition in the chunk, chunk)"""
-        seen: set[int] = set()
-        for number in numbers:
-            topic_id = self.index.topics[number].int
-            if topic_id not in seen:
-                seen.add(topic_id)
-                topic = self._topics[topic_id]
-                chunks = topic.chunks
-                for place, chunk in enumerate(chunks):
-                    if len(chunks) == 1 or (chunk and chunk_number(chunk) in numbers):
-                        yield topic, place * CHUNK_SLOTS, chunk
 
     def brokers_with_replicas(self) -> list[int]:
         """The ids of all brokers that hold a replica, ascending; registered or not."""
@@ -295,6 +280,25 @@ class TopicsImage:
     def has_replicas(self, broker_id: int) -> bool:
         """Whether any partition has a replica on the broker."""
         return self.has_key(IN_SYNC + broker_id) or self.has_key(OUT_OF_SYNC + broker_id)
+
+
+def chunks_in(
+    current: Callable[[], TopicsImage], numbers: ChunkSet
+) -> Iterator[tuple[TopicImage, int, bytes]]:
+    """(topic, its first partition in the chunk, chunk) of those of these chunks that still exist; topics by age.
+
+    Each topic comes from the image that is current then, so a long walk keeps no old image in memory.
+    """
+    seen: set[int] = set()
+    for number in numbers:
+        topic_id = current().index.topics.get(number)
+        if topic_id is not None and topic_id.int not in seen:
+            seen.add(topic_id.int)
+            topic = current()._topics[topic_id.int]
+            chunks = topic.chunks
+            for place, chunk in enumerate(chunks):
+                if len(chunks) == 1 or (chunk and chunk_number(chunk) in numbers):
+                    yield topic, place * CHUNK_SLOTS, chunk
 
 
 TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 0)

@@ -18,6 +18,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest
+from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.records import NO_LEADER
 from tests.controller.cluster_state import ClusterState, config, directory
 from tests.controller.stepped_controller import SteppedController, create, data_batch, set_config
@@ -303,6 +304,18 @@ def test_leaders_of_a_second_dead_broker_move_before_other_work(monkeypatch: pyt
     moves = [one.leader == NO_LEADER for one in changes]
     assert moves == sorted(moves, reverse=True)
     assert 15 < moves.count(True) < len(moves)
+
+
+def test_failover_skips_a_topic_that_is_deleted_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = one_partition_per_slice(monkeypatch)
+    node.call(node.heartbeat(4, want_fence=True))
+    node.call(DeleteTopicsRequest(topics=(DeleteTopicState(name="t3"),)))
+
+    node.pass_time(10)
+
+    topics = node.controller.committed_image.topics
+    assert {partition.isr for topic in topics for _, partition in topic.partitions()} == {(1,), (2,)}
+    assert node.controller.counters.faults == 0
 
 
 def test_failovers_of_two_brokers_alternate(monkeypatch: pytest.MonkeyPatch) -> None:

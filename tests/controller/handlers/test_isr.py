@@ -143,7 +143,7 @@ def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def continue_change(cluster: ClusterState, broker_id: int) -> int:
     """Changes the remaining partitions; returns the number of slices."""
-    slices = [part for stage in isr.find_partitions(cluster.image, broker_id) for part in stage]
+    slices = [part for stage in isr.find_partitions(lambda: cluster.image, broker_id) for part in stage]
     for part in slices:
         cluster.replay(isr.continue_change(cluster.context(), broker_id, part).records)
     return len(slices)
