@@ -63,7 +63,7 @@ def recount(before: PartitionCounts, after: PartitionCounts) -> Iterator[None]:
 def _count(topic: TopicImage) -> Generator[None, None, tuple[int, int]]:
     offline = not_preferred = 0
     for chunk in topic.chunks:
-        for _, row in unusual_rows(chunk):
+        for row in unusual_rows(chunk):
             leader, preferred = row_leaders(row)
             offline += leader < 0
             not_preferred += leader < 0 or leader != preferred

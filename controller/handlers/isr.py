@@ -59,8 +59,9 @@ _V = TypeVar("_V")
 
 PARTITIONS_AT_ONCE: Final = 2_000
 """How many partitions of a broker one operation checks."""
-PARTITIONS_PER_SLICE: Final = 1_000
-"""How many partitions a task of the controller checks in one turn; requests are served between the turns."""
+PARTITIONS_PER_SLICE: Final = 2_000
+CHUNKS_PER_SLICE: Final = 400
+"""How much a task of the controller checks in one turn; requests are served between the turns."""
 
 Slice: TypeAlias = list[tuple[UUID, list[int]]]
 """Partitions to check: topic ids, each with partition numbers."""
@@ -179,20 +180,20 @@ def _slice_size() -> int:
 
 
 def _limited(groups: Iterable[tuple[_K, list[_V]]], limit: int) -> Iterator[list[tuple[_K, list[_V]]]]:
-    """The groups in parts of at most `limit` members. An empty group counts as one: finding it was work too."""
+    """The groups in parts of at most `limit` members. An empty group counts too: finding it was work."""
     part: list[tuple[_K, list[_V]]] = []
-    room = limit
+    room, groups_left = limit, CHUNKS_PER_SLICE
     for key, members in groups:
         at = 0
         while at == 0 or at < len(members):
-            if not room:
+            if not room or not groups_left:
                 yield part
-                part, room = [], limit
+                part, room, groups_left = [], limit, CHUNKS_PER_SLICE
             taken = members[at : at + room]
             if taken:
                 part.append((key, taken))
             size = len(taken) or 1
-            at, room = at + size, room - size
+            at, room, groups_left = at + size, room - size, groups_left - 1
     if part:
         yield part
 

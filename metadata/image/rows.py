@@ -16,15 +16,15 @@ index of replicas knows (`replica_index`). Digests hash these bytes, so a change
 import re
 import uuid
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache, lru_cache
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from functools import cache, lru_cache, partial
 from itertools import accumulate, compress, pairwise, repeat
 from operator import not_
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_from_bytes
-from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length
+from quorate.metadata.memo import ENTRY_BYTES, Memo, by_key_length, small_entry
 from quorate.metadata.records import RECOVERED, PartitionRecord
 from quorate.metadata.values import value_class
 
@@ -51,6 +51,7 @@ _EPOCHS_AT: Final = 11
 _BEFORE_EPOCHS: Final = Struct(">BBBBBBbi")
 _EPOCHS: Final = Struct(">ii")
 _LEADER_AT: Final = _EPOCHS_AT - 4
+_WIDE_LEADER_AT: Final = _WIDE_HEAD.size - 12
 HEAD_BYTES: Final = _HEAD.size
 _ORDINARY: Final = re.compile(rb"[\x01-\xfe]...\0\0.([\0-\x7f]...).{8}\1", re.DOTALL)
 """Matches a row that its preferred replica leads, without eligible replicas: it has only the keys of its brokers."""
@@ -328,12 +329,20 @@ def rows_of(chunk: bytes) -> Iterator[tuple[int, int]]:
 
 def rows_with(chunk: bytes, broker_id: int) -> list[tuple[int, bytes]]:
     """(slot, row) of every row with a replica on the broker."""
-    return [(slot, row) for slot, row in _rows_naming(chunk, broker_id) if broker_id in row_replicas(row)]
+    offsets = row_offsets(chunk)
+    slots = _slots_naming(chunk, offsets, broker_id)
+    return [
+        (slot, chunk[offsets[slot] : offsets[slot + 1]])
+        for slot in slots
+        if broker_id in row_replicas(chunk, offsets[slot])
+    ]
 
 
 def rows_with_key(chunk: bytes, key: int) -> list[tuple[int, bytes]]:
     """(slot, row) of every row with this key in the index. Most other rows are skipped without being read."""
-    return [one for one in _candidates(chunk, key) if key in _INDEX_KEYS[without_epochs(one[1])]]
+    offsets = row_offsets(chunk)
+    rows = [(slot, chunk[offsets[slot] : offsets[slot + 1]]) for slot in _candidates(chunk, offsets, key)]
+    return [one for one in rows if key in index_keys(one[1])]
 
 
 def slots_in_sync(chunk: bytes, broker_id: int, first: int) -> tuple[list[int], list[int]]:
@@ -343,51 +352,66 @@ def slots_in_sync(chunk: bytes, broker_id: int, first: int) -> tuple[list[int], 
     """
     led: list[int] = []
     followed: list[int] = []
-    wanted = broker_id.to_bytes(_INT_BYTES, signed=True)
-    for slot, row in _rows_naming(chunk, broker_id, twice=True):
-        leads = row_leaders(row)[0] == broker_id if row[0] == _WIDE else row[_LEADER_AT:_EPOCHS_AT] == wanted
-        (led if leads else followed).append(first + slot)
+    offsets, wanted = row_offsets(chunk), broker_id.to_bytes(_INT_BYTES, signed=True)
+    for slot in _slots_naming(chunk, offsets, broker_id, twice=True):
+        begin = offsets[slot]
+        leader_at = begin + (_LEADER_AT if chunk[begin] != _WIDE else _WIDE_LEADER_AT)
+        (led if chunk[leader_at : leader_at + _INT_BYTES] == wanted else followed).append(first + slot)
     return led, followed
 
 
 def has_key(chunk: bytes, key: int) -> bool:
     """Whether any row has this key in the index."""
-    for _, row in _candidates(chunk, key):  # noqa: SIM110  a generator more would cost as much as the search
-        if key in _INDEX_KEYS[without_epochs(row)]:
+    return _has_key(chunk, row_offsets(chunk), key, ())
+
+
+def _has_key(chunk: bytes, offsets: Sequence[int], key: int, skipped: Container[int]) -> bool:
+    for slot in _candidates(chunk, offsets, key, skipped):
+        if key in index_keys(chunk[offsets[slot] : offsets[slot + 1]]):
             return True
     return False
 
 
-def _candidates(chunk: bytes, key: int) -> Iterator[tuple[int, bytes]]:
+def _candidates(
+    chunk: bytes, offsets: Sequence[int], key: int, skipped: Container[int] = ()
+) -> Iterable[int]:
+    """The slots of the rows that may have the key."""
     if key >= LEADERLESS:
-        return unusual_rows(chunk)
+        return [slot for slot in _unusual_slots(chunk, offsets) if slot not in skipped]
     broker_id = (key + 2**31) % 2**32 - 2**31
-    return _rows_naming(chunk, broker_id, twice=key - broker_id == IN_SYNC)  # as a replica, and in the ISR
+    is_in_sync = key - broker_id == IN_SYNC  # then it is named as a replica, and in the ISR
+    return _slots_naming(chunk, offsets, broker_id, is_in_sync, skipped)
 
 
-def _rows_naming(chunk: bytes, broker_id: int, *, twice: bool = False) -> Iterator[tuple[int, bytes]]:
-    """The rows that have the broker's four bytes behind their head, once or twice at least."""
-    offsets = row_offsets(chunk)
+def _slots_naming(
+    chunk: bytes, offsets: Sequence[int], broker_id: int, twice: bool = False, skipped: Container[int] = ()
+) -> Iterator[int]:
+    """The slots of the rows that have the broker's four bytes behind their head, once or twice at least."""
     if not offsets:
         return
     wanted, find = broker_id.to_bytes(_INT_BYTES, signed=True), chunk.find
     at = find(wanted, offsets[0] + HEAD_BYTES)
     while at >= 0:
-        after = bisect_right(offsets, at)
-        begin, end = offsets[after - 1], offsets[after]
-        if at < begin + HEAD_BYTES:
-            at = find(wanted, begin + HEAD_BYTES)
+        slot = bisect_right(offsets, at) - 1
+        end = offsets[slot + 1]
+        if slot in skipped:
+            at = find(wanted, end + HEAD_BYTES)
+        elif at < offsets[slot] + HEAD_BYTES:
+            at = find(wanted, offsets[slot] + HEAD_BYTES)
         elif not twice or 0 <= (at := find(wanted, at + _INT_BYTES)) < end:
-            yield after - 1, chunk[begin:end]
+            yield slot
             at = find(wanted, end + HEAD_BYTES)
 
 
-def unusual_rows(chunk: bytes) -> Iterator[tuple[int, bytes]]:
-    """(slot, row) of all rows but those that their preferred replica leads and that have no eligible replicas."""
+def unusual_rows(chunk: bytes) -> list[bytes]:
+    """All rows but those that their preferred replica leads and that have no eligible replicas."""
     offsets = row_offsets(chunk)
-    for slot in compress(range(len(offsets) - 1), map(not_, map(_ORDINARY.match, repeat(chunk), offsets))):
-        if row := chunk[offsets[slot] : offsets[slot + 1]]:
-            yield slot, row
+    return [chunk[offsets[slot] : offsets[slot + 1]] for slot in _unusual_slots(chunk, offsets)]
+
+
+def _unusual_slots(chunk: bytes, offsets: Sequence[int]) -> list[int]:
+    slots = compress(range(len(offsets) - 1), map(not_, map(_ORDINARY.match, repeat(chunk), offsets)))
+    return [slot for slot in slots if offsets[slot] < offsets[slot + 1]]
 
 
 def index_keys_of(rows: Iterable[bytes]) -> set[int]:
@@ -410,8 +434,12 @@ def join_chunk(number: int, rows: Sequence[bytes]) -> bytes:
     return b"".join((_CHUNK_HEAD.pack(number, len(rows)), _offsets(len(rows) + 1).pack(*starts), *rows))
 
 
-_IN_EACH_OFFSET: Final = [sum([1 << 32 * at for at in range(count)]) for count in range(CHUNK_SLOTS + 1)]
-"""With a chunk's offsets as one number, adding entry n raises each of the last n offsets by one."""
+def _moves(growth: int) -> list[int]:
+    return [*accumulate([growth << 32 * at for at in range(CHUNK_SLOTS)], initial=0)]
+
+
+_MOVES: Final = Memo(_moves, lambda _growth, _moves: 48 * ENTRY_BYTES)
+"""With a chunk's offsets as one number, adding `_MOVES[growth][n]` raises each of the last n offsets by `growth`."""
 
 
 def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[bytes]]:
@@ -427,7 +455,7 @@ def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[byte
         begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
         replaced.append(chunk[begin:end])
         pieces += (chunk[at:begin], row)
-        moved += (len(row) - end + begin) * _IN_EACH_OFFSET[count - slot]
+        moved += _MOVES[len(row) - end + begin][count - slot]
         at = end
     table = chunk[_OFFSETS_AT:table_end]
     pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
@@ -435,16 +463,31 @@ def with_rows(chunk: bytes, rows: Mapping[int, bytes]) -> tuple[bytes, list[byte
     return b"".join(pieces), replaced
 
 
-_Transition: TypeAlias = tuple[bytes, bytes, bool, int, tuple[int, ...], tuple[int, ...]]
-"""What a change makes of any row that is equal but for its epochs: the bytes before and after the epochs, whether the
-leader epoch rises, the growth in bytes, the keys that the row gains, and those that it loses."""
+_Keys: TypeAlias = tuple[tuple[int, ...], tuple[int, ...]]
+"""The keys that a row gains, and those that it loses."""
+_Transition: TypeAlias = tuple[bytes, Mapping[bytes, bytes], bytes, Sequence[int], _Keys]
+"""What a change makes of any row that is equal but for its epochs: the bytes before the epochs, the new epochs by the
+old ones, the bytes after them, an entry of `_MOVES`, and its keys."""
 
 
-def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition | None:
+def _raised(by: int, epochs: bytes) -> bytes:
+    """Raises: OverflowError: `with_isr` does not apply."""
+    leader_epoch, partition_epoch = _EPOCHS.unpack(epochs)
+    if LAST_EPOCH in (leader_epoch, partition_epoch):
+        raise OverflowError
+    return _EPOCHS.pack(leader_epoch + by, partition_epoch + 1)
+
+
+_NEXT_EPOCHS: Final = [Memo(partial(_raised, by), small_entry) for by in (0, 1)]
+"""By the rise of the leader epoch."""
+
+
+def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition:
+    """Raises: OverflowError: `with_isr` does not apply."""
     first, rest, (isr, leader) = key
     count, in_sync = first[0], first[1]
     if count == _WIDE or (isr is not None and len(isr) >= _WIDE):
-        return None
+        raise OverflowError
     *counts, old_leader = _BEFORE_EPOCHS.unpack(first)
     brokers = _ints(count + in_sync).unpack_from(rest)
     replicas, old_isr = brokers[:count], brokers[count:]
@@ -463,8 +506,8 @@ def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition | None:
     before, after = _leader_keys(old_leader, replicas, old_isr), _leader_keys(new_leader, replicas, isr)
     if before != after:
         gained, lost = gained + after, lost + before
-    growth = (len(isr) - in_sync) * _INT_BYTES
-    return _BEFORE_EPOCHS.pack(*counts, new_leader), rest, leader is not None, growth, gained, lost
+    first, moves = _BEFORE_EPOCHS.pack(*counts, new_leader), _MOVES[(len(isr) - in_sync) * _INT_BYTES]
+    return first, _NEXT_EPOCHS[leader is not None], rest, moves, (gained, lost)
 
 
 _TRANSITIONS: Final = Memo(
@@ -472,37 +515,37 @@ _TRANSITIONS: Final = Memo(
 )
 
 
-def with_isrs(
-    chunk: bytes, changes: Iterable[tuple[int, IsrChange]]
-) -> tuple[bytes, set[int], set[int]] | None:
-    """As `with_isr` and `with_rows` together, for (slot, change) in ascending order.
+def with_isrs(chunk: bytes, changes: Mapping[int, IsrChange]) -> tuple[bytes, set[int], list[int]] | None:
+    """As `with_isr` and `with_rows` together, for changes by slot in ascending order.
 
-    Returns the chunk, the keys that its rows have gained, and those that some row has lost. None: a slot is out of
+    Returns the chunk, the keys that its rows have gained, and those that no row has any more. None: a slot is out of
     order or has no row, or `with_isr` does not apply.
     """
-    count = chunk[_SLOTS_AT]
-    at = table_end = _OFFSETS_AT + (count + 1) * _OFFSET_BYTES
-    pieces, moved = [chunk[:_OFFSETS_AT], b""], 0
+    offsets = row_offsets(chunk)
+    count, moved, last_keys = len(offsets) - 1, 0, None
+    pieces, transitions = [chunk[:_OFFSETS_AT], b""], _TRANSITIONS
     gained: set[int] = set()
     lost: set[int] = set()
-    for slot, change in changes:
-        if slot >= count:
-            return None
-        begin, end = _TWO_OFFSETS.unpack_from(chunk, _OFFSETS_AT + slot * _OFFSET_BYTES)
-        if not at <= begin < end:
-            return None
-        epochs_at = begin + _EPOCHS_AT
-        leader_epoch, partition_epoch = _EPOCHS.unpack_from(chunk, epochs_at)
-        transition = _TRANSITIONS[chunk[begin:epochs_at], chunk[begin + HEAD_BYTES : end], change]
-        if transition is None or leader_epoch == LAST_EPOCH or partition_epoch == LAST_EPOCH:
-            return None
-        first, rest, raised, growth, gained_keys, lost_keys = transition
-        pieces += (chunk[at:begin], first, _EPOCHS.pack(leader_epoch + raised, partition_epoch + 1), rest)
-        moved += growth * _IN_EACH_OFFSET[count - slot]
-        gained.update(gained_keys)
-        lost.update(lost_keys)
-        at = end
-    table = chunk[_OFFSETS_AT:table_end]
+    try:
+        at = offsets[0]
+        for slot, change in changes.items():
+            begin, end = offsets[slot], offsets[slot + 1]
+            if not at <= begin < end:
+                return None
+            epochs_at, rest_at = begin + _EPOCHS_AT, begin + HEAD_BYTES
+            first, epochs, rest, moves, keys = transitions[chunk[begin:epochs_at], chunk[rest_at:end], change]
+            pieces += (chunk[at:begin], first, epochs[chunk[epochs_at:rest_at]], rest)
+            moved += moves[count - slot]
+            at = end
+            if keys != last_keys:
+                last_keys = keys
+                gained.update(keys[0])
+                lost.update(keys[1])
+    except (IndexError, OverflowError):
+        return None
+    table = chunk[_OFFSETS_AT : offsets[0]]
     pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
     pieces.append(chunk[at:])
-    return b"".join(pieces), gained, lost - gained
+    # The other rows are unchanged, so they are searched in the old chunk, whose offsets are at hand.
+    gone = [key for key in lost - gained if not _has_key(chunk, offsets, key, changes)]
+    return b"".join(pieces), gained, gone

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import repeat
 from operator import attrgetter
-from typing import Any, ClassVar, Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Any, ClassVar, Final, TypeAlias, TypeVar, cast
 
 import attrs
 from immutables import Map
@@ -304,28 +304,21 @@ def chunks_in(
 TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), ReplicaIndex.EMPTY, 0)
 
 
-class _Rewritten(NamedTuple):
-    """A topic of the base image after one run of ISR changes, which went straight into its chunks."""
-
-    topic: TopicImage
-    indexes: Iterable[int]
-    keys: list[tuple[int, set[int], list[int]]]
-    """Of each changed chunk: its number, the keys that it has gained, and those that it has lost."""
+_Rewritten: TypeAlias = tuple[TopicImage, Iterable[int], list[tuple[bytes, set[int], list[int]]]]
+"""A topic of the base image after one run of ISR changes, which went straight into its chunks: the topic, the changed
+partitions, and what `with_isrs` returned for each chunk."""
 
 
 def _with_changes(topic: TopicImage, changes: Mapping[int, Any]) -> _Rewritten | None:
     """None if the shortcut of `with_isrs` does not apply to all of them."""
-    chunks, keys = [*topic.chunks], []
-    for place, slots in _by_chunk(changes).items():
-        found = (
-            with_isrs(chunks[place], slots.items()) if 0 <= place < len(chunks) and chunks[place] else None
-        )
-        if found is None:
+    chunks, results = [*topic._chunks], []
+    for place, slots in ((0, changes),) if len(chunks) == 1 else _by_chunk(changes).items():
+        result = with_isrs(chunks[place], slots) if place < len(chunks) else None
+        if result is None:
             return None
-        chunk, gained, lost = found
-        chunks[place] = chunk
-        keys.append((chunk_number(chunk), gained, [key for key in lost if not has_key(chunk, key)]))
-    return _Rewritten(TopicImage(topic.name, topic.id, topic.partition_count, tuple(chunks)), changes, keys)
+        chunks[place] = result[0]
+        results.append(result)
+    return TopicImage(topic.name, topic.id, topic.partition_count, tuple(chunks)), changes, results
 
 
 class TopicsDelta:
@@ -356,7 +349,7 @@ class TopicsDelta:
     def changed(self) -> dict[uuid.UUID, dict[int, PartitionRegistration]]:
         """topic -> number -> new state of each partition that was written; new topics included."""
         written = {
-            one.topic.id: dict(rows_at(one.topic.chunks, one.indexes)) for one in self._rewritten.values()
+            topic.id: dict(rows_at(topic.chunks, indexes)) for topic, indexes, _ in self._rewritten.values()
         }
         for topic, rows in self._rows.items():
             written[topic] = written.get(topic, {}) | rows
@@ -465,7 +458,7 @@ class TopicsDelta:
     def _base_topic(self, topic_id: uuid.UUID) -> TopicImage | None:
         """The previous topic, unless it was deleted; a topic that has its id now is a new one."""
         if (rewritten := self._rewritten.get(topic_id.int)) is not None:
-            return rewritten.topic
+            return rewritten[0]
         return None if self._deleted and topic_id in self._deleted else self._base._topics.get(topic_id.int)
 
     def _name_of(self, topic_id: uuid.UUID) -> str | None:
@@ -509,11 +502,13 @@ class TopicsDelta:
             ids, topics = ids.delete(topic.name), topics.delete(topic.id.int)
             yield
         changed = topics.mutate()
-        for id_number, (topic, _, keys) in self._rewritten.items():
+        for id_number, (topic, _, results) in self._rewritten.items():
             changed[id_number] = topic
-            for number, gained, lost in keys:
+            for chunk, gained, lost in results:
+                number = chunk_number(chunk)
                 index.add(number, gained)
-                index.drop(number, lost)
+                if lost:
+                    index.drop(number, lost)
         for topic_id, rows in self._rows.items():
             before = changed.get(topic_id.int) or TopicImage(self._names[topic_id], topic_id, 0, ())
             chunks, new_partitions = list(before._chunks), 0

@@ -267,7 +267,7 @@ def test_failover_does_not_wait_for_a_returning_broker(monkeypatch: pytest.Monke
         node.controller.next_deadline()
         node.turn()
 
-    assert leaders(node, "t3").count(3) == 15
+    assert leaders(node, "t3").count(3) == 14
     assert leaders(node, "t1").count(NO_LEADER) == 18, "the return went on while leaders were moved"
 
 
@@ -309,7 +309,7 @@ def test_leaders_of_a_second_dead_broker_move_before_other_work(monkeypatch: pyt
 def test_failover_skips_a_topic_that_is_deleted_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
     node = one_partition_per_slice(monkeypatch)
     node.call(node.heartbeat(4, want_fence=True))
-    node.call(DeleteTopicsRequest(topics=(DeleteTopicState(name="t3"),)))
+    node.call(DeleteTopicsRequest(topics=(DeleteTopicState(name="t3"),), timeout_ms=1_000))
 
     node.pass_time(10)
 
