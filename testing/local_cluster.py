@@ -15,6 +15,9 @@ from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
+from quorate.broker.config import BrokerConfig
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.server.config.settings import closest_key
 from quorate.testing.isolation import call, in_thread
 from quorate.testing.launcher import KafkaBrokers, Node, Nodes, launch
 
@@ -168,6 +171,8 @@ def cluster(
         brokers = 3 if kafka is None else 1
     if not 1 <= controllers <= _MAX_CONTROLLERS or brokers < 0:
         raise ValueError(f"A cluster has 1 to {_MAX_CONTROLLERS} controllers, and 0 or more brokers.")
+    _reject_misspelt_keys("controller_config", controller_config or {})
+    _reject_misspelt_keys("broker_config", broker_config or {})
     spec = ClusterSpec(
         controllers=controllers,
         brokers=brokers if kafka is None else 0,
@@ -185,6 +190,14 @@ def cluster(
                 in_thread(launch(path, spec, kafka_brokers, processes=processes, timeout=timeout))
             )
         yield LocalCluster(nodes, token, timeout)
+
+
+def _reject_misspelt_keys(option: str, config: Config) -> None:
+    """A node only warns of them, in a log that nobody reads while a test passes."""
+    known = ControllerConfig.known_keys() | BrokerConfig.known_keys()
+    for key in config.keys() - known:
+        if not key.startswith("listener.name.") and (meant := closest_key(key, known)) is not None:
+            raise ClusterError(f"{option} has the unknown key {key}. Did you mean {meant}?")
 
 
 def _texts(config: Config) -> dict[str, str]:

@@ -478,7 +478,7 @@ def _raised(by: int, epochs: bytes) -> bytes:
     return _EPOCHS.pack(leader_epoch + by, partition_epoch + 1)
 
 
-_NEXT_EPOCHS: Final = [Memo(partial(_raised, by), small_entry) for by in (0, 1)]
+_NEXT_EPOCHS: Final = [Memo[bytes, bytes](partial(_raised, by), small_entry) for by in (0, 1)]
 """By the rise of the leader epoch."""
 
 

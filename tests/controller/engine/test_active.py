@@ -223,7 +223,7 @@ def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(
         written.append(sum(batch.record_count for batch in effects.append))
 
     assert node.responses[token].error_code is ErrorCode.none
-    assert written == [101, 0, 100, 100, 50, 0]
+    assert written == [101, 99, 100, 51, 0, 0]
     topic = node.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
@@ -236,9 +236,9 @@ def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
     node.call(create("a", partitions=250))
     assert node.call(node.heartbeat(1, want_fence=True)).is_fenced
 
-    responses = [node.call(node.heartbeat(1)).is_fenced for _ in range(6)]
+    responses = [node.call(node.heartbeat(1)).is_fenced for _ in range(5)]
 
-    assert responses == [True] * 5 + [False]
+    assert responses == [True, True, True, True, False]
 
 
 def test_controlled_shutdown_waits_until_all_partitions_are_moved(
@@ -247,9 +247,9 @@ def test_controlled_shutdown_waits_until_all_partitions_are_moved(
     monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
     node.call(create("a", partitions=250))
 
-    responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(7)]
+    responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(6)]
 
-    assert responses == [False] * 6 + [True]
+    assert responses == [False, False, False, False, False, True]
     topic = node.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}

@@ -82,9 +82,9 @@ class TestSessions:
         assert again.timeout_ms == 0
 
     async def test_pings_keep_a_session_alive(self, rig: ServerRig) -> None:
-        wire = await rig.connected(timeout_ms=1)
+        wire = await rig.connected(timeout_ms=20 * TICK_MS)  # the longest: a stalled machine must not end it
         await wire.request(1, create("/e", 1))
-        expired = await rig.connected(timeout_ms=1)
+        expired = await rig.connected(timeout_ms=20 * TICK_MS)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._ping, wire)
             assert await expired.receive() is None
