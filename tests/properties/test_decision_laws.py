@@ -33,10 +33,10 @@ def template(rng):
     isr = some(1, count + (rng.random() < 0.1))
     lists = {"isr": isr, "eligible_leader_replicas": some(0.15), "last_known_elr": some(0.1)[:1]}
     lists |= {"adding_replicas": some(0.1), "removing_replicas": some(0.1), "replicas": range(count)}
-    return lists, rng.choice([*isr, None]), int(rng.random() < 0.2)
+    return lists, rng.choice([*isr, None])
 
 
-def instance(rng, topic_id, index, lists, leader, recovery):
+def instance(rng, topic_id, index, lists, leader):
     brokers = rng.sample(BROKERS, 5) if rng.random() < 0.95 else rng.choices(BROKERS, k=5)
     fields = {name: tuple(brokers[at] for at in positions) for name, positions in lists.items()}
     return PartitionRecord(
@@ -44,7 +44,7 @@ def instance(rng, topic_id, index, lists, leader, recovery):
         partition_id=index,
         topic_id=topic_id,
         leader=-1 if leader is None else brokers[leader],
-        leader_recovery_state=recovery,
+        leader_recovery_state=int(rng.random() < 0.3),
         leader_epoch=rng.randrange(3),
         partition_epoch=rng.randrange(300),
         directories=tuple(LOST_DIRECTORY if rng.random() < 0.1 else directory(b) for b in fields["replicas"]),
